@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn passed_tests_are_told_from_failed_ones() {
+    fn passed_tests_are_reported_from_failed_ones() {
         assert!(is_passed_test("test ids::tests::wraps ... ok"));
         assert!(!is_passed_test("test ids::tests::wraps ... FAILED"));
         assert!(!is_passed_test("broker said ... ok"));

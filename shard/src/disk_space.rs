@@ -13,7 +13,7 @@ pub struct DiskSpaceGauge(Arc<[AtomicU64; 3]>);
 
 impl DiskSpaceGauge {
     /// Updates the total and free space.
-    pub fn tell(&self, total_bytes: u64, free_bytes: u64) {
+    pub fn report(&self, total_bytes: u64, free_bytes: u64) {
         let [total, free, _] = &*self.0;
         total.store(total_bytes, Ordering::Relaxed);
         free.store(free_bytes, Ordering::Relaxed);
@@ -50,7 +50,7 @@ impl DiskSpaceGauge {
     }
 
     /// Returns the total and free space as Kafka reports them: -1 before the first sample.
-    pub fn told(&self) -> (i64, i64) {
+    pub fn reported(&self) -> (i64, i64) {
         let [total, free, _] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         if total == 0 { (-1, -1) } else { (bytes(total), bytes(free)) }
@@ -60,7 +60,7 @@ impl DiskSpaceGauge {
 #[test]
 fn reserved_space_does_not_count_as_used() {
     let gauge = DiskSpaceGauge::default();
-    gauge.tell(250, 60);
+    gauge.report(250, 60);
     assert!(gauge.is_low());
     gauge.set_reserved(160);
     assert!(!gauge.is_low());

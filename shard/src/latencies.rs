@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_counted_is_told_shortest_first() {
+    fn what_was_counted_is_reported_shortest_first() {
         let mut latencies = Latencies::default();
         latencies.record(Duration::from_micros(200), 3);
         latencies.record(Duration::ZERO, 1);

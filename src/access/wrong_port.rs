@@ -69,13 +69,13 @@ pub struct ClientPorts {
 pub struct WrongPorts {
     right: ClientPorts,
     /// When each warning was last logged, by the port's protocol and the client's.
-    pub told: BTreeMap<(ClientProtocol, ClientProtocol), Duration>,
+    pub reported: BTreeMap<(ClientProtocol, ClientProtocol), Duration>,
 }
 
 impl WrongPorts {
     /// Creates a reporter that directs clients to the ports in `right`.
     pub const fn new(right: ClientPorts) -> Self {
-        Self { right, told: BTreeMap::new() }
+        Self { right, reported: BTreeMap::new() }
     }
 
     /// Returns whether native clients must use TLS.
@@ -84,7 +84,7 @@ impl WrongPorts {
     }
 
     /// Logs that a client of protocol `spoken` has connected to a port for `served`. `now` is the time since any fixed moment.
-    pub fn tell(&mut self, now: Duration, served: ClientProtocol, spoken: ClientProtocol) {
+    pub fn report(&mut self, now: Duration, served: ClientProtocol, spoken: ClientProtocol) {
         if let Some(message) = self.handle(now, served, spoken) {
             tracing::warn!("{message}");
         }
@@ -92,11 +92,11 @@ impl WrongPorts {
 
     /// Returns the line to log for such a client, if one is due.
     fn handle(&mut self, now: Duration, served: ClientProtocol, spoken: ClientProtocol) -> Option<String> {
-        let reported = self.told.get(&(served, spoken));
+        let reported = self.reported.get(&(served, spoken));
         if served == spoken || reported.is_some_and(|&reported| now.saturating_sub(reported) < REPEAT_EVERY) {
             return None;
         }
-        self.told.insert((served, spoken), now);
+        self.reported.insert((served, spoken), now);
         let article = if spoken == ClientProtocol::Http { "an" } else { "a" };
         Some(format!(
             "{article} {} client has connected to a port for {} clients, and was turned away: {}",
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_to_the_wrong_port_is_told_the_right_one_once_a_minute() {
+    fn who_comes_to_the_wrong_port_is_reported_the_right_one_once_a_minute() {
         let mut ports = WrongPorts::new(ClientPorts { native: 7092, kafka: 9093, ..ClientPorts::default() });
         let start = Duration::from_secs(5);
         let kafka = ports.handle(start, ClientProtocol::Native, ClientProtocol::Kafka).unwrap();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn kafka_clients_are_told_of_the_port_that_fits_their_encryption() {
+    fn kafka_clients_are_reported_of_the_port_that_fits_their_encryption() {
         let right = ClientPorts { kafka: 9092, kafka_tls: 9093, ..ClientPorts::default() };
         let mut ports = WrongPorts::new(right);
         let encrypts = ports.handle(Duration::ZERO, ClientProtocol::Kafka, ClientProtocol::Tls).unwrap();

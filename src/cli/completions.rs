@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shell_is_told_of_commands_and_flags() {
+    fn every_shell_is_reported_of_commands_and_flags() {
         for shell in [ShellName::Bash, ShellName::Zsh, ShellName::Fish] {
             let script = script(shell);
             for name in ["consume", "data-dir", "add-partitions"] {

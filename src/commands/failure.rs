@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_to_start_a_broker_on_a_port_that_is_taken() {
+    fn nobody_is_reported_to_start_a_broker_on_a_port_that_is_taken() {
         let other_port = "give --broker the address of --native, not that of --kafka, --http or --rpc";
         let of_nodes = ClientError::Protocol { violation: "a request where an answer was due" }.to_string();
         for (reason, message, hint) in [
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_an_address_and_a_full_descriptor_table_are_told_apart_from_a_dead_broker() {
+    fn a_name_without_an_address_and_a_full_descriptor_table_are_reported_apart_from_a_dead_broker() {
         let at = |reason: &str| {
             let endpoint = Endpoint { host: "nowhere".to_owned(), port: 7092 };
             let failure = Failure::from(ClientError::Connect { endpoint, reason: reason.to_owned() });

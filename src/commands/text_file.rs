@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_encoding_of_a_file_is_told_where_it_is_not_understood() {
+    fn the_encoding_of_a_file_is_reported_where_it_is_not_understood() {
         let text = |bytes: &[u8]| text_of(Path::new("r.toml"), bytes.to_vec());
         assert_eq!(text(b"\xef\xbb\xbf[node]\r\nid = 3\r\n").as_deref(), Ok("[node]\r\nid = 3\r\n"));
         let said = format!("{:?}", text(b"# a\n# gr\xfc\xdfe\n").unwrap_err());

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_to_act_is_told_by_the_status() {
+    fn whoever_has_to_act_is_reported_by_the_status() {
         assert_eq!(status(ErrorCode::UnknownTopicOrPartition), (404, false));
         assert_eq!(status(ErrorCode::TopicExists), (409, false));
         assert_eq!(status(ErrorCode::InvalidConfig), (400, false));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_not_do_something_is_told_so() {
+    fn who_may_not_do_something_is_reported_so() {
         let refused = |message: &str| {
             let error = ClientError::Refused { code: ErrorCode::Unsupported, message: message.to_owned() };
             let problem = Problem::from(error);

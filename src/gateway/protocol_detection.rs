@@ -85,7 +85,7 @@ impl Acceptor {
         let spoken = ClientProtocol::of(first);
         if let Some(spoken) = spoken.filter(|&spoken| spoken != ClientProtocol::Http) {
             let mut wrong_ports = self.wrong_ports.lock().unwrap_or_else(PoisonError::into_inner);
-            wrong_ports.tell(traffic::now() - self.began, ClientProtocol::Http, spoken);
+            wrong_ports.report(traffic::now() - self.began, ClientProtocol::Http, spoken);
         }
         // Other clients understand a rejection. A Kafka client reads the word HTTP as a length and allocates a gigabyte.
         if spoken == Some(ClientProtocol::Kafka) {

@@ -56,7 +56,7 @@ impl Traffic {
     }
 
     /// Returns a snapshot of all counts.
-    pub(super) fn tell(&self) -> BTreeMap<Kind, Times> {
+    pub(super) fn report(&self) -> BTreeMap<Kind, Times> {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -83,7 +83,7 @@ mod tests {
         traffic.count(kind(200), Duration::from_nanos((1 << 18) + 1));
         traffic.count(kind(200), Duration::from_secs(100));
         traffic.count(kind(503), Duration::ZERO);
-        let reported = traffic.tell();
+        let reported = traffic.report();
         assert_eq!((reported[&kind(200)].count, reported[&kind(503)].count), (3, 1));
         assert_eq!(reported[&kind(200)].buckets[..3], [1, 1, 0]);
     }

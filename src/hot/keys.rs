@@ -145,21 +145,21 @@ impl FrequentKeys {
     }
 
     /// Returns the frequent keys, most frequent first.
-    pub fn tell(&self) -> Vec<FrequentKey> {
+    pub fn report(&self) -> Vec<FrequentKey> {
         if self.samples < SAMPLES_MIN {
             return Vec::new();
         }
         let is_reported = |counted: &&KeyCounter| counted.work >= REPORTED_KEY_FRACTION_MIN * self.work;
-        let told =
+        let reported =
             self.counted[..self.used].iter().filter(is_reported).map(|KeyCounter { key, work, .. }| {
                 let length = key.fingerprint.map_or(0, |(length, _)| length);
                 let head = key.fingerprint.map(|_| key.head[..PREFIX_BYTES.min(length as usize)].to_vec());
                 FrequentKey { head, length, share: thousandths(*work, self.work) }
             });
-        let mut told: Vec<FrequentKey> = told.collect();
-        told.sort_by_key(|key| core::cmp::Reverse(key.share));
-        told.truncate(REPORTED_KEYS_MAX);
-        told
+        let mut reported: Vec<FrequentKey> = reported.collect();
+        reported.sort_by_key(|key| core::cmp::Reverse(key.share));
+        reported.truncate(REPORTED_KEYS_MAX);
+        reported
     }
 }
 
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     /// Returns the frequent keys reported after `batches` batches, whose records are numbered consecutively.
-    fn told(batches: u32, records: u32, key_of: impl Fn(u32) -> Option<Vec<u8>>) -> Vec<FrequentKey> {
+    fn reported(batches: u32, records: u32, key_of: impl Fn(u32) -> Option<Vec<u8>>) -> Vec<FrequentKey> {
         let (mut keys, mut sample) = (FrequentKeys::NONE, Sample::default());
         for batch in 0..batches {
             sample.begin(records);
@@ -177,7 +177,7 @@ mod tests {
             });
             keys.add(&sample);
         }
-        keys.tell()
+        keys.report()
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
             Some(if number.is_multiple_of(4) { b"sale".to_vec() } else { number.to_be_bytes().to_vec() })
         };
         for records in [1, 3, 4, 5, 16, 64, 1_000] {
-            let found = told(1_000, records, key_of);
+            let found = reported(1_000, records, key_of);
             assert_eq!(found.len(), 1, "{records}: {found:?}");
             assert_eq!(found[0].head.as_deref(), Some(&b"sale"[..]));
             assert!((200..=300).contains(&found[0].share), "{records}: {found:?}");
@@ -205,21 +205,22 @@ mod tests {
             sample.offer(0, Some(b"scan"), Some(&large));
             keys.add(&sample);
         }
-        let first = keys.tell().remove(0);
+        let first = keys.report().remove(0);
         assert_eq!((first.head.as_deref(), first.share), (Some(&b"scan"[..]), 953));
     }
 
     #[test]
     fn no_key_is_named_where_all_differ_or_too_few_were_seen() {
-        assert_eq!(told(1_000, 10, |number| Some(number.to_be_bytes().to_vec())), []);
-        assert_eq!(told(1, 1_000, |number| Some(number.to_be_bytes().to_vec())), []);
+        assert_eq!(reported(1_000, 10, |number| Some(number.to_be_bytes().to_vec())), []);
+        assert_eq!(reported(1, 1_000, |number| Some(number.to_be_bytes().to_vec())), []);
     }
 
     #[test]
     fn long_keys_are_truncated_but_distinguished_and_the_empty_key_counts() {
         let long = |last: u8| Some([&[b'k'; 99][..], &[last]].concat());
-        let found =
-            told(400, 1, |number| [long(0), long(1), None, Some(Vec::new())][number as usize % 4].clone());
+        let found = reported(400, 1, |number| {
+            [long(0), long(1), None, Some(Vec::new())][number as usize % 4].clone()
+        });
         let mut found: Vec<_> =
             found.iter().map(|key| (key.head.as_ref().map(Vec::len), key.length, key.share)).collect();
         found.sort_unstable();

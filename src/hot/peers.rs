@@ -3,7 +3,7 @@
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, PartitionId};
-use ringmain_wire::peer::{PaceTold, Peer};
+use ringmain_wire::peer::{Peer, ThrottleUpdate};
 
 use super::throttle::{THROTTLE_RATE_TTL, ThrottleRate};
 use super::whole;
@@ -41,11 +41,11 @@ impl Peers {
     }
 
     /// Records the throttle rate that a leader on another node has sent.
-    pub fn handle_told(&mut self, now: Mono, from: Peer, told: &PaceTold) {
+    pub fn handle_report(&mut self, now: Mono, from: Peer, reported: &ThrottleUpdate) {
         self.paces.retain(|(pace, _)| pace.set_by != Some(from));
-        if !told.partitions.is_empty() {
-            let partitions = core::array::from_fn(|index| told.partitions.get(index).copied());
-            let work_per_second = told.work_per_second as f64;
+        if !reported.partitions.is_empty() {
+            let partitions = core::array::from_fn(|index| reported.partitions.get(index).copied());
+            let work_per_second = reported.work_per_second as f64;
             self.paces.push((ThrottleRate { partitions, work_per_second, set_by: Some(from) }, now));
         }
     }
@@ -58,12 +58,12 @@ impl Peers {
     /// Removes the senders and rates that have expired.
     pub fn remove_expired(&mut self, now: Mono) {
         self.senders.retain(|&(_, sent)| now.since(sent) < THROTTLE_RATE_TTL);
-        self.paces.retain(|&(_, told)| now.since(told) < THROTTLE_RATE_TTL);
+        self.paces.retain(|&(_, reported)| now.since(reported) < THROTTLE_RATE_TTL);
     }
 }
 
 /// Builds the message that reports a throttle rate, or its absence, to another node.
-pub fn told(pace: Option<ThrottleRate>) -> PaceTold {
+pub fn reported(pace: Option<ThrottleRate>) -> ThrottleUpdate {
     let partitions: Vec<PartitionId> = pace.iter().flat_map(|pace| pace.partitions).flatten().collect();
-    PaceTold { partitions, work_per_second: pace.map_or(0, |pace| whole(pace.work_per_second)) }
+    ThrottleUpdate { partitions, work_per_second: pace.map_or(0, |pace| whole(pace.work_per_second)) }
 }

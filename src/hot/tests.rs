@@ -254,12 +254,12 @@ fn slower_of_two_throttle_rates_applies_until_withdrawn() {
 #[test]
 fn leader_throttle_ends_when_withdrawn_or_not_renewed() {
     let (mut peers, leader) = (Peers::default(), peer(2, 0));
-    peers.handle_told(Mono(0), leader, &peers::told(Some(throttle_rate_of(5.0, None))));
-    peers.handle_told(Mono(0), leader, &peers::told(Some(throttle_rate_of(10.0, None))));
+    peers.handle_report(Mono(0), leader, &peers::reported(Some(throttle_rate_of(5.0, None))));
+    peers.handle_report(Mono(0), leader, &peers::reported(Some(throttle_rate_of(10.0, None))));
     assert_eq!(peers.paces().collect::<Vec<_>>(), [throttle_rate_of(10.0, Some(leader))]);
-    peers.handle_told(Mono(0), leader, &peers::told(None));
+    peers.handle_report(Mono(0), leader, &peers::reported(None));
     assert_eq!(peers.paces().count(), 0);
-    peers.handle_told(Mono(0), leader, &peers::told(Some(throttle_rate_of(10.0, None))));
+    peers.handle_report(Mono(0), leader, &peers::reported(Some(throttle_rate_of(10.0, None))));
     let left = [4, 5].map(|seconds| {
         peers.remove_expired(Mono(0) + Duration::from_secs(seconds));
         peers.paces().count()

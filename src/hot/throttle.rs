@@ -42,7 +42,7 @@ impl ThrottleRate {
 struct RateLimiter {
     owner: ShardId,
     pace: ThrottleRate,
-    told: Mono,
+    reported: Mono,
     /// When the debt for all admitted work is paid off.
     free_at: Mono,
 }
@@ -77,15 +77,15 @@ impl Pacing {
         for &pace in paces {
             match self.limiters.iter_mut().find(|lane| lane.owner == owner && lane.pace.set_by == pace.set_by)
             {
-                Some(lane) => (lane.pace, lane.told) = (pace, now),
-                None => self.limiters.push(RateLimiter { owner, pace, told: now, free_at: now }),
+                Some(lane) => (lane.pace, lane.reported) = (pace, now),
+                None => self.limiters.push(RateLimiter { owner, pace, reported: now, free_at: now }),
             }
         }
     }
 
     /// Charges an admitted batch to a connection that has sent `sent` work since its last wait. Returns how long it must wait now.
     pub fn charge(&mut self, now: Mono, partition: PartitionId, bytes: usize, sent: &mut u64) -> Duration {
-        self.limiters.retain(|lane| now.since(lane.told) < THROTTLE_RATE_TTL);
+        self.limiters.retain(|lane| now.since(lane.reported) < THROTTLE_RATE_TTL);
         let work = work_of(bytes);
         // Both the leader and the forwarding shard may have set a rate.
         let limiters = self.limiters.iter_mut().filter(|lane| lane.pace.holds(partition));

@@ -155,7 +155,7 @@ impl SettingDefinition {
         }
     }
 
-    fn tell<'a>(&self, set: Option<&'a str>) -> DescribedSetting<'a> {
+    fn report<'a>(&self, set: Option<&'a str>) -> DescribedSetting<'a> {
         let default: Cow<'a, str> = Cow::Borrowed(self.default);
         let source = self.default_source();
         let mut synonyms = Vec::new();
@@ -204,7 +204,7 @@ pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSettin
     let known = TOPIC_SETTINGS
         .iter()
         .filter(is_listed)
-        .map(|known| known.tell(configs.get(known.key).map(String::as_str)));
+        .map(|known| known.report(configs.get(known.key).map(String::as_str)));
     // Keys set by another version of the broker.
     let foreign = configs.iter().filter(|(key, _)| !is_known(key)).map(|(key, value)| DescribedSetting {
         key: key.into(),
@@ -260,7 +260,7 @@ pub fn describe_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> 
         synonyms: vec![(key.into(), value, Source::Broker)],
     });
     let defaults = TOPIC_SETTINGS.iter().filter_map(|known| {
-        let descriptions = known.tell(None);
+        let descriptions = known.report(None);
         Some(DescribedSetting { key: known.broker_key?.into(), read_only: true, ..descriptions })
     });
     let mut descriptions: Vec<DescribedSetting<'a>> = own.chain(defaults).collect();
@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_told_are_those_in_force() {
+    fn the_defaults_reported_are_those_in_force() {
         for known in TOPIC_SETTINGS.iter().filter(|known| known.key != INTERNAL_SEGMENT_BYTES) {
             assert_eq!(config::difference(known.key, known.default), None, "{}", known.key);
             let entry = ConfigEntry { key: known.key.to_owned(), value: known.default.to_owned() };
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_topic_has_set_is_told_before_what_it_would_have() {
+    fn what_a_topic_has_set_is_reported_before_what_it_would_have() {
         let configs = BTreeMap::from([
             ("moon.phase".to_owned(), "full".to_owned()),
             ("retention.bytes".to_owned(), "5".to_owned()),

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_tell_all_that_is_known_of_a_node() {
+    fn numbers_report_all_that_is_known_of_a_node() {
         for (node, (why, _)) in (1..).zip(REASONS) {
             let behind = NodeBehind { node: NodeId(node), partitions: 7, why };
             assert_eq!(decode_lag_counter(&encode_lag_counter(behind)), Some(behind));

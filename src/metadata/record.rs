@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_survive_the_log_and_damage_is_told() {
+    fn changes_survive_the_log_and_damage_is_reported() {
         for change in [
             Record::CreateTopic {
                 id: TopicId([1; 16]),

@@ -55,7 +55,7 @@ impl Addresses {
 
     /// Returns the address to show to operators and clients. A name, which certificates may contain, is preferred to an IP address that was
     /// only seen.
-    pub(super) fn told(&self) -> &PeerAddress {
+    pub(super) fn reported(&self) -> &PeerAddress {
         let mut configured = self.known.range(..Source::Observed).rev().map(|(_, address)| address);
         let named = configured.find(|address| ip_of(&address.host).is_none());
         named.filter(|_| self.tried == Source::Observed).unwrap_or_else(|| self.tried())
@@ -130,7 +130,7 @@ mod tests {
         let mut addresses = addresses(["old", "new", "127.0.0.9"]);
         let mut next = || {
             addresses.try_next();
-            [addresses.tried().host.clone(), addresses.told().host.clone()]
+            [addresses.tried().host.clone(), addresses.reported().host.clone()]
         };
         assert_eq!([next(), next(), next()], [["new", "new"], ["127.0.0.9", "new"], ["old", "old"]]);
     }
@@ -139,7 +139,7 @@ mod tests {
     fn clients_are_not_sent_to_the_former_ip_address_of_a_node() {
         let mut addresses = addresses(["10.0.0.2", "10.0.0.2", "10.0.1.2"]);
         addresses.try_next();
-        assert_eq!(addresses.told().host, "10.0.1.2");
+        assert_eq!(addresses.reported().host, "10.0.1.2");
     }
 
     #[test]

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_else_is_told_what_does_not_fit() {
+    fn everybody_else_is_reported_what_does_not_fit() {
         let refused = |hello: &Hello| judge(hello).unwrap_err();
         let words = |reason, words: &str| (Some(reason), words.to_owned());
         assert_eq!(refused(&hello(1, None)), words(Reason::SameNode, "two nodes have the id 1"));

@@ -75,7 +75,7 @@ impl Links {
         }
         let is_fully_connected = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
         if is_fully_connected && self.problems.handle_resolved(to.node) && self.logs_problems() {
-            tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].addresses.told());
+            tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].addresses.reported());
         }
     }
 

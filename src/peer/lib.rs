@@ -267,7 +267,7 @@ impl Links {
     /// Returns the status of each other node.
     pub fn status(&self) -> impl Iterator<Item = PeerStatus> {
         self.nodes.values().map(|PeerNode { addresses, ports, software, .. }| {
-            let address = addresses.told();
+            let address = addresses.reported();
             let node = address.node;
             let connected = self.links.iter().filter(|(to, link)| to.node == node && link.is_up()).count();
             let [shards, connected] =
@@ -580,7 +580,7 @@ impl Links {
             return;
         }
         let node = if let Party::Node(node) = party { self.nodes.get(&node) } else { None };
-        match node.map(|node| node.addresses.told()) {
+        match node.map(|node| node.addresses.reported()) {
             Some(address) => tracing::warn!("node {} ({address}) {words}", address.node),
             None => tracing::warn!("a connection to the port for other nodes {words}"),
         }

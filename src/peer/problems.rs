@@ -115,7 +115,7 @@ mod tests {
     const NODE: Party = Party::Node(NodeId(2));
 
     #[test]
-    fn what_passes_by_itself_is_told_only_when_it_lasts() {
+    fn what_passes_by_itself_is_reported_only_when_it_lasts() {
         let mut problems = Problems::default();
         assert!(!problems.handle(START, NODE, "refused", ReportWhen::IfPersistent));
         assert_eq!(problems.of(NodeId(2)), Some("refused"));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_is_repeated_seldom_and_what_changes_is_told_sooner() {
+    fn the_same_is_repeated_seldom_and_what_changes_is_reported_sooner() {
         let mut problems = Problems::default();
         assert!(problems.handle(START, NODE, "another cluster", ReportWhen::Immediately));
         for somebody_else in [Party::Stranger, Party::Client] {

@@ -336,20 +336,20 @@ fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
     net.kill(20);
     net.run();
     let node = net.at(10);
-    let told = |net: &Net| -> Vec<LinkEvent> {
+    let reported = |net: &Net| -> Vec<LinkEvent> {
         net.events.iter().filter(|(index, _)| *index == node).map(|(_, event)| *event).collect()
     };
     let lost = |loss| LinkEvent::Lost { peer: peer(2, 0), loss };
-    assert_eq!(told(&net), [lost(Loss::Closed), lost(Loss::Refused)], "at the same moment");
+    assert_eq!(reported(&net), [lost(Loss::Closed), lost(Loss::Refused)], "at the same moment");
     net.run_until(net.now + Duration::from_secs(5));
-    assert_eq!(told(&net).len(), 2, "each is told once");
+    assert_eq!(reported(&net).len(), 2, "each is told once");
     assert!(net.problem(10, 2).is_some_and(|problem| problem.contains("connection refused")));
 
     // The node comes back with two shards, one of them at a new port.
     net.events.clear();
     net.start(2, 8, &[20, 25]);
     assert_eq!(
-        told(&net),
+        reported(&net),
         [0, 1].map(|shard| LinkEvent::Up { peer: peer(2, shard), generation: 8 }),
         "it has dialled, so nobody waits for the next attempt"
     );
@@ -369,7 +369,7 @@ fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
     net.places[index].links.close::<()>(&mut effects);
     net.take(index, effects);
     net.run();
-    assert_eq!(told(&net), [lost(Loss::Closed), lost(Loss::Silent)]);
+    assert_eq!(reported(&net), [lost(Loss::Closed), lost(Loss::Silent)]);
 }
 
 #[test]

@@ -84,7 +84,7 @@ impl Stages {
     }
 
     /// Returns the latencies of all stages, in the order in which a request passes through them.
-    pub fn tell(&self, shard: ShardId, store: &StoreStages) -> ShardStages {
+    pub fn report(&self, shard: ShardId, store: &StoreStages) -> ShardStages {
         let stages = [
             ("socket_read", &self.socket_read),
             ("mailbox", &self.mailbox),
@@ -113,9 +113,9 @@ fn stage(name: &str, latencies: &Latencies) -> StageLatency {
 mod tests {
     use super::*;
 
-    fn told(stages: &Stages, name: &str) -> (u64, u64) {
-        let told = stages.tell(ShardId(0), &StoreStages::default());
-        let stage = told.stages.iter().find(|stage| stage.stage == name).expect("a stage");
+    fn reported(stages: &Stages, name: &str) -> (u64, u64) {
+        let reported = stages.report(ShardId(0), &StoreStages::default());
+        let stage = reported.stages.iter().find(|stage| stage.stage == name).expect("a stage");
         (stage.count(), stage.longest_ns)
     }
 
@@ -127,12 +127,12 @@ mod tests {
         stages.handle_batch();
         stages.handle_time(Mono(1_300));
         assert_eq!(stages.iteration_began(Mono(1_300)), Mono(1_000));
-        assert_eq!(told(&stages, "validate"), (2, 300));
+        assert_eq!(reported(&stages, "validate"), (2, 300));
         stages.handle_batch();
         stages.finish_turn();
         stages.handle_time(Mono(9_000));
         assert_eq!(stages.iteration_began(Mono(9_000)), Mono(9_000));
-        assert_eq!(told(&stages, "validate"), (2, 300), "a sleep is no looking at batches");
+        assert_eq!(reported(&stages, "validate"), (2, 300), "a sleep is no looking at batches");
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
         let mut stages = Stages::default();
         stages.handle_request(Mono(150), Mono(100));
         stages.handle_replied(Mono(900), ProduceTimes { arrived: Mono(100), settled: Mono(700) });
-        let all = ["socket_read", "reply", "total"].map(|name| told(&stages, name));
+        let all = ["socket_read", "reply", "total"].map(|name| reported(&stages, name));
         assert_eq!(all, [(1, 50), (1, 200), (1, 800)]);
     }
 }

@@ -135,7 +135,7 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     #[test]
-    fn the_longest_turn_is_told_for_a_minute_or_two() {
+    fn the_longest_turn_is_reported_for_a_minute_or_two() {
         let mut turns = Iterations::default();
         turns.handle(Mono(0), Mono(30 * MS));
         turns.handle(Mono(40 * MS), Mono(41 * MS));

@@ -98,15 +98,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_read_is_told_with_its_reason() {
+    fn what_cannot_be_read_is_reported_with_its_reason() {
         let directory = tempfile::tempdir().unwrap();
-        let told = |path: &Path| Found::read(path).unwrap_err().to_string();
-        assert!(told(directory.path()).contains("it is a directory; "));
-        assert!(told(&directory.path().join("none.pem")).contains("there is no such file; "));
-        assert!(told(Path::new("/dev/null")).contains("it is not a certificate or key file"));
+        let reported = |path: &Path| Found::read(path).unwrap_err().to_string();
+        assert!(reported(directory.path()).contains("it is a directory; "));
+        assert!(reported(&directory.path().join("none.pem")).contains("there is no such file; "));
+        assert!(reported(Path::new("/dev/null")).contains("it is not a certificate or key file"));
         let file = directory.path().join("node.pem");
         fs::write(&file, "\n").unwrap();
-        assert!(told(&file).ends_with("node.pem: it is empty; write the certificate or key into it"));
+        assert!(reported(&file).ends_with("node.pem: it is empty; write the certificate or key into it"));
         let refused = Found::unreadable(&file, &ErrorKind::PermissionDenied.into()).to_string();
         assert!(refused.contains("may not read it; make that user its owner"), "{refused}");
     }

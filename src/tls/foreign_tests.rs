@@ -53,7 +53,7 @@ fn p521_and_self_signed_certificates_work_on_both_ends() {
 }
 
 #[test]
-fn a_broker_may_have_a_version_1_certificate_and_clients_are_told_why_they_may_not() {
+fn a_broker_may_have_a_version_1_certificate_and_clients_are_reported_why_they_may_not() {
     let desk = Desk::new();
     let tls = load(&settings(&desk, "v1.crt.pem", "ec.sec1.pem")).unwrap();
     meet(tls.server(), tls.itself(), "localhost").unwrap();

@@ -119,7 +119,7 @@ impl Tls {
         let loaded = files.load(&provider, node, now)?;
         files.warn_if_world_readable();
         let standing = Standing::default();
-        standing.tell(&loaded.identity.details, now, false);
+        standing.report(&loaded.identity.details, now, false);
         let in_use = Arc::new(CurrentCertificates::new(loaded));
         let judge = |peer_kind| {
             let algorithms = provider.signature_verification_algorithms;

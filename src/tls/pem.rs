@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_old_programs_tell_that_they_are_locked() {
+    fn keys_of_old_programs_report_that_they_are_locked() {
         let text = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAQID\n\
             -----END RSA PRIVATE KEY-----\n";
         let found = sections(text.as_bytes()).unwrap();
@@ -117,11 +117,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_off_or_damaged_is_told_with_its_line() {
-        let told = |text: &str| sections(text.as_bytes()).unwrap_err();
-        assert!(told(&PLAIN[..60]).contains("begins in line 2 has no end"), "{}", told(&PLAIN[..60]));
-        assert!(told(&PLAIN.replace("AQID", "A!")).contains("begins in line 2 is damaged"));
-        assert!(told(&PLAIN.replace("-----END CERTIFICATE-----\n", "")).contains("line 2 has no end"));
+    fn a_file_that_is_cut_off_or_damaged_is_reported_with_its_line() {
+        let reported = |text: &str| sections(text.as_bytes()).unwrap_err();
+        assert!(reported(&PLAIN[..60]).contains("begins in line 2 has no end"), "{}", reported(&PLAIN[..60]));
+        assert!(reported(&PLAIN.replace("AQID", "A!")).contains("begins in line 2 is damaged"));
+        assert!(reported(&PLAIN.replace("-----END CERTIFICATE-----\n", "")).contains("line 2 has no end"));
         assert_eq!(sections(b"\x30\x82\0\0 no text"), Ok(Vec::new()));
     }
 }

@@ -17,7 +17,7 @@ struct Status {
 
 impl Standing {
     /// Stores the certificate in use, and whether the files hold a renewal that cannot be used.
-    pub(super) fn tell(&self, certificate: &Certificate, now: UnixSeconds, is_renewal_refused: bool) {
+    pub(super) fn report(&self, certificate: &Certificate, now: UnixSeconds, is_renewal_refused: bool) {
         let (days_left, hosts) = (certificate.valid_until.days_from(now), certificate.hosts.clone());
         *self.lock() = Status { days_left, is_renewal_refused, hosts };
     }

@@ -118,17 +118,19 @@ fn nodes_identify_each_other_by_id_and_clients_are_not_nodes() {
 #[test]
 fn node_certificate_must_match_the_node_id() {
     let desk = Desk::new();
-    let told = |node: Option<u32>| {
+    let reported = |node: Option<u32>| {
         let mut settings = desk.settings("localhost", node);
         settings.node_authorities = Some(desk.path("ca.pem"));
         load(&settings).map(drop).map_err(|error| error.to_string())
     };
-    assert_eq!(told(Some(1)), Ok(()));
+    assert_eq!(reported(Some(1)), Ok(()));
+    assert!(reported(Some(2)).is_err_and(|reported| {
+        reported.contains("is that of node 2, and this is node 1; start that node with")
+    }));
     assert!(
-        told(Some(2))
-            .is_err_and(|told| told.contains("is that of node 2, and this is node 1; start that node with"))
+        reported(None)
+            .is_err_and(|reported| reported.contains("--node 1") && reported.contains("urn:ringmain:node:1"))
     );
-    assert!(told(None).is_err_and(|told| told.contains("--node 1") && told.contains("urn:ringmain:node:1")));
 }
 
 #[test]

@@ -181,8 +181,8 @@ fn enters(log: &Path, request_of: impl Fn(TopicId) -> Vec<u8>, requests: u64) ->
     }
     drop(connection);
     node.stop().unwrap();
-    let told = std::fs::read_to_string(log).unwrap();
-    let (_, last) = told.rsplit_once("enters: ").expect("the shard tells its counters");
+    let reported = std::fs::read_to_string(log).unwrap();
+    let (_, last) = reported.rsplit_once("enters: ").expect("the shard tells its counters");
     last[..last.find(',').unwrap()].parse().unwrap()
 }
 

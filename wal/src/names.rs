@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_file_is_told_from_others() {
+    fn a_spare_file_is_reported_from_others() {
         let name = spare_file_name(Generation(7), LogId(3), 12);
         assert_eq!(name, "logs/0000000007-0003-000012.spare");
         assert!(is_spare_file_name(&name));

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_one_thing_is_told_in_the_singular() {
+    fn only_one_thing_is_reported_in_the_singular() {
         let reported = [0_u64, 1, 2].map(|count| counted(count, "partition"));
         assert_eq!(reported, ["0 partitions", "1 partition", "2 partitions"]);
         assert_eq!([0, 1, 2].map(|count: usize| agreeing(count, "is", "are")), ["are", "is", "are"]);

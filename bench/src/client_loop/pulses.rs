@@ -5,7 +5,7 @@ use crate::ledger::Ledger;
 
 /// Reports the progress of a run once per second.
 pub(super) struct Pulses<'a> {
-    tell: &'a mut dyn FnMut(Pulse),
+    report: &'a mut dyn FnMut(Pulse),
     planned: f64,
     latest: u64,
     acknowledged_records: u64,
@@ -15,7 +15,7 @@ impl<'a> Pulses<'a> {
     const EVERY: u64 = 1_000_000_000;
 
     pub(super) fn new(ends: u64, report: &'a mut dyn FnMut(Pulse)) -> Self {
-        Self { tell: report, planned: ends as f64 / 1e9, latest: 0, acknowledged_records: 0 }
+        Self { report, planned: ends as f64 / 1e9, latest: 0, acknowledged_records: 0 }
     }
 
     pub(super) fn poll(&mut self, now: u64, ledger: &Ledger) {
@@ -24,7 +24,7 @@ impl<'a> Pulses<'a> {
         }
         let records = ledger.acknowledged_records;
         let summary = ledger.send_to_ack.summary();
-        (self.tell)(Pulse {
+        (self.report)(Pulse {
             elapsed: now as f64 / 1e9,
             planned: self.planned,
             acknowledged_records: records,

@@ -160,7 +160,7 @@ fn proof_of_a_loss_is_not_measured_away() {
 }
 
 #[test]
-fn a_comparison_that_is_told_to_stop_keeps_the_slots_that_were_finished() {
+fn a_comparison_that_is_reported_to_stop_keeps_the_slots_that_were_finished() {
     let contender = Contender { name: "a".to_owned(), url: "null:".to_owned(), pids: Vec::new() };
     let stop = Stop::default();
     stop.request();

@@ -179,7 +179,7 @@ fn topics_are_deleted_through_another_node_where_the_first_is_lost() {
 }
 
 #[test]
-fn it_is_told_how_fast_a_late_reader_catches_up_and_all_is_read_back() {
+fn it_is_reported_how_fast_a_late_reader_catches_up_and_all_is_read_back() {
     let (address, _) = start_broker(BrokerBehavior::Honest);
     let run = run(address, Scenario { catch_up_readers: 1, duration_seconds: 0.5, ..scenario() });
     let [read_back, caught_up] = &run.notes[..] else { panic!("{:?}", run.notes) };

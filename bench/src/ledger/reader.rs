@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_is_told_from_what_was_not_reached() {
+    fn a_loss_is_reported_from_what_was_not_reached() {
         let lost = Verdict { found: 2, passed_over: 1, not_reached: 2, ..Verdict::default() };
         assert_eq!(judged(&[0, 2], &[0, 1, 2, 3, 4]), lost);
     }
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_there_is_not_is_told() {
+    fn a_stream_that_there_is_not_is_reported() {
         assert!(!Reader::new(2).handle_record(2, 0));
     }
 }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_span_added_is_told() {
+    fn only_what_the_span_added_is_reported() {
         let mut answers = [(90, 0), (100, 40)].into_iter();
         let counts = move || {
             let (quick, slow) = answers.next().expect("asked at the beginning and at the end");

@@ -214,28 +214,29 @@ fn cautions(section: &Section<'_>) -> Vec<String> {
             None => row.rounds.name.clone(),
         };
         let all = row.rounds.runs.len();
-        let mut tell = |words: &str, holds: &dyn Fn(&Run) -> bool| {
+        let mut report = |words: &str, holds: &dyn Fn(&Run) -> bool| {
             let rounds = row.rounds.runs.iter().filter(|run| holds(run)).count();
             if rounds > 0 {
                 let which = if all == 1 { String::new() } else { format!(" ({rounds} of {all} rounds)") };
                 cautions.push(format!("{name}: {words}{which}."));
             }
         };
-        tell("the records found are not those that were acknowledged; see the last columns below", &|run| {
-            run.integrity.as_ref().is_some_and(|integrity| !integrity.holds())
-        });
-        tell("a reader waited in vain for records that were acknowledged", &|run| {
+        report(
+            "the records found are not those that were acknowledged; see the last columns below",
+            &|run| run.integrity.as_ref().is_some_and(|integrity| !integrity.holds()),
+        );
+        report("a reader waited in vain for records that were acknowledged", &|run| {
             run.integrity.as_ref().is_some_and(|integrity| integrity.withheld_records > 0)
         });
-        tell("requests were refused or had no answer", &|run| {
+        report("requests were refused or had no answer", &|run| {
             run.requests.refused + run.requests.unanswered > 0
         });
-        tell("it did not keep up with the schedule", &|run| run.requests.unsent > 0);
-        tell("the load generator was late or always busy, so the figures are more its own", &|run| {
+        report("it did not keep up with the schedule", &|run| run.requests.unsent > 0);
+        report("the load generator was late or always busy, so the figures are more its own", &|run| {
             run.generator_bound
         });
-        tell("others took more than 12 % of a core meanwhile", &|run| run.stolen_cores > STOLEN_CORES_MAX);
-        tell("interrupted before its time", &|run| run.interrupted);
+        report("others took more than 12 % of a core meanwhile", &|run| run.stolen_cores > STOLEN_CORES_MAX);
+        report("interrupted before its time", &|run| run.interrupted);
         let notes = row.rounds.runs.iter().flat_map(|run| &run.notes);
         for note in notes {
             let note = format!("{name}: {note}");

@@ -98,7 +98,7 @@ fn durability_stands_beside_the_figures_and_in_the_lines() {
 }
 
 #[test]
-fn what_went_wrong_is_told_before_the_figures() {
+fn what_went_wrong_is_reported_before_the_figures() {
     assert!(!page_of(run()).contains("<ul class=\"cautions\">"));
     let mut wrong = run();
     wrong.integrity.as_mut().expect("it was looked at").lost_records = 3;

@@ -169,7 +169,7 @@ mod tests {
 
     /// Uses cargo itself as a program with known subcommands and flags.
     #[test]
-    fn what_a_program_does_not_have_is_told_with_its_line() {
+    fn what_a_program_does_not_have_is_reported_with_its_line() {
         let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
         let workspace = Workspace { target: root.join("target"), scratch: root.join("target"), root };
         let text = "`cargo doc --open`\n\n`cargo doc --opened -p=a`, `cargo documents`\n";

@@ -410,7 +410,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_for_offsets_that_no_leader_tells_is_sent_to_the_health_of_the_cluster() {
+    fn who_asks_for_offsets_that_no_leader_reports_is_sent_to_the_health_of_the_cluster() {
         let (topic, partition) = ("orders".to_owned(), PartitionIndex(3));
         let request = Request::ListOffsets { topic, partition, timestamp: TimestampMs(0) };
         let part = ListedOffset { error: ErrorCode::NotLeader.number(), ..ListedOffset::default() };

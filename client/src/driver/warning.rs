@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_without_a_log_is_told_from_one_that_has_one() {
+    fn a_program_without_a_log_is_reported_from_one_that_has_one() {
         assert!(!has_subscriber());
         tracing::subscriber::with_default(tracing_subscriber::fmt().finish(), || assert!(has_subscriber()));
     }

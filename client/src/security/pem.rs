@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_or_key_is_told_by_what_it_is() {
+    fn what_is_no_certificate_or_key_is_reported_by_what_it_is() {
         const KEY: &str = "-----BEGIN PRIVATE KEY-----\nAAEC\n-----END PRIVATE KEY-----\n";
         let of_certificates = |bytes: &[u8]| certificates("a", bytes).unwrap_err().to_string();
         for (bytes, needle) in [

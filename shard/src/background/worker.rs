@@ -126,7 +126,7 @@ impl Outbox {
         self.doorbell.ring();
     }
 
-    fn tell(&mut self, inspected: Inspected) {
+    fn report(&mut self, inspected: Inspected) {
         self.inspected.push(inspected).expect("there is room for one of each kind");
         self.doorbell.ring();
     }
@@ -163,7 +163,7 @@ async fn serve<E: Executor>(
             executor.spawn(work, async move {
                 let inspected = jobs::inspect(request, &orders, &config, &waiting).await;
                 under_way.set(under_way.get() - 1);
-                outbox.borrow_mut().tell(inspected);
+                outbox.borrow_mut().report(inspected);
             });
         }
         if under_way.get() == 0 {

@@ -27,12 +27,12 @@ impl PendingSenders {
     }
 
     /// Clears the bits, and calls the closure for each sender that has signalled since the last call.
-    pub(super) fn take(&self, mut tell: impl FnMut(usize)) {
+    pub(super) fn take(&self, mut report: impl FnMut(usize)) {
         for (index, Word(word)) in self.0.iter().enumerate() {
             let mut bits =
                 if word.load(Ordering::Relaxed) == 0 { 0 } else { word.swap(0, Ordering::Acquire) };
             while bits != 0 {
-                tell(index * BITS + bits.trailing_zeros() as usize);
+                report(index * BITS + bits.trailing_zeros() as usize);
                 bits &= bits - 1;
             }
         }

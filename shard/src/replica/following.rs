@@ -167,7 +167,7 @@ impl Replicas {
             && let Role::Follower(following) = &mut replica.role
         {
             (following.round, following.proven) = (restart.round.max(following.round), position);
-            (following.told, following.committed) = (Position::default(), None);
+            (following.reported, following.committed) = (Position::default(), None);
         }
         self.acknowledge(id, true, store);
     }
@@ -188,8 +188,8 @@ impl Replicas {
         let Role::Follower(following) = &mut replica.role else { return };
         let Some(leader) = following.leader else { return };
         let durable = partition.durable().min(following.proven);
-        if durable > following.told || is_requested && durable == following.proven {
-            following.told = durable;
+        if durable > following.reported || is_requested && durable == following.proven {
+            following.reported = durable;
             let body = Body::Appended { round: following.round, answer: Answer::Durable(durable) };
             let message = Message { partition: id, epoch: replica.epoch, from: replica.me, body };
             self.outbox.send(leader.node, message);

@@ -90,16 +90,16 @@ fn known_lag_of_a_catching_up_replica_shrinks() {
     let replica = replicas.local_replicas.get_mut(&ID).unwrap();
     replica.epoch = newer;
     replica.role = Role::Leader(LeaderState::new([other].into_iter(), Position::default(), Mono(1)));
-    let told = |replicas: &Replicas, store: &Store| {
+    let reported = |replicas: &Replicas, store: &Store| {
         let local_replicas = replicas.copies_of(store.partition(ID).unwrap());
         let replica = local_replicas.iter().find(|replica| replica.node == other.node).unwrap();
         (replica.lag, replica.lacks)
     };
-    assert_eq!(told(&replicas, &store), (None, None), "it has not answered");
+    assert_eq!(reported(&replicas, &store), (None, None), "it has not answered");
     let has = |offset| Answer::Durable(Position { epoch: LeaderEpoch(1), offset: Offset(offset) });
     for (response, lacks) in [(Answer::Lacks(Position::default()), 9), (has(4), 5), (has(8), 1)] {
         replicas.handle_response(Mono(1), (ID, newer, other), 0, response, &mut store);
-        assert_eq!(told(&replicas, &store), (None, Some(lacks)), "{response:?}");
+        assert_eq!(reported(&replicas, &store), (None, Some(lacks)), "{response:?}");
     }
 }
 

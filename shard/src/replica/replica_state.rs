@@ -78,7 +78,7 @@ pub(super) struct FollowerState {
     /// The position up to which both logs are known to match.
     pub(super) proven: Position,
     /// The durable position last reported to the leader.
-    pub(super) told: Position,
+    pub(super) reported: Position,
     /// The leader's newest round.
     pub(super) round: u32,
     /// The commit offset that the leader last reported.

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_told_and_the_next_is_computed() {
+    fn a_panic_is_reported_and_the_next_is_computed() {
         let mut computations = computations();
         let bug = Computation::new(|| -> u64 { panic!("a bug, as the test wants it") });
         computations.start(ComputationToken::Other(1), bug).expect("none is under way");

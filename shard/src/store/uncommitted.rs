@@ -194,7 +194,7 @@ mod tests {
     const BYTES_MAX: usize = 1_000;
 
     #[test]
-    fn whoever_waits_is_told_when_the_batch_is_committed_and_not_before() {
+    fn whoever_waits_is_reported_when_the_batch_is_committed_and_not_before() {
         let mut uncommitted = Uncommitted::default();
         uncommitted.push(Offset(0), Offset(2), 100, Some(Ticket(1)));
         uncommitted.push(Offset(4), Offset(5), 100, None);

@@ -85,22 +85,22 @@ impl From<&Problem> for DialError {
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     logged_at: Option<Mono>,
-    untold: u64,
+    unreported: u64,
 }
 
 impl Failures {
     /// Logs a failed handshake with a client or node that uses TLS.
-    pub(super) fn tell(&mut self, now: Mono, ends: Option<Ends>, problem: &Problem) {
+    pub(super) fn report(&mut self, now: Mono, ends: Option<Ends>, problem: &Problem) {
         // The address of another node is not known here; that node logs the failure itself.
         let other = ends.map_or_else(|| "another node".to_owned(), |ends| ends.remote.ip().to_string());
         // A peer that disconnects in mid-handshake was usually stopped, or has connected elsewhere.
         let is_common = matches!(problem, Problem::Gone);
         if is_common || self.logged_at.is_some_and(|logged_at| now.since(logged_at) < REPEAT_EVERY) {
-            self.untold += u64::from(!is_common);
+            self.unreported += u64::from(!is_common);
             return tracing::debug!("a TLS handshake with {other} failed: {problem}");
         }
         self.logged_at = Some(now);
-        let untold = core::mem::take(&mut self.untold);
-        tracing::warn!(untold, "a TLS handshake with {other} failed: {problem}");
+        let unreported = core::mem::take(&mut self.unreported);
+        tracing::warn!(unreported, "a TLS handshake with {other} failed: {problem}");
     }
 }

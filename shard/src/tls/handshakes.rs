@@ -66,7 +66,7 @@ impl<H: Host> TlsHost<H> {
         let dialled = self.dials.remove(&token).filter(|dial| !dial.is_plain);
         let Some((dial, nodes)) = dialled.zip(self.config.nodes.as_ref()) else {
             let event = Event::Connected { dial: token, connection: id, encryption: None };
-            return self.tell(now, event, effects);
+            return self.report(now, event, effects);
         };
         let start = Start::Dialling(Arc::clone(&nodes.client), server_name(&dial.address));
         let until = dial.until;
@@ -100,7 +100,7 @@ impl<H: Host> TlsHost<H> {
             Direction::Accepted(listener, ends) if is_first && first != HANDSHAKE => {
                 self.end_handshake_phase(id, Entry::Plain(Inbox::of(arrived)));
                 let event = Event::Accepted { connection: id, listener, ends, encryption: None };
-                self.tell(now, event, effects);
+                self.report(now, event, effects);
             }
             _ if arriving.received_bytes > TLS_HANDSHAKE_BYTES_MAX => {
                 self.abort_handshake(now, id, &Problem::TooLarge, effects);
@@ -177,7 +177,7 @@ impl<H: Host> TlsHost<H> {
                         Event::Connected { dial, connection: id, encryption }
                     }
                 };
-                self.tell(now, event, effects);
+                self.report(now, event, effects);
             }
             Err(error) => {
                 // The pending bytes include the alert, which is sent unless another send is in flight.
@@ -241,7 +241,7 @@ impl<H: Host> TlsHost<H> {
                     counters.failed.fetch_add(1, Ordering::Relaxed);
                 }
                 if speaks_tls {
-                    self.failures.tell(now.mono, ends, problem);
+                    self.failures.report(now.mono, ends, problem);
                 }
                 CloseNotice::Silent
             }
@@ -298,15 +298,19 @@ impl<H: Host> TlsHost<H> {
     ) {
         match notice {
             CloseNotice::Silent => {}
-            CloseNotice::Closed(unsent) => self.tell(now, Event::Closed { connection: id, unsent }, effects),
+            CloseNotice::Closed(unsent) => {
+                self.report(now, Event::Closed { connection: id, unsent }, effects)
+            }
             CloseNotice::Redial(dial, Dial { address, until, .. }) if until > now.mono => {
                 self.dials.insert(dial, Dial { address: address.clone(), until, is_plain: true });
                 effects.push(Effect::Connect { dial, address, within: until.since(now.mono) });
             }
             CloseNotice::Redial(dial, _) => {
-                self.tell(now, Event::ConnectFailed { dial, error: DialError::TimedOut }, effects);
+                self.report(now, Event::ConnectFailed { dial, error: DialError::TimedOut }, effects);
             }
-            CloseNotice::Failed(dial, error) => self.tell(now, Event::ConnectFailed { dial, error }, effects),
+            CloseNotice::Failed(dial, error) => {
+                self.report(now, Event::ConnectFailed { dial, error }, effects)
+            }
         }
     }
 }

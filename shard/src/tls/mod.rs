@@ -189,7 +189,7 @@ impl<H: Host> TlsHost<H> {
 
     /// Makes this host report its memory usage to `memory`.
     #[must_use]
-    pub fn telling(self, memory: Arc<TlsMemory>) -> Self {
+    pub fn reporting(self, memory: Arc<TlsMemory>) -> Self {
         Self { memory, ..self }
     }
 
@@ -214,7 +214,7 @@ impl<H: Host> TlsHost<H> {
     }
 
     /// Passes an event to the inner host and translates its effects.
-    fn tell(&mut self, now: Now, event: Event<'_, H::Mail>, effects: &mut Effects<H::Mail>) {
+    fn report(&mut self, now: Now, event: Event<'_, H::Mail>, effects: &mut Effects<H::Mail>) {
         let before = effects.len();
         self.inner.handle(now, event, effects);
         self.translate(now, before, effects);
@@ -238,7 +238,7 @@ impl<H: Host> TlsHost<H> {
                     // In TLS 1.3 the server checks the client's certificate only after the client has finished its handshake.
                     if session.has_dialled() && matches!(error, Error::AlertReceived(_)) {
                         self.config.counters.failed.fetch_add(1, Ordering::Relaxed);
-                        self.failures.tell(now.mono, None, &Problem::Rejected(error.clone()));
+                        self.failures.report(now.mono, None, &Problem::Rejected(error.clone()));
                     }
                     self.fail(id, &error, effects);
                 }
@@ -272,11 +272,11 @@ impl<H: Host> TlsHost<H> {
         effects: &mut Effects<H::Mail>,
     ) {
         match self.table.get_mut(id) {
-            Some(Entry::Plain(_)) => self.tell(now, Event::Sent { connection: id, segments }, effects),
+            Some(Entry::Plain(_)) => self.report(now, Event::Sent { connection: id, segments }, effects),
             Some(Entry::Arriving(arriving)) => effects.extend(arriving.handle_sent(id)),
             Some(Entry::Open(session)) => {
                 if let Some(segments) = session.handle_sent() {
-                    self.tell(now, Event::Sent { connection: id, segments }, effects);
+                    self.report(now, Event::Sent { connection: id, segments }, effects);
                 }
                 self.send_next(id, effects);
             }
@@ -333,14 +333,14 @@ impl<H: Host> Host for TlsHost<H> {
         match event {
             Event::Accepted { connection, listener, ends, encryption } => match self.config.of(listener) {
                 Some(config) => self.handle_accepted(now, connection, listener, ends, config, effects),
-                None => self.tell(now, Event::Accepted { connection, listener, ends, encryption }, effects),
+                None => self.report(now, Event::Accepted { connection, listener, ends, encryption }, effects),
             },
             Event::Connected { dial, connection, .. } => {
                 self.handle_connected(now, dial, connection, effects);
             }
             Event::ConnectFailed { dial, .. } => {
                 self.dials.remove(&dial);
-                self.tell(now, event, effects);
+                self.report(now, event, effects);
             }
             Event::Computed { token: ComputationToken::Handshake(id), result } => {
                 self.handle_computed(now, id, result, effects);
@@ -354,7 +354,7 @@ impl<H: Host> Host for TlsHost<H> {
             Event::Closed { connection, unsent } if self.table.has(connection) => {
                 self.handle_closed(now, connection, unsent, effects);
             }
-            event => self.tell(now, event, effects),
+            event => self.report(now, event, effects),
         }
     }
 

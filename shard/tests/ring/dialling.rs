@@ -17,7 +17,7 @@ type Outcome = (DialToken, Result<Vec<u8>, DialError>);
 
 /// Dials `address`, sends a hello, and reports the response.
 fn dial(address: String, within: Duration) -> (Running, Receiver<Outcome>) {
-    let (tell, reported) = mpsc::channel();
+    let (report, reported) = mpsc::channel();
     let mut dialled = DialToken(0);
     let host = Reacting::with(move |event: Event<'_, ()>, effects: &mut Effects<()>| match event {
         // Each incoming connection triggers one dial.
@@ -30,9 +30,9 @@ fn dial(address: String, within: Duration) -> (Running, Receiver<Outcome>) {
             effects.push(Effect::Receive { connection, into: None });
             effects.push(Effect::Send { connection, segments: vec![Bytes::from_static(b"hello")] });
         }
-        Event::ConnectFailed { dial, error } => tell.send((dial, Err(error))).expect("listens"),
+        Event::ConnectFailed { dial, error } => report.send((dial, Err(error))).expect("listens"),
         Event::Received { connection, data: Received::Lent(bytes) } => {
-            tell.send((dialled, Ok(bytes.to_vec()))).expect("listens");
+            report.send((dialled, Ok(bytes.to_vec()))).expect("listens");
             effects.push(Effect::Close { connection });
         }
         Event::Sent { .. } | Event::Closed { .. } => {}

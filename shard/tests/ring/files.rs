@@ -26,7 +26,7 @@ struct Batches {
     waiting: std::vec::IntoIter<Vec<FileOperation>>,
     under_way: usize,
     outcomes: BTreeMap<FileToken, Outcome>,
-    tell: mpsc::Sender<Vec<Outcome>>,
+    report: mpsc::Sender<Vec<Outcome>>,
     /// Whether to stop right after starting the last batch.
     stop_early: bool,
 }
@@ -35,7 +35,7 @@ impl Batches {
     fn go_on(&mut self, effects: &mut Effects<()>) {
         let Some(batch) = self.waiting.next() else {
             let outcomes = std::mem::take(&mut self.outcomes);
-            self.tell.send(outcomes.into_values().collect()).expect("listens");
+            self.report.send(outcomes.into_values().collect()).expect("listens");
             return;
         };
         for operation in batch {
@@ -79,12 +79,12 @@ fn start(
     batches: Vec<Vec<FileOperation>>,
     direct_io: bool,
 ) -> (Running, mpsc::Receiver<Vec<Outcome>>) {
-    let (tell, reported) = mpsc::channel();
+    let (report, reported) = mpsc::channel();
     let host = Batches {
         waiting: batches.into_iter(),
         under_way: 0,
         outcomes: BTreeMap::new(),
-        tell,
+        report,
         stop_early: false,
     };
     let running = Running::start_in(directory, host, |config| config.direct_io &= direct_io);
@@ -387,13 +387,13 @@ fn files_bypass_the_page_cache_where_the_filesystem_can() {
 
 #[test]
 fn a_loop_that_stops_waits_for_its_writes() {
-    let (tell, _told) = mpsc::channel();
+    let (report, _reported) = mpsc::channel();
     let writes = (0..16).map(|number| write(number * 16, 16, number as u8 + 1)).collect();
     let host = Batches {
         waiting: vec![vec![open("log", OpenMode::Create)], writes].into_iter(),
         under_way: 0,
         outcomes: BTreeMap::new(),
-        tell,
+        report,
         stop_early: true,
     };
     let running = Running::start(host, |_| ());

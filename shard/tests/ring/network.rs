@@ -284,7 +284,7 @@ enum Flood {
 const FLOOD_SEGMENTS: usize = 64;
 
 /// Sends 64 MiB to each client with a receive pending, and closes immediately if `close` is set.
-fn flood(tell: mpsc::Sender<Flood>, close: bool) -> impl FnMut(Event<'_, ()>, &mut Effects<()>) {
+fn flood(report: mpsc::Sender<Flood>, close: bool) -> impl FnMut(Event<'_, ()>, &mut Effects<()>) {
     let segment = Bytes::from(pattern(1 << 20, 9));
     move |event, effects| match event {
         Event::Accepted { connection, .. } => {
@@ -295,9 +295,9 @@ fn flood(tell: mpsc::Sender<Flood>, close: bool) -> impl FnMut(Event<'_, ()>, &m
             }
         }
         Event::Received { connection, .. } => effects.push(Effect::Close { connection }),
-        Event::Sent { segments, .. } => tell.send(Flood::Sent(segments.len())).expect("listens"),
+        Event::Sent { segments, .. } => report.send(Flood::Sent(segments.len())).expect("listens"),
         Event::Closed { unsent, .. } => {
-            tell.send(Flood::Closed { unsent: unsent.len() }).expect("listens");
+            report.send(Flood::Closed { unsent: unsent.len() }).expect("listens");
         }
         Event::Connected { .. }
         | Event::ConnectFailed { .. }
@@ -314,8 +314,8 @@ fn flood(tell: mpsc::Sender<Flood>, close: bool) -> impl FnMut(Event<'_, ()>, &m
 
 #[test]
 fn send_completes_only_when_a_slow_peer_can_take_all_of_it() {
-    let (tell, reported) = mpsc::channel();
-    let running = Running::start(Reacting::with(flood(tell, false)), |_| ());
+    let (report, reported) = mpsc::channel();
+    let running = Running::start(Reacting::with(flood(report, false)), |_| ());
     let mut stream = running.connect();
     assert!(reported.recv_timeout(WHILE).is_err(), "64 MiB do not fit into a socket");
     let mut left = FLOOD_SEGMENTS << 20;
@@ -333,8 +333,8 @@ fn send_completes_only_when_a_slow_peer_can_take_all_of_it() {
 
 #[test]
 fn a_reset_during_a_send_gives_the_segments_back() {
-    let (tell, reported) = mpsc::channel();
-    let running = Running::start(Reacting::with(flood(tell, false)), |_| ());
+    let (report, reported) = mpsc::channel();
+    let running = Running::start(Reacting::with(flood(report, false)), |_| ());
     let stream = running.connect();
     thread::sleep(Duration::from_millis(50));
     // Closing with unread bytes causes a reset.
@@ -346,8 +346,8 @@ fn a_reset_during_a_send_gives_the_segments_back() {
 
 #[test]
 fn a_closing_connection_sends_what_it_was_given_before() {
-    let (tell, reported) = mpsc::channel();
-    let running = Running::start(Reacting::with(flood(tell, true)), |config| config.linger = 3 * TIMEOUT);
+    let (report, reported) = mpsc::channel();
+    let running = Running::start(Reacting::with(flood(report, true)), |config| config.linger = 3 * TIMEOUT);
     let mut stream = running.connect();
     let mut all = Vec::new();
     stream.read_to_end(&mut all).expect("closed in order");
@@ -359,9 +359,10 @@ fn a_closing_connection_sends_what_it_was_given_before() {
 
 #[test]
 fn closing_connection_is_aborted_when_its_peer_does_not_read() {
-    let (tell, reported) = mpsc::channel();
-    let running =
-        Running::start(Reacting::with(flood(tell, true)), |config| config.linger = Duration::from_millis(50));
+    let (report, reported) = mpsc::channel();
+    let running = Running::start(Reacting::with(flood(report, true)), |config| {
+        config.linger = Duration::from_millis(50)
+    });
     let stream = running.connect();
     assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: FLOOD_SEGMENTS }));
     drop(stream);
@@ -370,8 +371,8 @@ fn closing_connection_is_aborted_when_its_peer_does_not_read() {
 
 #[test]
 fn a_loop_stops_although_a_peer_does_not_read() {
-    let (tell, reported) = mpsc::channel();
-    let running = Running::start(Reacting::with(flood(tell, false)), |config| {
+    let (report, reported) = mpsc::channel();
+    let running = Running::start(Reacting::with(flood(report, false)), |config| {
         config.linger = Duration::from_millis(50);
     });
     let stream = running.connect();
@@ -417,7 +418,7 @@ fn a_loop_that_takes_no_new_connections_serves_those_it_has() {
 
 #[test]
 fn buffers_given_to_a_connection_that_failed_meanwhile_are_returned() {
-    let (tell, reported) = mpsc::channel();
+    let (report, reported) = mpsc::channel();
     let (go_on, wait) = mpsc::channel();
     let mut victim = None;
     let host = Reacting::with(move |event: Event<'_, ()>, effects: &mut Effects<()>| match event {
@@ -433,7 +434,7 @@ fn buffers_given_to_a_connection_that_failed_meanwhile_are_returned() {
             effects.push(Effect::Send { connection, segments: vec![Bytes::from_static(b"late")] });
         }
         Event::Closed { connection, unsent } if Some(connection) == victim => {
-            tell.send(unsent.len()).expect("listens");
+            report.send(unsent.len()).expect("listens");
         }
         _ => panic!("not asked for: {event:?}"),
     });
@@ -477,7 +478,7 @@ fn a_host_that_panics_takes_only_its_own_loop_down() {
 #[test]
 fn effects_on_a_connection_that_ends_in_the_same_iteration_as_another_are_dropped() {
     let ((accepted, are_accepted), (reset, are_reset)) = (mpsc::channel(), mpsc::channel());
-    let (tell, reported) = mpsc::channel();
+    let (report, reported) = mpsc::channel();
     let mut open = Vec::new();
     let host = Reacting::with(move |event, effects| match event {
         Event::Accepted { connection, .. } => {
@@ -497,7 +498,7 @@ fn effects_on_a_connection_that_ends_in_the_same_iteration_as_another_are_droppe
                 });
                 effects.push(Effect::Close { connection });
             }
-            tell.send(unsent.len()).expect("listens");
+            report.send(unsent.len()).expect("listens");
         }
         _ => {}
     });

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn other_shards_are_told_each_use_once() {
+    fn other_shards_are_reported_each_use_once() {
         let (mut here, mut there, ann) = (Meters::default(), Meters::default(), account("user", "ann", "a"));
         for now in [Mono(0), Mono(0), Mono(0), Mono(0) + REPORT_INTERVAL] {
             here.charge(now, ann, 1_000);

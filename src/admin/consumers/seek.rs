@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_moves_a_group_where_nobody_leads_is_told_why_it_fails_and_where_to_look() {
+    fn who_moves_a_group_where_nobody_leads_is_reported_why_it_fails_and_where_to_look() {
         let error = without_ends("orders", PartitionIndex(3));
         assert_eq!(error.code(), ErrorCode::NotLeader);
         let reported = error.to_string();

@@ -107,12 +107,12 @@ const CERTIFICATE_DAYS: u64 = 14;
 
 /// Returns the problem with the node's certificate, if any. The first shard reports its status.
 fn certificate_problem(stats: &StatsResponse) -> Option<String> {
-    let told = |name: &str| {
+    let reported = |name: &str| {
         let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
         counters.find(|counter| counter.name == name).map(|counter| counter.value)
     };
-    let days = told("certificate_days_left");
-    let is_refused = told("certificate_renewal_refused").is_some_and(|refused| refused > 0);
+    let days = reported("certificate_days_left");
+    let is_refused = reported("certificate_renewal_refused").is_some_and(|refused| refused > 0);
     let end = match days.filter(|&days| days <= CERTIFICATE_DAYS) {
         // Every client rejects an expired certificate.
         Some(0) => Some("the certificate ends within a day, or has ended".to_owned()),
@@ -145,11 +145,11 @@ fn missing_hosts(stats: &StatsResponse) -> impl Iterator<Item = String> {
 /// `is_among_others` that there are several nodes.
 fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> Vec<String> {
     let shard = stats.shard;
-    let told =
+    let reported =
         |name: &str| stats.counters.iter().find(|counter| counter.name == name).map(|counter| counter.value);
-    let count = |name: &str| told(name).unwrap_or(0);
+    let count = |name: &str| reported(name).unwrap_or(0);
     // Version 0.1.0 reports only how often damage was found.
-    let corrupt = told("segments_corrupt").unwrap_or_else(|| count("segments_damaged_total"));
+    let corrupt = reported("segments_corrupt").unwrap_or_else(|| count("segments_damaged_total"));
     let (damaged, unserved) = (count("partitions_damaged"), count("segments_unserved"));
     let behind: Vec<_> = stats.counters.iter().filter_map(decode_lag_counter).collect();
     let all = [
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn one_thing_is_told_in_the_singular() {
+    fn one_thing_is_reported_in_the_singular() {
         let one = ["partitions_held_by_clock", "partitions_damaged", "segments_corrupt", "segments_unserved"];
         let found = HealthDocument::new(&stats(&one.map(|name| (name, 1))), None).problems;
         for (problem, message) in found.iter().zip([

@@ -97,8 +97,9 @@ mod tests {
 
     #[test]
     fn advertised_address_is_a_host_with_an_optional_port() {
-        let told = |text: &str| parse_advertised(text).unwrap().map(|(host, port)| (host, port.unwrap_or(0)));
-        assert_eq!(told(""), None);
+        let reported =
+            |text: &str| parse_advertised(text).unwrap().map(|(host, port)| (host, port.unwrap_or(0)));
+        assert_eq!(reported(""), None);
         for (text, host, port) in [
             ("broker-1", "broker-1", 0),
             ("broker-1:9092", "broker-1", 9092),
@@ -106,7 +107,7 @@ mod tests {
             ("[::1]:5", "::1", 5),
             ("10.0.0.1:5", "10.0.0.1", 5),
         ] {
-            assert_eq!(told(text), Some((host.to_owned(), port)), "{text}");
+            assert_eq!(reported(text), Some((host.to_owned(), port)), "{text}");
         }
         for text in [":5", "broker-1:", "broker-1:0", "broker 1", "broker-1:99999", "kafka://a"] {
             assert!(parse_advertised(text).is_err(), "{text}");

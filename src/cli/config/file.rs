@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_configuration_is_told_with_its_line() {
+    fn what_is_no_configuration_is_reported_with_its_line() {
         let said = |text: &str| format!("{:?}", parse(text).unwrap_err());
         assert!(said("[node]\nid 3\n").contains("r.toml: line 2: "), "{}", said("[node]\nid 3\n"));
         assert!(said("id = 3\n").contains("id stands outside of any section"));

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_exist_or_cannot_be_is_told_with_who_said_it() {
+    fn what_does_not_exist_or_cannot_be_is_reported_with_who_said_it() {
         let failure = |code: &str, words: &str, hint: &str| Failure::failed(code, words).hint(hint);
         let unknown = resolve(&[], &[], "[storage]\nlogsize = 1\n").map(drop);
         let words = "storage.logsize in r.toml: there is no such setting";

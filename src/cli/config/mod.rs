@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn origins_are_told_for_every_setting() {
+    fn origins_are_reported_for_every_setting() {
         let table = origins(&values("[node]\nid = 4\n"));
         assert_eq!(table.lines().count(), 1 + keys::KEYS.len());
         let line = table.lines().find(|line| line.starts_with("node.id ")).unwrap();

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_node_is_told() {
+    fn what_is_no_node_is_reported() {
         for entry in
             ["2", "broker:1", "x@broker", "2@", "2@:1", "2@broker:x", "2@a b", "2@::1", "2@broker:0", "2@[x]"]
         {

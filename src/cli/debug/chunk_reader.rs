@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn zeroes_are_told_from_zeroes_with_something_behind_them() {
+    fn zeroes_are_reported_from_zeroes_with_something_behind_them() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         let mut written = vec![0; 2 * CHUNK_BYTES];

@@ -274,7 +274,7 @@ mod tests {
         root
     }
 
-    fn told(root: &Path, format: Format) -> (Vec<String>, Summary) {
+    fn reported(root: &Path, format: Format) -> (Vec<String>, Summary) {
         let mut directory = lock(root).unwrap();
         let mut out = Vec::new();
         let progress = RefCell::new(Progress::new(false));
@@ -285,10 +285,10 @@ mod tests {
     #[test]
     fn the_last_line_is_the_summary() {
         let root = started();
-        let (lines, summary) = told(root.path(), Format::Json);
+        let (lines, summary) = reported(root.path(), Format::Json);
         assert_eq!((lines.len(), summary.damages), (1, 0));
         assert!(lines[0].starts_with("{\"type\":\"summary\",\"sound\":true,\"topics\":0,"), "{}", lines[0]);
-        let (lines, _) = told(root.path(), Format::Text);
+        let (lines, _) = reported(root.path(), Format::Text);
         assert_eq!(lines.last().map(String::as_str), Some("all is sound"));
     }
 
@@ -299,12 +299,12 @@ mod tests {
         let mut bytes = fs::read(&path).unwrap();
         bytes[4096 + 30] ^= 4;
         fs::write(&path, bytes).unwrap();
-        let (lines, summary) = told(root.path(), Format::Json);
+        let (lines, summary) = reported(root.path(), Format::Json);
         assert_eq!((lines.len(), summary.damages), (2, 1));
         let expected = "{\"type\":\"finding\",\"kind\":\"copy_damaged\",\"is_damage\":true,\"file\":\"superblock\",\
                         \"position_bytes\":4096,\"topic\":null,\"topic_id\":null,\"partition\":null,\"meaning\":\"";
         assert!(lines[0].starts_with(expected), "{}", lines[0]);
-        let (lines, _) = told(root.path(), Format::Text);
+        let (lines, _) = reported(root.path(), Format::Text);
         assert!(lines[0].starts_with("DAMAGE: superblock at byte 4096: one of"), "{}", lines[0]);
         let failure = run(&VerifyArguments { directory: root.path().to_owned() }, Format::Json).unwrap_err();
         assert!(format!("{failure:?}").contains("is damaged in 1 place\""), "{failure:?}");

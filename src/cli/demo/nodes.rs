@@ -286,12 +286,12 @@ mod tests {
         let demo = root.path().join("demo");
         let held = lock(&demo).unwrap();
         fs::create_dir(demo.join("node-1")).unwrap();
-        let told = |refused: Result<File, Failure>| format!("{:?}", refused.unwrap_err());
-        assert!(told(lock(&demo)).contains("another demo runs in"));
+        let reported = |refused: Result<File, Failure>| format!("{:?}", refused.unwrap_err());
+        assert!(reported(lock(&demo)).contains("another demo runs in"));
         // Closing is not enough: a child that another test is starting may have inherited the descriptor.
         held.unlock().unwrap();
         lock(&demo).unwrap().unlock().unwrap();
         fs::write(demo.join("thesis.txt"), "").unwrap();
-        assert!(told(lock(&demo)).contains("holds thesis.txt"));
+        assert!(reported(lock(&demo)).contains("holds thesis.txt"));
     }
 }

@@ -147,15 +147,15 @@ fn write(arguments: &CertificatesArguments, now: UnixSeconds) -> Result<Certific
     let root = CertificatePair::of(arguments, "ca");
     let (authority, is_new) = authority(&root, now)?;
     let mut files = Vec::new();
-    let mut tell = |pair: &CertificatePair, is_new, what| {
+    let mut report = |pair: &CertificatePair, is_new, what| {
         let about = pair.read()?.expect("it was written, or read before");
         files.extend(pair.documents(&about, is_new, what));
         Ok::<_, Failure>(())
     };
-    tell(&root, is_new, ["clients, which trust it", "nobody but this command: keep it away from brokers"])?;
+    report(&root, is_new, ["clients, which trust it", "nobody but this command: keep it away from brokers"])?;
 
     broker.write(&authority.issue(&Holder::Node { hosts, node: *node }, now, *days))?;
-    tell(&broker, true, ["the broker", "the broker"])?;
+    report(&broker, true, ["the broker", "the broker"])?;
 
     let client = CertificatePair::of(arguments, "client");
     let lasts = |about: &Certificate| about.valid_until.days_from(now) >= CLIENT_DAYS_MIN;
@@ -163,7 +163,7 @@ fn write(arguments: &CertificatesArguments, now: UnixSeconds) -> Result<Certific
     if !is_kept {
         client.write(&authority.issue(&Holder::Client { name: "client".to_owned() }, now, *days))?;
     }
-    tell(&client, !is_kept, ["a client, where the broker asks for one", "that client"])?;
+    report(&client, !is_kept, ["a client, where the broker asks for one", "that client"])?;
     Ok(CertificatesDocument { files })
 }
 
@@ -332,10 +332,10 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let out = directory.path();
         generate(out, &[], NOW).expect("files");
-        let told = |now| format!("{:?}", generate(out, &[], now).expect_err("no authority"));
-        assert!(told(UnixSeconds(NOW.0 + 3651 * DAY)).contains("the authority has expired on"));
+        let reported = |now| format!("{:?}", generate(out, &[], now).expect_err("no authority"));
+        assert!(reported(UnixSeconds(NOW.0 + 3651 * DAY)).contains("the authority has expired on"));
         assert_eq!(about(out, "node.pem").valid_until.days_from(NOW), 365, "what it vouches for ends first");
         fs::remove_file(out.join("ca.key")).expect("a file");
-        assert!(told(NOW).contains("ca.key: it is missing"), "{}", told(NOW));
+        assert!(reported(NOW).contains("ca.key: it is missing"), "{}", reported(NOW));
     }
 }

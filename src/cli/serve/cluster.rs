@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_listens_where_it_is_told_or_where_the_others_look_for_it() {
+    fn a_node_listens_where_it_is_reported_or_where_the_others_look_for_it() {
         assert_eq!(rpc("", "").as_deref(), Some("127.0.0.1:33092"), "others may want to join");
         assert_eq!(rpc("off", ""), None);
         assert_eq!(rpc("", "1@127.0.0.1:5").as_deref(), Some("127.0.0.1:5"));
@@ -308,17 +308,17 @@ mod tests {
 
     #[test]
     fn who_listens_where_nobody_or_everybody_comes_is_warned() {
-        let told = |rpc: &str, peers: &str| warnings(&values(rpc, peers), NodeId(1)).unwrap();
-        assert_eq!(told("", ""), Vec::<String>::new());
-        assert_eq!(told("127.0.0.1:5", ""), Vec::<String>::new());
-        assert_eq!(told("", "2@127.0.0.1:5,3@localhost:6,4@[::1]:7").len(), 0);
-        assert!(told("", "2@broker-2")[0].ends_with("use --rpc 0.0.0.0:33092"));
-        assert!(told("", "2@broker-2")[1].ends_with("use --kafka 0.0.0.0:9092"));
-        assert!(told("0.0.0.0:5", "2@broker-2")[0].contains("may join, or impersonate another node"));
+        let reported = |rpc: &str, peers: &str| warnings(&values(rpc, peers), NodeId(1)).unwrap();
+        assert_eq!(reported("", ""), Vec::<String>::new());
+        assert_eq!(reported("127.0.0.1:5", ""), Vec::<String>::new());
+        assert_eq!(reported("", "2@127.0.0.1:5,3@localhost:6,4@[::1]:7").len(), 0);
+        assert!(reported("", "2@broker-2")[0].ends_with("use --rpc 0.0.0.0:33092"));
+        assert!(reported("", "2@broker-2")[1].ends_with("use --kafka 0.0.0.0:9092"));
+        assert!(reported("0.0.0.0:5", "2@broker-2")[0].contains("may join, or impersonate another node"));
     }
 
     #[test]
-    fn who_names_a_proxy_is_not_told_to_open_the_port_behind_it() {
+    fn who_names_a_proxy_is_not_reported_to_open_the_port_behind_it() {
         let flags = [("node.peers", "2@broker-2"), ("listen.advertise", "broker-1:9093")];
         let flags = flags.into_iter().map(|(name, text)| (name, text.to_owned())).collect();
         let reported =

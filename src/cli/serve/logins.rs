@@ -171,16 +171,19 @@ mod tests {
         };
         let (auth, rules) = (("listen.auth", "required"), ("listen.tls_user_rules", "RULE:.*/x/"));
         let authority = ("listen.tls_client_ca", "ca.pem");
-        let told = |flags: &[_]| user_rules(&values(flags)).map(drop);
+        let reported = |flags: &[_]| user_rules(&values(flags)).map(drop);
         let refused = |message: &str, hint: &str| Err(Failure::usage(message).hint(hint));
         let log_in = "add --auth optional or --auth required";
-        assert_eq!([told(&[]), told(&[auth, authority, rules])], [Ok(()), Ok(())]);
+        assert_eq!([reported(&[]), reported(&[auth, authority, rules])], [Ok(()), Ok(())]);
         assert_eq!(
-            told(&[authority, rules]),
+            reported(&[authority, rules]),
             refused("--tls-user-rules: nobody logs in to this broker", log_in)
         );
         let name_one = "name the authority of those with --tls-client-ca";
-        assert_eq!(told(&[auth, rules]), refused("--tls-user-rules: clients show no certificates", name_one));
+        assert_eq!(
+            reported(&[auth, rules]),
+            refused("--tls-user-rules: clients show no certificates", name_one)
+        );
 
         let hour = ("listen.login_lifetime", "1h");
         assert_eq!(lifetime(&values(&[auth, hour])), Ok(Some(Duration::from_secs(3600))));

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_may_not_write_is_told_who_may() {
+    fn whoever_may_not_write_is_reported_who_may() {
         let change = Change { path: "/sys/a".to_owned(), was: "0".to_owned(), now: "1".to_owned() };
         let refused =
             |kind: io::ErrorKind| check_no_failed_writes(&[(change.clone(), kind.into())], "written");

@@ -39,17 +39,17 @@ mod tests {
 
     #[test]
     fn what_may_be_meant_is_named_before_how_to_create_it() {
-        let told = |name: &str| no_topic(name, ["orders".to_owned(), "images".to_owned()].into_iter());
+        let reported = |name: &str| no_topic(name, ["orders".to_owned(), "images".to_owned()].into_iter());
         let failure =
             |name: &str| Failure::failed("unknown_topic_or_partition", format!("there is no topic {name:?}"));
         assert_eq!(
-            told("order"),
+            reported("order"),
             failure("order").hint(
                 "did you mean \"orders\"? A new one is made with: ringmain topic create order --partitions N"
             )
         );
         assert_eq!(
-            told("weather"),
+            reported("weather"),
             failure("weather").hint("create it with: ringmain topic create weather --partitions N")
         );
     }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_looked_lately_is_told_what_is_new() {
+    fn who_has_looked_lately_is_reported_what_is_new() {
         let mut log = TopicLog::default();
         (0..=CHANGES_MAX).for_each(|number| log.note(&number.to_string()));
         let count = log.count();

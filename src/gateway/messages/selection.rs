@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_is_told_from_what_is_to_come() {
+    fn what_is_gone_is_reported_from_what_is_to_come() {
         let said = |next| {
             let checked = check("orders", PartitionIndex(5), Offset(next), Offset(3)..=Offset(9));
             checked.map_err(|problem| problem.text())

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lag_is_told_in_records_and_seconds_under_all_its_names() {
+    fn lag_is_reported_in_records_and_seconds_under_all_its_names() {
         let share = |partition, committed, end| Share {
             topic: "orders".to_owned(),
             partition: PartitionIndex(partition),

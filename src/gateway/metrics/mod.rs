@@ -137,7 +137,7 @@ async fn find_groups(
 }
 
 fn write_traffic(exposition: &mut Exposition, traffic: &Traffic) {
-    let traffic = traffic.tell();
+    let traffic = traffic.report();
     let name = "ringmain_http_request_duration_seconds";
     exposition.family(name, Kind::Histogram, "Duration of HTTP requests until the response began.");
     for (kind, times) in &traffic {

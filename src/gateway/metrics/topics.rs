@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_cluster_leaders_and_replicas_are_those_that_it_tells() {
+    fn in_a_cluster_leaders_and_replicas_are_those_that_it_reports() {
         let id = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
         let replication = Standing { leader: Some(NodeId(2)), replicas: 3, in_sync: 2 };
         let leaderless = Standing { leader: None, in_sync: 0, ..replication };
@@ -187,14 +187,17 @@ mod tests {
         let mut exposition = Exposition::default();
         write(&mut exposition, &[topic(1, 3)], &replicas, &BTreeMap::new(), 0);
         let text = exposition.finish();
-        let told = |name: &str, index: u32| {
+        let reported = |name: &str, index: u32| {
             let start = format!("kafka_topic_partition_{name}{{partition=\"{index}\",topic=\"topic-1\"}} ");
             text.lines().find_map(|line| line.strip_prefix(&start))
         };
-        assert_eq!((told("leader", 0), told("leader", 1), told("leader", 2)), (Some("2"), Some("-1"), None));
-        assert_eq!((told("replicas", 0), told("in_sync_replica", 0)), (Some("3"), Some("2")));
-        assert_eq!(told("under_replicated_partition", 0), Some("1"));
-        assert_eq!(told("leader_is_preferred", 0), None);
+        assert_eq!(
+            (reported("leader", 0), reported("leader", 1), reported("leader", 2)),
+            (Some("2"), Some("-1"), None)
+        );
+        assert_eq!((reported("replicas", 0), reported("in_sync_replica", 0)), (Some("3"), Some("2")));
+        assert_eq!(reported("under_replicated_partition", 0), Some("1"));
+        assert_eq!(reported("leader_is_preferred", 0), None);
     }
 
     #[test]

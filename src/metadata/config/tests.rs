@@ -198,26 +198,26 @@ fn each_setting_reaches_its_field() {
 
 #[test]
 fn deadline_for_removing_a_deleted_value_is_reported() {
-    let told = |configs: &[(&str, &str)]| {
+    let reported = |configs: &[(&str, &str)]| {
         let configs = configs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
         let settings = SettingsInForce::of(&configs);
         (settings.replaced_gone_within_ms(), settings.replaced())
     };
     let compact = ("cleanup.policy", "compact");
     let within = |ms, words: &str| (Some(ms), Some(format!("gone within {words}")));
-    assert_eq!(told(&[]), (None, None));
+    assert_eq!(reported(&[]), (None, None));
     let words = "gone once more than 50 % of a partition is new; max.compaction.lag.ms sets a time";
-    assert_eq!(told(&[compact]), (None, Some(words.to_owned())));
+    assert_eq!(reported(&[compact]), (None, Some(words.to_owned())));
     let day = ("max.compaction.lag.ms", "86400000");
-    assert_eq!(told(&[compact, day]), within(86_400_000, "1 day"));
-    assert_eq!(told(&[compact, day, ("segment.ms", "1000")]), within(86_400_000, "1 day"));
+    assert_eq!(reported(&[compact, day]), within(86_400_000, "1 day"));
+    assert_eq!(reported(&[compact, day, ("segment.ms", "1000")]), within(86_400_000, "1 day"));
     let young = ("min.compaction.lag.ms", "5400000");
-    assert_eq!(told(&[compact, day, young]), within(91_800_000, "1530 minutes"));
+    assert_eq!(reported(&[compact, day, young]), within(91_800_000, "1530 minutes"));
     let always = ("min.cleanable.dirty.ratio", "0");
-    assert_eq!(told(&[compact, always]), within(604_800_000, "7 days"));
-    assert_eq!(told(&[compact, always, day, ("segment.ms", "1500")]), within(1_500, "1500 milliseconds"));
+    assert_eq!(reported(&[compact, always]), within(604_800_000, "7 days"));
+    assert_eq!(reported(&[compact, always, day, ("segment.ms", "1500")]), within(1_500, "1500 milliseconds"));
     let both = ("cleanup.policy", "compact,delete");
-    assert_eq!(told(&[both]), within(2 * 604_800_000, "14 days"));
+    assert_eq!(reported(&[both]), within(2 * 604_800_000, "14 days"));
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl ShardHost {
             sharing.entry((place, host, port)).or_default().push(node);
         }
         let sharing = sharing.into_iter().filter(|(_, nodes)| nodes.len() > 1);
-        let told = sharing.map(|((_, host, port), mut nodes)| {
+        let reported = sharing.map(|((_, host, port), mut nodes)| {
             nodes.sort_unstable();
             let message = format!(
                 "{} send Kafka clients to the same address, {}, where only one of them answers; start each with an --advertise \
@@ -100,7 +100,7 @@ impl ShardHost {
             );
             (nodes[0], message)
         });
-        told.collect()
+        reported.collect()
     }
 
     /// Sends a newly connected peer the information that its clients need.
@@ -132,8 +132,8 @@ impl ShardHost {
 impl ShardState {
     /// Returns the native endpoints of the other nodes, whether or not they are reachable from here.
     pub fn native_endpoints(&self) -> Vec<NodeEndpoints> {
-        let told = self.cluster.iter().flat_map(|cluster| &cluster.announcements.native);
-        let endpoints = told.map(|(&node, ShardPorts { host, ports })| NodeEndpoints {
+        let reported = self.cluster.iter().flat_map(|cluster| &cluster.announcements.native);
+        let endpoints = reported.map(|(&node, ShardPorts { host, ports })| NodeEndpoints {
             node,
             host: host.clone(),
             ports: ports.clone(),
@@ -278,7 +278,7 @@ mod tests {
     }
 
     /// Returns the cluster problem reported when node 2 advertises the given address to Kafka clients.
-    fn told(host: &mut ShardHost, address: &str, port: u16) -> Option<String> {
+    fn reported(host: &mut ShardHost, address: &str, port: u16) -> Option<String> {
         host.state.cluster.as_mut().unwrap().note_kafka_address(
             NodeId(2),
             Listener::Kafka,
@@ -303,14 +303,14 @@ mod tests {
     #[test]
     fn nodes_that_send_kafka_clients_to_one_address_are_named() {
         let mut host = connected("127.0.0.1");
-        assert_eq!(told(&mut host, "127.0.0.1", 7312), None);
-        let message = told(&mut host, "127.0.0.1", 7311).unwrap();
+        assert_eq!(reported(&mut host, "127.0.0.1", 7312), None);
+        let message = reported(&mut host, "127.0.0.1", 7311).unwrap();
         assert!(
             message.starts_with("the nodes 1, 2 send Kafka clients to the same address, 127.0.0.1:7311, "),
             "{message}"
         );
         let nodes = host.describe_cluster().nodes;
         assert!(nodes.iter().all(|node| node.kafka_address == "127.0.0.1:7311"), "{nodes:?}");
-        assert_eq!(told(&mut connected("broker-2"), "127.0.0.1", 7311), None, "that is another host's");
+        assert_eq!(reported(&mut connected("broker-2"), "127.0.0.1", 7311), None, "that is another host's");
     }
 }

@@ -343,15 +343,15 @@ mod tests {
         hear(&mut node, 4, Position::default(), vec![begun, orders_entry()], Offset::ZERO);
         hear(&mut node, 4, Position { epoch: LeaderEpoch(4), offset: Offset(1) }, Vec::new(), Offset(1));
         node.shard_mut(0).kafka.data_dir = "/data".to_owned();
-        let told = |node: &TestNode| {
+        let reported = |node: &TestNode| {
             let problems = node.shard(0).describe_cluster().problems;
             let is_reported = problems.iter().any(|problem| problem.contains("`mv /data /data.old`"));
             (is_reported, [0, 1].map(|shard| node.shard(shard).catalog().by_name("orders").is_some()))
         };
-        assert_eq!(told(&node), (false, [true; 2]));
+        assert_eq!(reported(&node), (false, [true; 2]));
         node.shard_mut(1).note_older_copy();
         node.pass(HEARTBEAT_EVERY);
-        assert_eq!(told(&node), (true, [false; 2]));
+        assert_eq!(reported(&node), (true, [false; 2]));
     }
 
     #[test]

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_people_have_to_put_right_is_told() {
+    fn what_people_have_to_put_right_is_reported() {
         let FoundingDecision::Blocked(problem) =
             founding(1, &[(2, false, true), (3, false, true)]).verdict(false)
         else {

@@ -64,14 +64,14 @@ mod tests {
     use crate::host::testing::config;
 
     #[test]
-    fn producers_are_told_whose_disks_are_full() {
+    fn producers_are_reported_whose_disks_are_full() {
         let host = ShardHost::new(config(ShardId(0), 1));
-        let told = |host: &ShardHost| {
+        let reported = |host: &ShardHost| {
             let PartError { reason, message, .. } = host.state.disk_full_error();
             assert_eq!(reason, Reason::DiskFull);
             message.unwrap()
         };
-        assert_eq!(told(&host), "the disk is full: records are refused until there is room");
+        assert_eq!(reported(&host), "the disk is full: records are refused until there is room");
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut host = host.linked(Links::new(this, Vec::new()));
         let mut say = |node| {
@@ -79,7 +79,7 @@ mod tests {
             let peer = Peer { node: NodeId(node), shard: ShardId(0) };
             replicas.handle_peer_activity(Mono(1), peer);
             replicas.handle_disk_full(Mono(1), peer);
-            told(&host)
+            reported(&host)
         };
         assert!(say(2).starts_with("the disk of node 2 is full: "));
         assert!(say(3).starts_with("the disks of the nodes 2, 3 are full: "));

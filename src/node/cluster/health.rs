@@ -422,7 +422,7 @@ mod tests {
     #[test]
     fn unwritable_topic_is_named_and_further_ones_are_counted() {
         let mut catalog = Catalog::default();
-        let mut told = |id, name: &str, needed: &str| {
+        let mut reported = |id, name: &str, needed: &str| {
             catalog.apply(&Record::CreateTopic {
                 id: TopicId([id; 16]),
                 name: name.to_owned(),
@@ -436,10 +436,10 @@ mod tests {
             });
             min_in_sync_message(&catalog)
         };
-        assert_eq!(told(1, "orders", "3"), None);
-        let first = told(2, "payments", "4").unwrap();
+        assert_eq!(reported(1, "orders", "3"), None);
+        let first = reported(2, "payments", "4").unwrap();
         assert!(first.starts_with("topic \"payments\" takes no records with acks=all: "), "{first}");
-        let both = told(3, "sales", "5").unwrap();
+        let both = reported(3, "sales", "5").unwrap();
         assert_eq!(both, format!("{first}; the same is wrong with 1 other topic"));
     }
 

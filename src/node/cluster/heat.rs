@@ -7,7 +7,7 @@ use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::hot::ShardHeat;
-use ringmain_wire::peer::{AskHeat, HEAT_VERSION, HeatTold};
+use ringmain_wire::peer::{AskHeat, HEAT_VERSION, HeatResponse};
 
 use super::relay::Relayed;
 use super::remote::RemoteRequest;
@@ -35,16 +35,16 @@ impl ShardHost {
     /// Handles another node's query.
     pub(super) fn handle_heat_query(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskHeat { request }) = frame::decode(frame.body) else { return };
-        let body = HeatTold { request, heat: local_heat(self) };
+        let body = HeatResponse { request, heat: local_heat(self) };
         if let Some(links) = &mut self.state.links {
             // If the link is down, the other node has abandoned the request.
-            let _ = links.send(from, encode(Kind::HeatTold, &body, []));
+            let _ = links.send(from, encode(Kind::HeatResponse, &body, []));
         }
     }
 
     /// Handles a response frame from another node.
     pub(super) fn handle_heat_report(&mut self, frame: &PeerFrame<'_>) {
-        let Ok(HeatTold { request, heat }) = frame::decode(frame.body) else { return };
+        let Ok(HeatResponse { request, heat }) = frame::decode(frame.body) else { return };
         self.handle_relayed(request, Relayed::Heat(heat));
     }
 

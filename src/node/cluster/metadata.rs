@@ -260,7 +260,7 @@ mod tests {
             Entry::EpochStart { epoch: LeaderEpoch(5), voters: Voters::default() },
         ];
         // Whether the topic is known, and the error returned for an unknown topic.
-        let told = |node: &TestNode| {
+        let reported = |node: &TestNode| {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
                 let controller = host.state.cluster.as_ref().unwrap().leaders.of(PartitionId::METADATA);
@@ -269,13 +269,13 @@ mod tests {
         };
         // All nodes lost power, and the new controller does not know yet that the topic was committed.
         hear(&mut node, 5, Position::default(), entries, Offset::ZERO);
-        assert_eq!(told(&node), [(Some(NodeId(2)), false, Reason::NotLeader); 2]);
+        assert_eq!(reported(&node), [(Some(NodeId(2)), false, Reason::NotLeader); 2]);
         // The node also counts as catching up: it may have been assigned replicas that it does not know about.
         let catching_up = |node: &TestNode| [0, 1].map(|shard| node.shard(shard).state.catching_up());
         assert_eq!(catching_up(&node), [1; 2]);
         let end = Position { epoch: LeaderEpoch(5), offset: Offset(1) };
         hear(&mut node, 5, end, Vec::new(), Offset(1));
-        assert_eq!(told(&node), [(Some(NodeId(2)), true, Reason::UnknownTopicOrPartition); 2]);
+        assert_eq!(reported(&node), [(Some(NodeId(2)), true, Reason::UnknownTopicOrPartition); 2]);
         assert_eq!(catching_up(&node), [0; 2]);
     }
 

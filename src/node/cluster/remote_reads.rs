@@ -52,7 +52,7 @@ pub(crate) struct RemoteReads {
 #[derive(Debug)]
 struct RemoteRead {
     /// The other node's last response.
-    told: FetchedPart,
+    reported: FetchedPart,
     batches: Bytes,
     /// The number of the request in flight.
     in_flight: Option<u64>,
@@ -85,7 +85,7 @@ impl RemoteReads {
     /// Returns the cached bytes at a position, or the error to report.
     fn readable(&self, place: Place) -> Result<usize, Reason> {
         match self.reads.get(&place) {
-            Some(RemoteRead { told: FetchedPart { error: Some(code), .. }, .. }) => Err(*code),
+            Some(RemoteRead { reported: FetchedPart { error: Some(code), .. }, .. }) => Err(*code),
             Some(reading) => Ok(reading.batches.len()),
             None => Ok(0),
         }
@@ -94,7 +94,7 @@ impl RemoteReads {
     /// Whether the records at a position have to be requested from the other node.
     fn lacks(&self, place: Place) -> bool {
         let is_settled = |reading: &RemoteRead| {
-            reading.in_flight.is_some() || reading.told.error.is_some() || !reading.batches.is_empty()
+            reading.in_flight.is_some() || reading.reported.error.is_some() || !reading.batches.is_empty()
         };
         !self.reads.get(&place).is_some_and(is_settled)
     }
@@ -117,7 +117,7 @@ impl RemoteReads {
     fn answer(
         &mut self,
         (request, place): (u64, Place),
-        told: FetchedPart,
+        reported: FetchedPart,
         batches: Bytes,
         until: Mono,
     ) -> Vec<RequestNumber> {
@@ -125,7 +125,8 @@ impl RemoteReads {
         let reading = self.reads.get_mut(&place).filter(|reading| reading.in_flight == Some(request));
         let Some(reading) = reading else { return Vec::new() };
         self.cached_bytes += batches.len();
-        (reading.told, reading.batches, reading.in_flight, reading.until) = (told, batches, None, until);
+        (reading.reported, reading.batches, reading.in_flight, reading.until) =
+            (reported, batches, None, until);
         let waiting = core::mem::take(&mut reading.waiting);
         reading.pending_readers = waiting.len();
         while self.cached_bytes > CACHED_BYTES_MAX {
@@ -148,12 +149,12 @@ impl RemoteReads {
             }
             (bytes, next) = (bytes + batch.len(), header.next_offset());
         }
-        let told = reading.told.clone();
+        let reported = reading.reported.clone();
         if bytes == 0 {
-            if told.error.is_some() {
+            if reported.error.is_some() {
                 self.forget(place);
             }
-            return (told, Bytes::new());
+            return (reported, Bytes::new());
         }
         let taken = reading.batches.slice(..bytes);
         reading.pending_readers = reading.pending_readers.saturating_sub(1);
@@ -165,11 +166,11 @@ impl RemoteReads {
                 self.cached_bytes += rest.len();
                 self.reads.insert(
                     behind,
-                    RemoteRead { told: told.clone(), batches: rest, ..RemoteRead::new(until) },
+                    RemoteRead { reported: reported.clone(), batches: rest, ..RemoteRead::new(until) },
                 );
             }
         }
-        (FetchedPart { bytes, ..told }, taken)
+        (FetchedPart { bytes, ..reported }, taken)
     }
 
     fn forget(&mut self, place: Place) {
@@ -181,8 +182,15 @@ impl RemoteReads {
 
 impl RemoteRead {
     fn new(until: Mono) -> Self {
-        let told = FetchedPart::PENDING;
-        Self { told, batches: Bytes::new(), in_flight: None, waiting: Vec::new(), pending_readers: 0, until }
+        let reported = FetchedPart::PENDING;
+        Self {
+            reported,
+            batches: Bytes::new(),
+            in_flight: None,
+            waiting: Vec::new(),
+            pending_readers: 0,
+            until,
+        }
     }
 }
 
@@ -255,7 +263,7 @@ impl ShardHost {
             parts: vec![(0, part)],
             bytes_min: 1,
             bytes_max: bytes_max as usize,
-            telling: None,
+            reporter: None,
             deadline: now.mono + wait,
         };
         self.fetch_local(now.mono, here, effects);
@@ -266,20 +274,20 @@ impl ShardHost {
         let Ok(RecordsOn { request, error, high_watermark, log_start }) = frame::decode(frame.body) else {
             return;
         };
-        let told = FetchedPart {
+        let reported = FetchedPart {
             error: reasons::reason_of(error).map(map_remote_error),
             high_watermark,
             log_start,
             ..FetchedPart::PENDING
         };
-        if self.state.handle_watermark(request, &told) {
+        if self.state.handle_watermark(request, &reported) {
             return;
         }
         let is_read = |request: &RemoteRequest| matches!(request, RemoteRequest::Read(_));
         let in_flight =
             self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_read));
         if let Some(RemoteRequest::Read(place)) = in_flight {
-            self.complete_remote_read((request, place), told, frame.keep(frame.payload), effects);
+            self.complete_remote_read((request, place), reported, frame.keep(frame.payload), effects);
         }
     }
 
@@ -292,13 +300,13 @@ impl ShardHost {
     fn complete_remote_read(
         &mut self,
         in_flight: (u64, Place),
-        told: FetchedPart,
+        reported: FetchedPart,
         batches: Bytes,
         effects: &mut Effects<Mail>,
     ) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let until = cluster.now + TIMEOUT;
-        for number in cluster.remote_read_cache.answer(in_flight, told, batches, until) {
+        for number in cluster.remote_read_cache.answer(in_flight, reported, batches, until) {
             self.retry_local_fetch(number, effects);
         }
     }
@@ -346,16 +354,16 @@ impl ShardState {
         one_at_least: bool,
     ) -> (FetchedPart, Bytes) {
         let place = (part.partition, part.offset);
-        let (mut told, batches) =
+        let (mut reported, batches) =
             self.cluster.as_mut().map_or((FetchedPart::PENDING, Bytes::new()), |cluster| {
                 cluster.remote_read_cache.take(place, room, one_at_least)
             });
-        if told.error.is_none() {
+        if reported.error.is_none() {
             // A reader at this offset has already been served all earlier records.
-            told.high_watermark = told.high_watermark.max(part.offset);
-            told.stable_end = told.high_watermark;
+            reported.high_watermark = reported.high_watermark.max(part.offset);
+            reported.stable_end = reported.high_watermark;
         }
-        (told, batches)
+        (reported, batches)
     }
 
     /// Sends another node the records that were read for it.
@@ -424,7 +432,7 @@ mod tests {
         (offset..offset + count).flat_map(one).collect::<Vec<u8>>().into()
     }
 
-    fn told() -> FetchedPart {
+    fn reported() -> FetchedPart {
         FetchedPart { high_watermark: Offset(7), log_start: Offset(0), ..FetchedPart::PENDING }
     }
 
@@ -437,7 +445,7 @@ mod tests {
         assert!(!remote_read_cache.lacks(place(3)), "it is asked once");
         let three = batches(3, 3);
         let length = three.len() / 3;
-        assert_eq!(remote_read_cache.answer((1, place(3)), told(), three.clone(), LATER), [70]);
+        assert_eq!(remote_read_cache.answer((1, place(3)), reported(), three.clone(), LATER), [70]);
         assert_eq!(remote_read_cache.readable(place(3)), Ok(3 * length));
         assert_eq!(remote_read_cache.take(place(3), 0, false).1, Bytes::new());
         let (part, taken) = remote_read_cache.take(place(3), 0, true);
@@ -454,7 +462,7 @@ mod tests {
         remote_read_cache.wait(place(0), 70);
         remote_read_cache.wait(place(0), 71);
         let one = batches(0, 1);
-        assert_eq!(remote_read_cache.answer((1, place(0)), told(), one.clone(), LATER), [70, 71]);
+        assert_eq!(remote_read_cache.answer((1, place(0)), reported(), one.clone(), LATER), [70, 71]);
         assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
         assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
         assert!(remote_read_cache.lacks(place(0)) && remote_read_cache.cached_bytes == 0);
@@ -466,7 +474,7 @@ mod tests {
         remote_read_cache.ask(place(3), 1, LATER);
         remote_read_cache.wait(place(3), 70);
         assert!(
-            remote_read_cache.answer((2, place(3)), told(), Bytes::new(), LATER).is_empty(),
+            remote_read_cache.answer((2, place(3)), reported(), Bytes::new(), LATER).is_empty(),
             "it answers an older one"
         );
         remote_read_cache.answer((1, place(3)), FetchedPart::failed(Reason::NotLeader), Bytes::new(), LATER);
@@ -479,7 +487,7 @@ mod tests {
     fn empty_response_is_requested_again_and_its_watermarks_are_kept() {
         let mut remote_read_cache = RemoteReads::default();
         remote_read_cache.ask(place(7), 1, LATER);
-        remote_read_cache.answer((1, place(7)), told(), Bytes::new(), LATER);
+        remote_read_cache.answer((1, place(7)), reported(), Bytes::new(), LATER);
         assert!(remote_read_cache.lacks(place(7)));
         assert_eq!(remote_read_cache.take(place(7), 9, true).0.high_watermark, Offset(7));
     }

@@ -108,7 +108,7 @@ mod tests {
     use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
     use super::*;
-    use crate::cluster::testing::{append, follower, hear, orders, orders_entry, tell};
+    use crate::cluster::testing::{append, follower, hear, orders, orders_entry, report};
     use crate::host::testing::TestNode;
 
     fn at(epoch: i32, offset: i64) -> Position {
@@ -129,7 +129,7 @@ mod tests {
         let partitions = [0, 1].map(|index| PartitionId::new(topic, PartitionIndex(index)));
         for id in partitions {
             let record = append(Position::default(), vec![begun.clone(), orders_entry()], Offset::ZERO);
-            tell(node, id, 4, record);
+            report(node, id, 4, record);
         }
         partitions
     }
@@ -151,14 +151,14 @@ mod tests {
         let state = Bytes::from(beginning.encode());
         let restart = Body::Restart(Restart { round: 1, state, replaces: false });
         let without_it = append(at(4, 0), vec![begun(100_005)], Offset::ZERO);
-        tell(&mut node, first, 100_005, restart.clone());
-        tell(&mut node, second, 100_005, without_it.clone());
+        report(&mut node, first, 100_005, restart.clone());
+        report(&mut node, second, 100_005, without_it.clone());
         assert_eq!(ends(&node), [Some(Offset(1)); 2]);
 
         // The controller has everything that this node knows to be committed, so the replicas follow their leaders.
         hear(&mut node, 4, Position::default(), vec![begun(4)], Offset::ZERO);
-        tell(&mut node, first, 100_005, restart);
-        tell(&mut node, second, 100_005, without_it);
+        report(&mut node, first, 100_005, restart);
+        report(&mut node, second, 100_005, without_it);
         assert_eq!(ends(&node), [Some(Offset(9)), Some(Offset::ZERO)]);
     }
 
@@ -167,7 +167,7 @@ mod tests {
         let (mut node, voters) = follower();
         let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
         let [_, second] = write_records(&mut node, &begun(4));
-        tell(&mut node, second, 5, append(at(4, 0), vec![begun(5)], Offset::ZERO));
+        report(&mut node, second, 5, append(at(4, 0), vec![begun(5)], Offset::ZERO));
         let host = node.shard_mut(1);
         host.state.note_current();
         let cluster = host.state.cluster.as_mut().unwrap();
@@ -185,7 +185,7 @@ mod tests {
         let (mut node, voters) = follower();
         let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
         // Whether each shard knows the topic, and the error it returns for an unknown topic.
-        let told = |node: &TestNode| {
+        let reported = |node: &TestNode| {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
                 (host.catalog().by_name("orders").is_some(), host.state.unknown_topic_error())
@@ -197,15 +197,18 @@ mod tests {
         };
         hear(&mut node, 4, Position::default(), vec![begun(4), orders_entry()], Offset::ZERO);
         hear(&mut node, 4, at(4, 1), Vec::new(), Offset(1));
-        assert_eq!(told(&node), [(true, Reason::UnknownTopicOrPartition); 2]);
+        assert_eq!(reported(&node), [(true, Reason::UnknownTopicOrPartition); 2]);
 
         // The next controller has the topic, too.
         hear(&mut node, 5, at(4, 1), vec![begun(5)], Offset(1));
-        assert_eq!((told(&node), is_reported(&node)), ([(true, Reason::UnknownTopicOrPartition); 2], false));
+        assert_eq!(
+            (reported(&node), is_reported(&node)),
+            ([(true, Reason::UnknownTopicOrPartition); 2], false)
+        );
 
         // A controller that was the last surviving node continued from a position before the topic was created.
         hear(&mut node, 100_005, at(4, 0), vec![begun(100_005)], Offset::ZERO);
-        assert_eq!((told(&node), is_reported(&node)), ([(false, Reason::NotLeader); 2], true));
+        assert_eq!((reported(&node), is_reported(&node)), ([(false, Reason::NotLeader); 2], true));
         let log = node.shard(0).store().partition(PartitionId::METADATA).unwrap();
         assert_eq!(
             (log.end(), node.shard(0).state.leaderless()),
@@ -215,6 +218,6 @@ mod tests {
 
         // No later metadata change brings any part of the old metadata back.
         node.apply(&orders());
-        assert_eq!(told(&node), [(false, Reason::NotLeader); 2]);
+        assert_eq!(reported(&node), [(false, Reason::NotLeader); 2]);
     }
 }

@@ -74,7 +74,7 @@ pub(super) fn hear(
     entries: Vec<Entry>,
     high_watermark: Offset,
 ) {
-    tell(node, PartitionId::METADATA, epoch, append(previous, entries, high_watermark));
+    report(node, PartitionId::METADATA, epoch, append(previous, entries, high_watermark));
 }
 
 /// Builds a leader's append message.
@@ -84,7 +84,7 @@ pub(super) fn append(previous: Position, entries: Vec<Entry>, high_watermark: Of
 }
 
 /// Delivers a message from a partition's leader on node 2 to the replica on this node.
-pub(super) fn tell(node: &mut TestNode, partition: PartitionId, epoch: i32, body: Body) {
+pub(super) fn report(node: &mut TestNode, partition: PartitionId, epoch: i32, body: Body) {
     let from = ReplicaId { node: NodeId(2), copy: 0 };
     let message = Message { partition, epoch: LeaderEpoch(epoch), from, body };
     let shard = node.shard(0).state.owner(partition);

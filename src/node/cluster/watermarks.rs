@@ -113,7 +113,7 @@ mod tests {
     use ringmain_wire::peer::{VERSION, Welcome};
 
     use super::*;
-    use crate::cluster::testing::{append, follower, grant_lease, orders_entry, tell};
+    use crate::cluster::testing::{append, follower, grant_lease, orders_entry, report};
     use crate::host::mail::Mail;
     use crate::host::testing::{TestNode, request};
 
@@ -166,7 +166,7 @@ mod tests {
         });
         let begun = Entry::EpochStart { epoch: LeaderEpoch(4), voters };
         let record = append(Position::default(), vec![begun, orders_entry()], Offset::ZERO);
-        tell(&mut node, ID, 4, record);
+        report(&mut node, ID, 4, record);
         node
     }
 

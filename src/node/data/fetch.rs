@@ -111,7 +111,7 @@ impl ShardHost {
                 parts,
                 bytes_min,
                 bytes_max,
-                telling: step_bytes.map(ProgressReporter::with_step),
+                reporter: step_bytes.map(ProgressReporter::with_step),
                 deadline,
             };
             self.start_sub_fetch(now, here, effects);
@@ -175,7 +175,7 @@ impl ShardHost {
     fn report_available_bytes(&mut self, number: RequestNumber, bytes: usize, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         let RequestSender::Shard(shard, request) = here.asker else { return };
-        if !here.telling.as_mut().is_some_and(|telling| telling.is_due(bytes)) {
+        if !here.reporter.as_mut().is_some_and(|reporter| reporter.is_due(bytes)) {
             return;
         }
         if shard == self.state.identity.shard {
@@ -197,7 +197,7 @@ impl ShardHost {
         let tallied = gather
             .progress
             .as_mut()
-            .map_or(ProgressAction::Wait, |progress| progress.handle_told(from, bytes));
+            .map_or(ProgressAction::Wait, |progress| progress.handle_report(from, bytes));
         match tallied {
             ProgressAction::Wait => {}
             ProgressAction::Enough => self.expedite_fetch(number, effects),
@@ -223,8 +223,8 @@ impl ShardHost {
         let Some(number) = self.requests.local_fetch_of(shard, request) else { return };
         // A sub-fetch that is reading segments responds soon anyway.
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
-        if let Some(telling) = &mut here.telling {
-            telling.set_step(step_bytes);
+        if let Some(reporter) = &mut here.reporter {
+            reporter.set_step(step_bytes);
         }
         if let Some(Waiting::LocalFetch(here)) = self.requests.get(number) {
             let bytes = self.state.sub_fetch_bytes_available(here);

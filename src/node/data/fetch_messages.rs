@@ -76,9 +76,9 @@ impl ShardHost {
             match message {
                 FetchMail::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
                     let requester = RequestSender::Shard(from, request);
-                    let telling = step_bytes.map(ProgressReporter::with_step);
+                    let reporter = step_bytes.map(ProgressReporter::with_step);
                     let here =
-                        LocalFetch { asker: requester, parts, bytes_min, bytes_max, telling, deadline };
+                        LocalFetch { asker: requester, parts, bytes_min, bytes_max, reporter, deadline };
                     self.start_sub_fetch(now, here, effects);
                 }
                 FetchMail::Bytes { request, bytes } => {

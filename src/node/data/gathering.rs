@@ -53,7 +53,7 @@ impl FetchProgress {
     }
 
     /// Records that a sub-fetch has `bytes` available in total.
-    pub(crate) fn handle_told(&mut self, shard: ShardId, bytes: usize) -> ProgressAction {
+    pub(crate) fn handle_report(&mut self, shard: ShardId, bytes: usize) -> ProgressAction {
         self.reported_bytes.insert(shard, bytes);
         let reported: usize = self.reported_bytes.values().sum();
         if reported >= self.wanted_bytes {
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_byte_is_noticed_at_once_and_few_are_told() {
+    fn the_last_byte_is_noticed_at_once_and_few_are_reported() {
         let (sub_fetches, wanted) = (32, 4 << 20);
         for grown in [1_usize, 100, 7_919, 1 << 20] {
             let mut tally = FetchProgress::new(wanted, sub_fetches);
@@ -198,14 +198,14 @@ mod tests {
                         continue;
                     }
                     reported += 1;
-                    match tally.handle_told(ShardId(u16::try_from(place).unwrap()), there[place]) {
+                    match tally.handle_report(ShardId(u16::try_from(place).unwrap()), there[place]) {
                         ProgressAction::Wait => {}
                         ProgressAction::Enough => {
                             assert!(there.iter().sum::<usize>() >= wanted, "by {grown}: too early");
                             break 'growing;
                         }
                         ProgressAction::ReduceStep(step_bytes) => {
-                            tellings.iter_mut().for_each(|telling| telling.set_step(step_bytes));
+                            tellings.iter_mut().for_each(|reporter| reporter.set_step(step_bytes));
                             due = (0..sub_fetches).collect();
                         }
                     }

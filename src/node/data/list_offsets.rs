@@ -490,7 +490,7 @@ mod tests {
     use crate::host::testing;
 
     #[test]
-    fn a_copy_that_leads_no_more_tells_no_end_in_the_turn_in_which_it_learns_that() {
+    fn a_copy_that_leads_no_more_reports_no_end_in_the_turn_in_which_it_learns_that() {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
         let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(Links::new(this, vec![peer]));

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_a_refused_batch_is_told_apart_until_that_one_comes_again() {
+    fn what_stands_behind_a_refused_batch_is_reported_apart_until_that_one_comes_again() {
         let (now, mut noted) = (Mono(9), RefusalTable::default());
         assert!(!noted.is_behind(now, 'a', &header(0, 6)));
         noted.note(now, 'a', &header(0, 5));

@@ -278,7 +278,7 @@ mod tests {
     }
 
     /// Returns the offset range and record count of each batch.
-    fn told(batches: &[u8]) -> Vec<(i64, i64, u32)> {
+    fn reported(batches: &[u8]) -> Vec<(i64, i64, u32)> {
         let headers = Batches::new(batches).map(|batch| batch.unwrap().0);
         headers.map(|header| (header.base_offset.get(), header.next_offset().get(), header.records)).collect()
     }
@@ -308,11 +308,11 @@ mod tests {
         let sent = node.take_sent(connection);
         let response = sent.get(kafka_frame::SIZE_BYTES..)?;
         let (_, response) = KafkaResponse::decode(response, 12).unwrap();
-        let told_of = |part: &PartitionData<'_>| match part.records {
-            Records::Within(records) => told(records),
+        let report_of = |part: &PartitionData<'_>| match part.records {
+            Records::Within(records) => reported(records),
             Records::Apart(_) => panic!("{part:?}"),
         };
-        Some(response.responses[0].partitions.iter().flat_map(told_of).collect())
+        Some(response.responses[0].partitions.iter().flat_map(report_of).collect())
     }
 
     fn ask_native(node: &mut TestNode, offset: i64) -> Vec<(i64, i64, u32)> {
@@ -331,7 +331,7 @@ mod tests {
         let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("an answer at once");
         let response: FetchResponse = frame::decode(answer.body).unwrap();
         assert_eq!(response.parts[0].error, 0);
-        told(answer.payload)
+        reported(answer.payload)
     }
 
     #[test]
@@ -404,7 +404,7 @@ mod tests {
             let sent = node.take_sent(connection);
             let (_, response) = KafkaResponse::decode(&sent[kafka_frame::SIZE_BYTES..], 12).unwrap();
             let batches = |part: &PartitionData<'_>| match part.records {
-                Records::Within(records) => told(records).len(),
+                Records::Within(records) => reported(records).len(),
                 Records::Apart(_) => panic!("{part:?}"),
             };
             assert_eq!(response.responses[0].partitions.iter().map(batches).collect::<Vec<_>>(), expected);

@@ -52,7 +52,7 @@ fn run(host: &mut ShardHost, task: Task, now: Mono, effects: &mut Effects<Mail>)
         Task::OffsetLookups => host.poll_offset_lookups(effects),
         Task::SlowClients => host.clients.disconnect_slow_readers(now, effects),
         Task::Logins => host.disconnect_unauthenticated(now, effects),
-        Task::Audit => host.access.audit.tell(now),
+        Task::Audit => host.access.audit.report(now),
         Task::IncrementalResponses => host.poll_incremental_responses(),
     }
 }

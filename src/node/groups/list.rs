@@ -75,7 +75,7 @@ pub struct GroupList {
     /// The error that has failed the listing.
     error: Option<GroupError>,
     /// The groups merged so far for the native protocol. For Kafka they are encoded as they arrive.
-    told: Vec<GroupListing>,
+    reported: Vec<GroupListing>,
     /// The listing is queued to continue when there is time.
     is_queued: bool,
 }
@@ -118,7 +118,7 @@ impl GroupList {
         let source =
             |shard| Source { shard: Some(shard), state: State::NeedsPage(None), groups: VecDeque::new() };
         let sources = shards.map(source).collect();
-        Self { reader, prefix, sources, error: None, told: Vec::new(), is_queued: false }
+        Self { reader, prefix, sources, error: None, reported: Vec::new(), is_queued: false }
     }
 
     /// Adds a shard of another node as a source. Returns the position of its response.
@@ -130,7 +130,7 @@ impl GroupList {
     /// Fails the listing. Outstanding requests still get their responses.
     pub(super) fn fail(&mut self, error: GroupError) {
         self.error.get_or_insert(error);
-        self.told.clear();
+        self.reported.clear();
         self.sources.iter_mut().for_each(|source| source.groups.clear());
     }
 
@@ -171,7 +171,7 @@ impl GroupList {
                 let next = sources.min_by(|one, other| one.groups[0].name().cmp(other.groups[0].name()));
                 let Some(group) = next.and_then(|source| source.groups.pop_front()) else { return };
                 if shows(group.name()) {
-                    self.tell(group);
+                    self.report(group);
                 }
                 if !self.can_emit() {
                     return;
@@ -186,15 +186,15 @@ impl GroupList {
         self.sources.iter().all(is_known) && self.sources.iter().any(|source| !source.groups.is_empty())
     }
 
-    fn tell(&mut self, group: Listed) {
+    fn report(&mut self, group: Listed) {
         if let (Recipient::Client(reply), Listed::Local(group)) = (&mut self.reader, &group)
             && reply.form.encoder.add_group(group)
         {
             return;
         }
         // A group that is moving may be reported by both of its coordinators.
-        if self.told.last().is_none_or(|last| last.group != group.name()) {
-            self.told.push(match group {
+        if self.reported.last().is_none_or(|last| last.group != group.name()) {
+            self.reported.push(match group {
                 Listed::Local(group) => native::listed(group),
                 Listed::Remote(group) => group,
             });
@@ -298,7 +298,7 @@ impl ShardHost {
 
     /// Sends the result of a completed or failed listing.
     pub(super) fn finish_list(&mut self, list: GroupList) {
-        let listed_groups = list.error.map_or(Ok(list.told), Err);
+        let listed_groups = list.error.map_or(Ok(list.reported), Err);
         match list.reader {
             Recipient::Client(reply) => {
                 let key = reply.key;

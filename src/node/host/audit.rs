@@ -45,7 +45,7 @@ pub struct Audit {
     pending: RefCell<Vec<Refused>>,
     refused: Cell<u64>,
     /// When each denial was last logged, and how often it has occurred since.
-    told: SortedMap<Refused, (Mono, u64)>,
+    reported: SortedMap<Refused, (Mono, u64)>,
     throttle: changes::Throttle,
     timers: Timers,
 }
@@ -76,7 +76,7 @@ impl Audit {
     }
 
     /// Logs the denials recorded since the last call.
-    pub(crate) fn tell(&mut self, now: Mono) {
+    pub(crate) fn report(&mut self, now: Mono) {
         self.throttle.poll(now);
         for refused in self.pending.take() {
             if let Some(repeats) = self.count(now, &refused) {
@@ -87,7 +87,7 @@ impl Audit {
 
     /// Returns how often the denial has occurred since it was last logged, or `None` if it is not to be logged now.
     fn count(&mut self, now: Mono, refused: &Refused) -> Option<u64> {
-        if let Some((reported, repeats)) = self.told.get_mut(refused) {
+        if let Some((reported, repeats)) = self.reported.get_mut(refused) {
             if now.since(*reported) < LOG_INTERVAL {
                 *repeats += 1;
                 return None;
@@ -95,14 +95,14 @@ impl Audit {
             *reported = now;
             return Some(core::mem::take(repeats));
         }
-        if self.told.len() >= TRACKED_PER_USER_MAX {
-            self.told.retain(|_, (reported, _)| now.since(*reported) < LOG_INTERVAL);
-            let own = self.told.keys().filter(|known| known.wish.user == refused.wish.user);
-            if self.told.len() >= TRACKED_MAX || own.count() >= TRACKED_PER_USER_MAX {
+        if self.reported.len() >= TRACKED_PER_USER_MAX {
+            self.reported.retain(|_, (reported, _)| now.since(*reported) < LOG_INTERVAL);
+            let own = self.reported.keys().filter(|known| known.wish.user == refused.wish.user);
+            if self.reported.len() >= TRACKED_MAX || own.count() >= TRACKED_PER_USER_MAX {
                 return None;
             }
         }
-        self.told.insert(refused.clone(), (now, 0));
+        self.reported.insert(refused.clone(), (now, 0));
         Some(0)
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_is_told_once_a_minute_and_counted_meanwhile() {
+    fn the_same_is_reported_once_a_minute_and_counted_meanwhile() {
         let mut audit = Audit::default();
         let (first, soon, later) = (Mono(0), Mono(0) + LOG_INTERVAL / 2, Mono(0) + LOG_INTERVAL);
         assert_eq!(audit.count(first, &refused("a")), Some(0));

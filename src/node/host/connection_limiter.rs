@@ -41,7 +41,7 @@ pub struct ConnectionLimiter {
     closed: u64,
     refused: u64,
     logged_at: Option<Mono>,
-    untold: u64,
+    unreported: u64,
 }
 
 /// The outcome of admitting a new connection.
@@ -71,7 +71,7 @@ impl ConnectionLimiter {
             }
             Err(full) => {
                 self.refused += 1;
-                self.tell(now, from, full);
+                self.report(now, from, full);
                 AdmitOutcome::Refused
             }
         }
@@ -80,7 +80,7 @@ impl ConnectionLimiter {
     /// Returns why a connection has no permit, if it has none, for the error to its client. Also logs it, rate-limited.
     pub fn refusal_reason(&mut self, now: Mono, from: &Requester) -> Option<Full> {
         let &(full, _) = self.over_limit.get(&from.connection)?;
-        self.tell(now, from, full);
+        self.report(now, from, full);
         Some(full)
     }
 
@@ -116,15 +116,15 @@ impl ConnectionLimiter {
         true
     }
 
-    fn tell(&mut self, now: Mono, from: &Requester, full: Full) {
+    fn report(&mut self, now: Mono, from: &Requester, full: Full) {
         if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < LOG_INTERVAL) {
-            self.untold += 1;
+            self.unreported += 1;
             return;
         }
         self.logged_at = Some(now);
-        let untold = core::mem::take(&mut self.untold);
+        let unreported = core::mem::take(&mut self.unreported);
         let client = from.address().map_or_else(String::new, |address| address.to_string());
-        tracing::warn!(%client, untold, "a connection is refused: {full}");
+        tracing::warn!(%client, unreported, "a connection is refused: {full}");
     }
 }
 
@@ -278,7 +278,7 @@ mod tests {
         let kafka = connect(&mut node, 1, Listener::Kafka, "10.0.0.4");
         assert!(node.is_closed(kafka));
         assert_eq!(
-            node.shard(1).access.login_manager.seating.untold,
+            node.shard(1).access.login_manager.seating.unreported,
             1,
             "the log has told of the first alone"
         );

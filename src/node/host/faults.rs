@@ -23,7 +23,7 @@ const FILES_MAX: usize = 1024;
 pub(crate) struct Faults {
     places: SortedMap<String, Place>,
     /// Faults since the last log line in files that could not be tracked.
-    untold: u64,
+    unreported: u64,
     total: u64,
     /// A full disk was logged, and its recovery was not yet.
     is_full: bool,
@@ -48,7 +48,7 @@ pub(crate) struct FaultReport {
     /// Faults in the same file since it was last logged.
     again: u64,
     /// Faults in other files that were never logged.
-    untold: u64,
+    unreported: u64,
 }
 
 impl Faults {
@@ -101,15 +101,15 @@ impl Faults {
                     self.places.retain(|_, place| !is_due(place) || place.again > 0);
                 }
                 if self.places.len() >= FILES_MAX {
-                    self.untold += 1;
+                    self.unreported += 1;
                     return None;
                 }
                 0
             }
         };
         self.places.insert(path.clone(), Place { logged_at: now, again: 0 });
-        let untold = core::mem::take(&mut self.untold);
-        Some(FaultReport { partition, path, problem, again, untold })
+        let unreported = core::mem::take(&mut self.unreported);
+        Some(FaultReport { partition, path, problem, again, unreported })
     }
 }
 
@@ -124,8 +124,8 @@ pub(crate) fn warn_unfinished_log(shard: ShardId) {
 
 impl FaultReport {
     /// Logs the report, with the name of the topic.
-    pub(crate) fn tell(&self, catalog: &Catalog) {
-        let Self { partition, path, problem, again, untold } = self;
+    pub(crate) fn report(&self, catalog: &Catalog) {
+        let Self { partition, path, problem, again, unreported } = self;
         let partition = catalog.name_of(*partition);
         if *again > 0 {
             let more = counted(*again, "more time");
@@ -133,12 +133,12 @@ impl FaultReport {
         } else {
             tracing::error!(%partition, path, "{problem}");
         }
-        if *untold > 0 {
+        if *unreported > 0 {
             tracing::error!(
-                untold,
+                unreported,
                 "too many files have faults to name them all: {} {} not logged",
-                counted(*untold, "fault"),
-                agreeing(*untold, "was", "were")
+                counted(*unreported, "fault"),
+                agreeing(*unreported, "was", "were")
             );
         }
     }
@@ -155,24 +155,28 @@ mod tests {
         StorageFault { partition: PartitionId::METADATA, path, problem }
     }
 
-    fn told(telling: Option<FaultReport>) -> Option<(u64, u64)> {
-        telling.map(|telling| (telling.again, telling.untold))
+    fn reported(reporter: Option<FaultReport>) -> Option<(u64, u64)> {
+        reporter.map(|reporter| (reporter.again, reporter.unreported))
     }
 
     #[test]
-    fn a_fault_is_told_at_once_and_then_once_a_while_with_how_often_it_was_met() {
+    fn a_fault_is_reported_at_once_and_then_once_a_while_with_how_often_it_was_met() {
         let mut faults = Faults::default();
-        assert_eq!(told(faults.handle(START, fault("a"))), Some((0, 0)));
+        assert_eq!(reported(faults.handle(START, fault("a"))), Some((0, 0)));
         for _ in 0..5 {
             assert_eq!(faults.handle(START + LOG_INTERVAL / 2, fault("a")), None);
         }
-        assert_eq!(told(faults.handle(START + LOG_INTERVAL / 2, fault("b"))), Some((0, 0)), "another file");
-        assert_eq!(told(faults.handle(START + LOG_INTERVAL, fault("a"))), Some((5, 0)));
+        assert_eq!(
+            reported(faults.handle(START + LOG_INTERVAL / 2, fault("b"))),
+            Some((0, 0)),
+            "another file"
+        );
+        assert_eq!(reported(faults.handle(START + LOG_INTERVAL, fault("a"))), Some((5, 0)));
         assert_eq!(faults.total(), 8);
     }
 
     #[test]
-    fn of_more_files_than_are_remembered_the_number_of_faults_is_told() {
+    fn of_more_files_than_are_remembered_the_number_of_faults_is_reported() {
         let mut faults = Faults::default();
         for place in 0..FILES_MAX {
             assert!(faults.handle(START, fault(&place.to_string())).is_some());
@@ -180,7 +184,7 @@ mod tests {
         assert_eq!(faults.handle(START, fault("one more")), None);
         assert_eq!(faults.handle(START, fault("another")), None);
         assert_eq!(faults.places.len(), FILES_MAX);
-        assert_eq!(told(faults.handle(START + LOG_INTERVAL, fault("later"))), Some((0, 2)));
+        assert_eq!(reported(faults.handle(START + LOG_INTERVAL, fault("later"))), Some((0, 2)));
         assert_eq!(faults.places.len(), 1, "the others were not met for a while");
     }
 }

@@ -389,8 +389,8 @@ impl ShardHost {
             }
         }
         while let Some(fault) = self.state.store.poll_fault() {
-            if let Some(telling) = self.faults.handle(now, fault) {
-                telling.tell(&self.state.catalog);
+            if let Some(reporter) = self.faults.handle(now, fault) {
+                reporter.report(&self.state.catalog);
             }
         }
         let words = full_disk_message(self.state.cluster.is_some());

@@ -169,7 +169,7 @@ pub(crate) struct LocalFetch {
     /// The size limit, though at least one batch is returned if there is one.
     pub(crate) bytes_max: usize,
     /// Set if the gathering shard wants progress reports on the bytes available.
-    pub(crate) telling: Option<ProgressReporter>,
+    pub(crate) reporter: Option<ProgressReporter>,
     /// When to respond at the latest, unless available records have to wait for memory.
     pub(crate) deadline: Mono,
 }
@@ -347,7 +347,7 @@ mod tests {
             parts: Vec::new(),
             bytes_min: 1,
             bytes_max: 1,
-            telling: None,
+            reporter: None,
             deadline: Mono(0),
         };
         let mut requests = Requests::default();

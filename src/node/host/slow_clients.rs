@@ -24,7 +24,7 @@ pub struct SlowClients {
     /// When an oversized request was last logged.
     logged_at: Option<Mono>,
     /// Oversized requests since then that were not logged.
-    untold: u64,
+    unreported: u64,
 }
 
 impl SlowClients {
@@ -37,11 +37,11 @@ impl SlowClients {
     pub fn handle_too_large(&mut self, now: Mono) -> Option<u64> {
         self.disconnected += 1;
         if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < LOG_INTERVAL) {
-            self.untold += 1;
+            self.unreported += 1;
             return None;
         }
         self.logged_at = Some(now);
-        Some(core::mem::take(&mut self.untold))
+        Some(core::mem::take(&mut self.unreported))
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_that_are_too_large_are_all_counted_and_seldom_told() {
+    fn requests_that_are_too_large_are_all_counted_and_seldom_reported() {
         let (mut clients, start) = (SlowClients::default(), Mono(7_000_000_000));
         assert_eq!(clients.handle_too_large(start), Some(0));
         for _ in 0..3 {

@@ -186,7 +186,7 @@ impl ShardHost {
             Question::Status { .. } => ShardReport::Status(Some(Box::new(shard_status::local(self)))),
             Question::Sizes => ShardReport::Sizes(self.state.sizes()),
             Question::Stages => {
-                ShardReport::Stages(self.stages.tell(self.state.identity.shard, self.state.store.stages()))
+                ShardReport::Stages(self.stages.report(self.state.identity.shard, self.state.store.stages()))
             }
             Question::Replicas(topic) => ShardReport::Replicas(self.state.led_partition_replicas(topic)),
             Question::Cluster => ShardReport::Cluster(self.describe_cluster()),

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use ringmain_hot::bulk::BulkWindows;
 use ringmain_hot::loads::{Batch, Load};
-use ringmain_hot::peers::{Peers, told};
+use ringmain_hot::peers::{Peers, reported};
 use ringmain_hot::throttle::{Pacing, ThrottleRate};
 use ringmain_hot::watch::{Backlog, HOT_SAMPLE_INTERVAL, Watch};
 use ringmain_hot::{thousandths, whole};
@@ -133,14 +133,14 @@ pub(crate) fn throttle_peer(host: &mut ShardHost, now: Mono, peer: Peer, partiti
 fn send_throttle_rate(host: &mut ShardHost, to: Peer) {
     if let Some(links) = &mut host.state.links {
         // If the message is lost, the rate is resent at the next sample, or expires.
-        let _ = links.send(to, encode(Kind::PaceTold, &told(host.hot.pace), []));
+        let _ = links.send(to, encode(Kind::ThrottleUpdate, &reported(host.hot.pace), []));
     }
 }
 
 /// Handles the throttle rate from the leader of partitions that this shard forwards to.
 pub(crate) fn handle_peer_throttle_rate(host: &mut ShardHost, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
-    let Ok(told) = frame::decode(frame.body) else { return };
-    host.hot.peers.handle_told(now, from, &told);
+    let Ok(reported) = frame::decode(frame.body) else { return };
+    host.hot.peers.handle_report(now, from, &reported);
     host.hot.handle_throttle_rates(now, host.state.identity.shard, &host.hot.paces());
 }
 
@@ -214,7 +214,7 @@ fn log_heat(host: &mut ShardHost, now: Mono) {
 pub(crate) fn local_heat(host: &ShardHost) -> ShardHeat {
     let (now, watch) = current_watch(host);
     let is_pushed_back = watch.pace().is_some();
-    let tell = |load: &Load| {
+    let report = |load: &Load| {
         let share = thousandths(load.past.work(), load.all_work);
         let a_second = |count: f64| whole(count / load.seconds);
         // A forwarded partition that keeps up is reported by its leader.
@@ -237,10 +237,10 @@ pub(crate) fn local_heat(host: &ShardHost) -> ShardHeat {
                 for_ms: u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX),
                 is_pushed_back,
             }),
-            keys: Some(load.keys.tell()),
+            keys: Some(load.keys.report()),
         })
     };
-    let partitions = watch.loads.0.iter().filter_map(tell).collect();
+    let partitions = watch.loads.0.iter().filter_map(report).collect();
     ShardHeat { node: host.state.identity.node, shard: host.state.identity.shard, partitions }
 }
 

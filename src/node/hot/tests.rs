@@ -83,7 +83,7 @@ fn acknowledged(node: &mut TestNode, connection: ConnectionId) -> usize {
     count
 }
 
-fn told(node: &mut TestNode) -> Vec<BusyPartition> {
+fn reported(node: &mut TestNode) -> Vec<BusyPartition> {
     let connection = greet(node, 1);
     node.send(connection, &request(Api::HotPartitions, &HotRequest::default(), &[]));
     let sent = node.take_sent(connection);
@@ -137,7 +137,7 @@ fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_
 fn hot_keys_need_read_permission_and_hot_partitions_need_describe() {
     let mut node = node();
     overload(&mut node);
-    let busy = told(&mut node).remove(0);
+    let busy = reported(&mut node).remove(0);
     let heat = busy.heat.unwrap();
     assert_eq!(
         (busy.topic.as_str(), heat.limit.as_str(), heat.is_pushed_back),
@@ -145,10 +145,10 @@ fn hot_keys_need_read_permission_and_hot_partitions_need_describe() {
     );
     assert_eq!(busy.keys, None);
     permit(&mut node, Operation::Read, "orders", true);
-    let keys = told(&mut node).remove(0).keys.unwrap();
+    let keys = reported(&mut node).remove(0).keys.unwrap();
     assert_eq!((keys[0].head.as_deref(), keys[0].share), (Some(&b"sale-item-123"[..]), 1_000));
     permit(&mut node, Operation::Describe, "orders", false);
-    assert_eq!(told(&mut node), []);
+    assert_eq!(reported(&mut node), []);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn shard_that_has_been_idle_reports_no_hot_partitions() {
     let (buyer, order) = (greet(&mut node, 0), produce(&node, ORDERS, 10));
     node.send(buyer, &order);
     node.pass(Duration::from_secs(30));
-    assert_eq!(told(&mut node), []);
+    assert_eq!(reported(&mut node), []);
 }
 
 /// Puts a bulk load on the first shard, with or without a neighbour. Then, while the disk writes nothing, one connection of `shard` sends

@@ -42,7 +42,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
     let is_first = state.identity.shard == ShardId(0);
     let space = match state.store.lacks_disk_space() {
         true => DiskSpace::Full,
-        false if is_first => DiskSpace::of(host.kafka.disk.told()),
+        false if is_first => DiskSpace::of(host.kafka.disk.reported()),
         false => DiskSpace::Enough,
     };
     let mut due = purger.evicted(&state.catalog, now.mono, state.identity.node, space);

@@ -131,7 +131,7 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
                 parts: vec![(0, part)],
                 bytes_min: 1,
                 bytes_max,
-                telling: None,
+                reporter: None,
                 deadline: now.mono + READ_WAIT,
             };
             host.fetch_local(now.mono, fetch, effects);

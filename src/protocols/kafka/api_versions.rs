@@ -93,7 +93,7 @@ pub(super) fn kafka_api_versions(
         .and_modify(|it| it.has_older_versions = !supports_transactions);
     let reported = |row: &ApiEntry| {
         let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !supports_transactions);
-        ApiVersion::told(
+        ApiVersion::reported(
             row.api,
             &(*row.versions.start()..=later.map_or(*row.versions.end(), |(_, version)| version - 1)),
         )

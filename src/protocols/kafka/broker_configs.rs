@@ -30,7 +30,7 @@ pub(super) fn describe(
         };
         Some(DescribedSetting::dynamic(setting.key(), value.to_owned(), kind, source, about))
     });
-    throttles::told(catalog, node).chain(overrides)
+    throttles::describe(catalog, node).chain(overrides)
 }
 
 /// Validates the requested changes and converts them to commands.

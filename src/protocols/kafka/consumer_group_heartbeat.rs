@@ -209,15 +209,15 @@ mod tests {
         client.permit(&[], Some(false));
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec!["billing"], include_authorized_operations: true };
-        let told = |client: &mut Client| {
+        let reported = |client: &mut Client| {
             let answer = client.ask(&request);
             let response: ConsumerGroupDescribeResponse<'_> = answer.read();
             let group = response.groups.iter().next().unwrap();
             (group.error_code, group.members.len(), group.authorized_operations)
         };
-        assert_eq!(told(&mut client), (KafkaError::TopicAuthorizationFailed, 0, i32::MIN));
+        assert_eq!(reported(&mut client), (KafkaError::TopicAuthorizationFailed, 0, i32::MIN));
         client.permit(&[(Operation::Read, Resource::topic("orders"))], None);
-        assert_eq!(told(&mut client), (KafkaError::None, 1, 1 << Operation::Describe.number()));
+        assert_eq!(reported(&mut client), (KafkaError::None, 1, 1 << Operation::Describe.number()));
     }
 
     #[test]

@@ -179,8 +179,8 @@ fn invalid_name(name: &str) -> String {
         "" => "the empty string is not allowed".to_owned(),
         "." | ".." => format!("'{name}' is not allowed"),
         _ if name.len() > NAME_BYTES_MAX => {
-            let told: String = name.chars().take(NAME_BYTES_MAX).collect();
-            format!("the length of '{told}…' is longer than the max allowed length {NAME_BYTES_MAX}")
+            let reported: String = name.chars().take(NAME_BYTES_MAX).collect();
+            format!("the length of '{reported}…' is longer than the max allowed length {NAME_BYTES_MAX}")
         }
         _ => format!(
             "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
@@ -199,7 +199,7 @@ pub(super) struct PartialResponse {
 
 impl Creating {
     /// Returns the response builder, once the controller has decided on all topics that were not rejected earlier.
-    pub(super) fn told(self, decisions: Vec<Decision>) -> PartialResponse {
+    pub(super) fn response_builder(self, decisions: Vec<Decision>) -> PartialResponse {
         PartialResponse { from: self.from, left: self.topics.into_iter(), decisions: decisions.into_iter() }
     }
 }
@@ -207,10 +207,10 @@ impl Creating {
 impl LongList for PartialResponse {
     type Answer<'a> = CreateTopicsResponse<'a>;
 
-    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let Some((name, wanted)) = self.left.next() else { return false };
         left.spend(TOPIC_STEPS);
-        told.push(&match wanted {
+        reported.push(&match wanted {
             Ok(wanted) => {
                 let decision = self.decisions.next().expect("each command gets a decision");
                 let resource = Resource::topic(&name);
@@ -223,9 +223,9 @@ impl LongList for PartialResponse {
         true
     }
 
-    fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> CreateTopicsResponse<'a> {
+    fn answer<'a>(&self, host: &'a ShardHost, reported: Written) -> CreateTopicsResponse<'a> {
         let throttle_time_ms = host.throttle_time_ms(self.from.connection);
-        CreateTopicsResponse { topics: Elements::Written(told), throttle_time_ms }
+        CreateTopicsResponse { topics: Elements::Written(reported), throttle_time_ms }
     }
 }
 
@@ -374,19 +374,22 @@ mod tests {
         ];
         let answer = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
         let response: CreateTopicsResponse<'_> = answer.read();
-        let told: Vec<&str> =
+        let reported: Vec<&str> =
             response.topics.iter().filter_map(|topic| topic.error_message.as_deref()).collect();
         assert_eq!(
-            told[0],
+            reported[0],
             "Topic name is invalid: 'a b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
         );
-        assert_eq!(told[1], "Topic name is invalid: '..' is not allowed");
-        assert!(told[2].ends_with("is longer than the max allowed length 249"), "{}", told[2]);
-        assert_eq!(told[3], "Invalid value soon for configuration retention.ms: Not a number of type LONG");
+        assert_eq!(reported[1], "Topic name is invalid: '..' is not allowed");
+        assert!(reported[2].ends_with("is longer than the max allowed length 249"), "{}", reported[2]);
+        assert_eq!(
+            reported[3],
+            "Invalid value soon for configuration retention.ms: Not a number of type LONG"
+        );
     }
 
     #[test]
-    fn an_answer_tells_all_settings() {
+    fn an_answer_reports_all_settings() {
         let mut client = Client::new(1);
         let configs = vec![CreatableTopicConfig { name: "retention.ms", value: Some("-1") }];
         let topics = vec![CreatableTopic { configs, ..topic("a", 1, 1) }];

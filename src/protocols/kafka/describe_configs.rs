@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_request_is_told_as_it_is() {
+    fn the_largest_request_is_reported_as_it_is() {
         let mut client = Client::new(1);
         let resources = vec![resource(BROKER, "1", Some(vec!["socket.request.max.bytes"]))];
         let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn each_resource_is_told_once_with_the_settings_that_are_wanted() {
+    fn each_resource_is_reported_once_with_the_settings_that_are_wanted() {
         let mut client = Client::new(2);
         client.create("orders", 1);
         let resources = vec![

@@ -80,7 +80,7 @@ impl LongList for ResponseBuilder {
     }
 
     fn answer<'a>(&self, host: &'a ShardHost, reported: Written) -> DescribeLogDirsResponse<'a> {
-        let (total_bytes, usable_bytes) = host.kafka.disk.told();
+        let (total_bytes, usable_bytes) = host.kafka.disk.reported();
         let result = DescribeLogDirsResult {
             total_bytes,
             usable_bytes,
@@ -133,21 +133,21 @@ mod tests {
     use crate::kafka::testing::{Client, batch};
 
     #[test]
-    fn the_disk_is_told_as_the_node_has_seen_it() {
+    fn the_disk_is_reported_as_the_node_has_seen_it() {
         let settings = KafkaSettings::default();
         let mut client = Client::with(2, &settings);
-        let mut told = || {
+        let mut reported = || {
             let answer = client.ask(&DescribeLogDirsRequest { topics: None });
             let response: DescribeLogDirsResponse<'_> = answer.read();
             (response.results[0].total_bytes, response.results[0].usable_bytes)
         };
-        assert_eq!(told(), (-1, -1), "nobody has looked yet");
-        settings.disk.tell(1_000, 40);
-        assert_eq!(told(), (1_000, 40));
+        assert_eq!(reported(), (-1, -1), "nobody has looked yet");
+        settings.disk.report(1_000, 40);
+        assert_eq!(reported(), (1_000, 40));
     }
 
     #[test]
-    fn partitions_are_told_with_the_bytes_of_their_batches() {
+    fn partitions_are_reported_with_the_bytes_of_their_batches() {
         let mut client = Client::new(3);
         client.create("a", 3);
         client.create("b", 1);

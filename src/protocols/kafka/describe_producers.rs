@@ -87,7 +87,7 @@ mod tests {
     use crate::kafka::testing::{Client, batch};
 
     #[test]
-    fn a_producer_is_told_with_its_last_sequence() {
+    fn a_producer_is_reported_with_its_last_sequence() {
         let mut client = Client::new(2);
         client.create("orders", 2);
         let mut sent = batch(5, &["a", "b"]);

@@ -189,11 +189,11 @@ mod tests {
         const INTERVAL: &str = "consumer.heartbeat.interval.ms";
         let mut client = Client::new(2);
         client.create("orders", 1);
-        let told = |interval: &str, source| vec![(interval.to_owned(), source), ("45000".to_owned(), 5)];
-        assert_eq!(described(&mut client), told("5000", 5));
+        let reported = |interval: &str, source| vec![(interval.to_owned(), source), ("45000".to_owned(), 5)];
+        assert_eq!(described(&mut client), reported("5000", 5));
         assert_eq!(alter(&mut client, INTERVAL, 1, None).0, KafkaError::None, "there is nothing to unset");
         assert_eq!(alter(&mut client, INTERVAL, 0, Some("10000")), (KafkaError::None, String::new()));
-        assert_eq!(described(&mut client), told("10000", 8));
+        assert_eq!(described(&mut client), reported("10000", 8));
         let join = ConsumerGroupHeartbeatRequest {
             group_id: "billing",
             member_id: "m-1",
@@ -231,6 +231,6 @@ mod tests {
             assert_eq!(alter(&mut client, key, operation, Some(value)), refused);
         }
         assert_eq!(alter(&mut client, INTERVAL, 1, None).0, KafkaError::None);
-        assert_eq!(described(&mut client), told("5000", 5));
+        assert_eq!(described(&mut client), reported("5000", 5));
     }
 }

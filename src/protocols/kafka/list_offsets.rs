@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_stands_twice_is_refused_and_the_others_are_told() {
+    fn a_partition_that_stands_twice_is_refused_and_the_others_are_reported() {
         let mut client = Client::new(2);
         client.create("orders", 3);
         let part = |partition_index, timestamp| ListOffsetsPartition {

@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn records_are_not_abandoned_while_their_topic_cannot_be_created_yet() {
         let host = ShardHost::new(config(ShardId(0), 1));
-        let told = |refused| missing_topic(&host, "orders", Some(refused));
+        let reported = |refused| missing_topic(&host, "orders", Some(refused));
         for passing in [
             Reason::NotLeader,
             Reason::TimedOut,
@@ -241,9 +241,9 @@ mod tests {
             Reason::ShuttingDown,
             Reason::StorageFailed,
         ] {
-            assert_eq!(told(passing), KafkaError::LeaderNotAvailable, "{passing}");
+            assert_eq!(reported(passing), KafkaError::LeaderNotAvailable, "{passing}");
         }
-        assert_eq!(told(Reason::InvalidPartitions), KafkaError::InvalidPartitions);
+        assert_eq!(reported(Reason::InvalidPartitions), KafkaError::InvalidPartitions);
     }
 
     /// Returns a client of a node that has no contact with a controller.
@@ -324,7 +324,7 @@ mod tests {
     }
 
     /// Returns the brokers listed in the response to a request for these topics, or for all topics.
-    fn brokers_told(host: &ShardHost, names: Option<&[&str]>) -> Vec<i32> {
+    fn brokers_reported(host: &ShardHost, names: Option<&[&str]>) -> Vec<i32> {
         let topics = names.map(|names| Topics {
             names: names.iter().map(|&name| name.to_owned()).collect(),
             ..Topics::default()
@@ -355,13 +355,13 @@ mod tests {
     #[test]
     fn a_node_that_has_not_joined_its_cluster_leaves_clients_to_the_others() {
         let mut host = one_of_three();
-        assert_eq!(brokers_told(&host, Some(&["orders"])), [1], "it knows no other");
+        assert_eq!(brokers_reported(&host, Some(&["orders"])), [1], "it knows no other");
         for node in [2, 3] {
             let cluster = host.state.cluster.as_mut().unwrap();
             cluster.note_kafka_address(NodeId(node), Listener::Kafka, "broker".to_owned(), 9092);
         }
-        assert_eq!(brokers_told(&host, Some(&["orders"])), [2, 3]);
-        assert_eq!(brokers_told(&host, None), [0; 0], "it does not know that there are no topics");
+        assert_eq!(brokers_reported(&host, Some(&["orders"])), [2, 3]);
+        assert_eq!(brokers_reported(&host, None), [0; 0], "it does not know that there are no topics");
         host.state.catalog.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
@@ -370,7 +370,7 @@ mod tests {
             configs: Vec::new(),
             assignment: None,
         });
-        assert_eq!(brokers_told(&host, None), [1], "it has that from running alone");
+        assert_eq!(brokers_reported(&host, None), [1], "it has that from running alone");
     }
 
     #[test]
@@ -378,12 +378,12 @@ mod tests {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         host.state.catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
-        assert_eq!(brokers_told(&host, None), [0; 0], "no controller is heard");
+        assert_eq!(brokers_reported(&host, None), [0; 0], "no controller is heard");
         let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
         host.note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
-        assert_eq!(brokers_told(&host, None), [0; 0], "what was created is still to come");
+        assert_eq!(brokers_reported(&host, None), [0; 0], "what was created is still to come");
         host.state.note_current();
-        assert_eq!(brokers_told(&host, None), [1]);
+        assert_eq!(brokers_reported(&host, None), [1]);
     }
 
     #[test]
@@ -447,15 +447,15 @@ mod tests {
         };
         host.state.catalog.apply(&create(1, "orders", 3));
         host.state.catalog.apply(&create(2, "only-here", 1));
-        let told = |host: &ShardHost, names: &[&str]| brokers_told(host, Some(names));
-        assert_eq!(told(&host, &["orders"]), [1], "it knows no other");
+        let reported = |host: &ShardHost, names: &[&str]| brokers_reported(host, Some(names));
+        assert_eq!(reported(&host, &["orders"]), [1], "it knows no other");
         for node in [2, 3] {
             let cluster = host.state.cluster.as_mut().unwrap();
             cluster.note_kafka_address(NodeId(node), Listener::Kafka, "broker".to_owned(), 9092);
         }
-        assert_eq!(told(&host, &["orders"]), [2, 3]);
-        assert_eq!(told(&host, &["orders", "only-here"]), [1], "it leads one of them");
-        assert_eq!(told(&host, &[]), [1], "tools may ask it for what it knows");
+        assert_eq!(reported(&host, &["orders"]), [2, 3]);
+        assert_eq!(reported(&host, &["orders", "only-here"]), [1], "it leads one of them");
+        assert_eq!(reported(&host, &[]), [1], "tools may ask it for what it knows");
     }
 
     #[test]

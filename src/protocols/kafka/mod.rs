@@ -172,7 +172,7 @@ pub(crate) fn take_kafka_frame(
             let spoken = if matches!(problem, Closing::Frame(_)) { ClientProtocol::of(bytes) } else { None };
             match spoken {
                 Some(spoken) => {
-                    host.clients.wrong_ports.tell(
+                    host.clients.wrong_ports.report(
                         Duration::from_nanos(now.mono.0),
                         ClientProtocol::Kafka,
                         spoken,
@@ -189,7 +189,7 @@ pub(crate) fn take_kafka_frame(
 fn reject_plaintext(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) {
     if bytes.len() >= PROTOCOL_PREFIX_BYTES {
         if let Some(spoken) = ClientProtocol::of(bytes) {
-            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), ClientProtocol::Tls, spoken);
+            clients.wrong_ports.report(Duration::from_nanos(now.mono.0), ClientProtocol::Tls, spoken);
         }
         clients.connections.entry(from.connection).and_modify(Connection::close);
     }
@@ -199,11 +199,11 @@ fn reject_plaintext(clients: &mut Clients, now: Now, from: &Requester, bytes: &[
 fn log_closing(clients: &mut Clients, now: Mono, from: &Requester, problem: &Closing) {
     if !problem.is_too_large() {
         tracing::debug!(connection = ?from.connection, "a Kafka connection is closed: {problem}");
-    } else if let Some(untold) = clients.slow_clients.handle_too_large(now) {
+    } else if let Some(unreported) = clients.slow_clients.handle_too_large(now) {
         let client = settings::client_host(from);
         tracing::warn!(
             %client,
-            untold,
+            unreported,
             "a Kafka connection is closed: {problem}; let the client send less at once (Java: max.request.size, librdkafka: \
              message.max.bytes, franz-go: BrokerMaxWriteBytes)"
         );

@@ -56,7 +56,7 @@ pub(super) struct SeveralGroups {
     queried: SortedSet<String>,
     /// The groups that have been queried but not yet added to the response.
     under_way: VecDeque<InFlightGroup>,
-    told: Written,
+    reported: Written,
 }
 
 #[derive(Debug)]
@@ -84,7 +84,7 @@ pub(super) fn kafka_query_groups(
         groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
         queried: SortedSet::new(),
         under_way: VecDeque::new(),
-        told: Written::new(queried.header.api, queried.header.version),
+        reported: Written::new(queried.header.api, queried.header.version),
     };
     let form = queried.keep(SavedRequest::SeveralGroups(Box::new(groups)));
     Ok(host.begin_multi_group_request(queried.now, queried.from, form, effects))
@@ -112,7 +112,7 @@ impl SeveralGroups {
         }
     }
 
-    fn tell(&mut self, version: i16, response: &Answer, judge: AclEvaluator<'_>) {
+    fn report(&mut self, version: i16, response: &Answer, judge: AclEvaluator<'_>) {
         let queried = self.under_way.pop_front().expect("only what was asked is answered");
         let InFlightGroup { group, names_topics } = queried;
         let sight = ClientAuthorizer::new(judge, &self.from);
@@ -120,18 +120,23 @@ impl SeveralGroups {
             || if self.includes_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
         match response {
             Answer::Describe(described) => {
-                self.told.push(&describe_groups::described(version, &group, described.as_ref(), operations));
+                self.reported.push(&describe_groups::described(
+                    version,
+                    &group,
+                    described.as_ref(),
+                    operations,
+                ));
             }
             Answer::DescribeConsumers(described) => {
                 let described = described.as_ref().map_err(Clone::clone);
                 let described =
                     described.and_then(|described| consumer_group_describe::seen(described, sight));
-                self.told.push(&consumer_group_describe::described(&group, described, operations));
+                self.reported.push(&consumer_group_describe::described(&group, described, operations));
             }
-            Answer::Delete(result) => self.told.push(&delete_groups::deleted(&group, result)),
+            Answer::Delete(result) => self.reported.push(&delete_groups::deleted(&group, result)),
             Answer::FetchOffsets(topics) => {
                 let seen = offset_fetch::Seen { sight, names_topics };
-                self.told.push(&offset_fetch::group(&group, topics.as_ref(), seen));
+                self.reported.push(&offset_fetch::group(&group, topics.as_ref(), seen));
             }
             other => unreachable!("{other:?} answers no question about several groups"),
         }
@@ -168,7 +173,7 @@ impl ResponseContext {
     /// Adds the next group's result to the response.
     pub(crate) fn encode_next_group(&mut self, response: &Answer, judge: AclEvaluator<'_>) {
         let version = self.version;
-        self.multi_group_request().tell(version, response, judge);
+        self.multi_group_request().report(version, response, judge);
     }
 
     /// Encodes the response once all groups have been added.
@@ -176,7 +181,7 @@ impl ResponseContext {
         let SavedRequest::SeveralGroups(groups) = self.take_saved_request() else {
             unreachable!("only those are told of one by one")
         };
-        let SeveralGroups { wish, told: encoded, .. } = *groups;
+        let SeveralGroups { wish, reported: encoded, .. } = *groups;
         match wish {
             Wish::Describe => self.encode_long(&DescribeGroupsResponse {
                 groups: Elements::Written(encoded),

@@ -73,7 +73,7 @@ fn named(name: &str) -> MetadataRequest<'_> {
 }
 
 /// Returns the error, id and leader of `orders`, if there is a response.
-fn told(client: &mut Client, request: &MetadataRequest<'_>) -> Option<(ErrorCode, TopicId, Option<i32>)> {
+fn reported(client: &mut Client, request: &MetadataRequest<'_>) -> Option<(ErrorCode, TopicId, Option<i32>)> {
     let connection = client.connection(0);
     client.send(connection, VERSION, request);
     heard(client)
@@ -90,7 +90,7 @@ fn heard(client: &mut Client) -> Option<(ErrorCode, TopicId, Option<i32>)> {
 #[test]
 fn a_node_that_starts_names_a_topic_when_it_knows_that_it_is_still_there() {
     let mut client = client();
-    assert_eq!(told(&mut client, &named("orders")), None, "it waits for the others");
+    assert_eq!(reported(&mut client, &named("orders")), None, "it waits for the others");
     hear(&mut client, 4, Some(2));
     client.node.pass(Duration::from_secs(1));
     assert_eq!(heard(&mut client), None, "what was decided is still to come");
@@ -102,17 +102,17 @@ fn a_node_that_starts_names_a_topic_when_it_knows_that_it_is_still_there() {
 #[test]
 fn a_node_that_starts_alone_gives_clients_no_id_of_a_topic_that_may_be_deleted() {
     let mut client = client();
-    assert_eq!(told(&mut client, &named("orders")), None);
+    assert_eq!(reported(&mut client, &named("orders")), None);
     client.node.pass(Duration::from_secs(6));
     let unknown = Some((ErrorCode::LeaderNotAvailable, NO_TOPIC, None));
     assert_eq!(heard(&mut client), unknown);
-    assert_eq!(told(&mut client, &named("orders")), unknown, "nobody waits twice");
+    assert_eq!(reported(&mut client, &named("orders")), unknown, "nobody waits twice");
     let by_id = MetadataRequestTopic { topic_id: ORDERS, ..Default::default() };
     let by_id = MetadataRequest { topics: Some(vec![by_id]), ..Default::default() };
-    assert_eq!(told(&mut client, &by_id), Some((ErrorCode::LeaderNotAvailable, ORDERS, None)));
+    assert_eq!(reported(&mut client, &by_id), Some((ErrorCode::LeaderNotAvailable, ORDERS, None)));
 
     client.node.pass(Duration::from_secs(20));
-    assert_eq!(told(&mut client, &named("orders")), unknown, "the other nodes may be deciding");
+    assert_eq!(reported(&mut client, &named("orders")), unknown, "the other nodes may be deciding");
 
     let (now, peer) = (client.node.now.mono, Peer { node: NodeId(2), shard: ShardId(0) });
     client.node.shard_mut(0).handle_link_event(
@@ -122,7 +122,7 @@ fn a_node_that_starts_alone_gives_clients_no_id_of_a_topic_that_may_be_deleted()
     );
     client.node.pass(Duration::from_secs(11));
     let by_name = Some((ErrorCode::None, NO_TOPIC, Some(1)));
-    assert_eq!(told(&mut client, &named("orders")), by_name, "node 3 decides nothing by itself");
+    assert_eq!(reported(&mut client, &named("orders")), by_name, "node 3 decides nothing by itself");
 }
 
 #[test]
@@ -160,10 +160,13 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     lose_controller(&mut client);
     client.node.pass(Duration::from_secs(1));
     let known = Some((ErrorCode::None, ORDERS, Some(1)));
-    assert_eq!(told(&mut client, &named("orders")), known, "another controller is being elected");
+    assert_eq!(reported(&mut client, &named("orders")), known, "another controller is being elected");
 
     client.node.pass(Duration::from_secs(2));
-    assert_eq!(told(&mut client, &named("orders")), Some((ErrorCode::LeaderNotAvailable, NO_TOPIC, None)));
+    assert_eq!(
+        reported(&mut client, &named("orders")),
+        Some((ErrorCode::LeaderNotAvailable, NO_TOPIC, None))
+    );
     let topics = vec![TopicRequest { name: "orders" }];
     let answer = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
     let response: DescribeTopicPartitionsResponse<'_> = answer.read();
@@ -180,5 +183,5 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     let response: DescribeConfigsResponse<'_> = answer.read();
     assert_eq!(response.results[0].error_code, ErrorCode::LeaderNotAvailable);
     client.node.shard_mut(0).state.note_current();
-    assert_eq!(told(&mut client, &named("orders")), known);
+    assert_eq!(reported(&mut client, &named("orders")), known);
 }

@@ -285,7 +285,13 @@ fn respond_with_kafka_decisions(
             return complete_with_list(host, key, version, correlation_id, reported);
         }
         SavedRequest::CreateTopics(creating) => {
-            return complete_with_list(host, key, version, correlation_id, creating.told(decisions));
+            return complete_with_list(
+                host,
+                key,
+                version,
+                correlation_id,
+                creating.response_builder(decisions),
+            );
         }
         kept => kept,
     };

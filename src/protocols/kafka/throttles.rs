@@ -28,7 +28,7 @@ const KEYS: [(&str, Rate, &str); 3] = [
 ];
 
 /// Describes the throttle rates that are set for `node` or cluster-wide.
-pub(super) fn told(
+pub(super) fn describe(
     catalog: &Catalog,
     node: Option<NodeId>,
 ) -> impl Iterator<Item = DescribedSetting<'static>> {

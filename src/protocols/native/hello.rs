@@ -42,7 +42,7 @@ pub(super) fn reject_foreign_protocol(
     connection.close();
     match ClientProtocol::of(bytes) {
         Some(spoken) => {
-            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), ClientProtocol::Native, spoken);
+            clients.wrong_ports.report(Duration::from_nanos(now.mono.0), ClientProtocol::Native, spoken);
         }
         None => {
             let connection = from.connection;
@@ -145,7 +145,7 @@ mod tests {
             node.send(connection, first);
             assert!(node.take_sent(connection).is_empty(), "{spoken:?}");
             assert!(node.is_closed(connection), "{spoken:?}");
-            assert!(node.shard(0).clients.wrong_ports.told.contains_key(&(served, spoken)), "{spoken:?}");
+            assert!(node.shard(0).clients.wrong_ports.reported.contains_key(&(served, spoken)), "{spoken:?}");
         }
     }
 
@@ -157,6 +157,6 @@ mod tests {
         let sent = node.take_sent(connection);
         let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
         assert_eq!(response.header.error, ErrorCode::UnsupportedVersion.number());
-        assert!(node.is_closed(connection) && node.shard(0).clients.wrong_ports.told.is_empty());
+        assert!(node.is_closed(connection) && node.shard(0).clients.wrong_ports.reported.is_empty());
     }
 }

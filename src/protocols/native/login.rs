@@ -48,7 +48,7 @@ fn native_login(context: &mut RequestContext<'_>, now: Now, from: &Requester, fr
         Err(refusal) => {
             let reason = context.state.out_of_service_reason();
             let (code, problem) =
-                reason.as_deref().map_or(told(refusal), |reason| (ErrorCode::NotLeader, reason));
+                reason.as_deref().map_or(login_error(refusal), |reason| (ErrorCode::NotLeader, reason));
             refuse(context.clients, from, header.api, header.correlation, code, problem);
             context.clients.connections.entry(from.connection).and_modify(Connection::close);
             Flow::Next
@@ -88,7 +88,7 @@ fn log_in_with_token(
 }
 
 /// Returns the error code and message for a rejected login.
-pub(super) const fn told(refusal: Refusal) -> (ErrorCode, &'static str) {
+pub(super) const fn login_error(refusal: Refusal) -> (ErrorCode, &'static str) {
     match refusal {
         Refusal::NotNow => (
             ErrorCode::NotLeader,

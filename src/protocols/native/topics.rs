@@ -440,7 +440,7 @@ mod tests {
         });
         let connection = greet(&mut node);
         // Requests all topics, and then only the topics that the node knows.
-        let told = |node: &mut TestNode| {
+        let reported = |node: &mut TestNode| {
             let all = MetadataRequest { topics: None };
             [
                 ask(node, connection, Api::ListTopics, &ListTopicsRequest { internal: false }),
@@ -454,7 +454,7 @@ mod tests {
         };
         let prompt_leader_resend = [ErrorCode::NotLeader, ErrorCode::NotLeader, ErrorCode::None].map(Some);
         let listed = [Some(ErrorCode::None); 3];
-        assert_eq!(told(&mut node), prompt_leader_resend, "its peers may have topics");
+        assert_eq!(reported(&mut node), prompt_leader_resend, "its peers may have topics");
         node.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
@@ -465,21 +465,21 @@ mod tests {
         });
         grant_lease(node.shard_mut(0));
         assert_eq!(
-            told(&mut node),
+            reported(&mut node),
             listed,
             "it has them from running alone, and its peers are still to come"
         );
         hear(&mut node, Some(NodeId(2)));
-        assert_eq!(told(&mut node), prompt_leader_resend, "others are in a cluster already");
+        assert_eq!(reported(&mut node), prompt_leader_resend, "others are in a cluster already");
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
-        assert_eq!(told(&mut node), prompt_leader_resend, "what was created is still to come");
+        assert_eq!(reported(&mut node), prompt_leader_resend, "what was created is still to come");
         node.shard_mut(0).state.note_current();
-        assert_eq!(told(&mut node), listed);
+        assert_eq!(reported(&mut node), listed);
         hear(&mut node, None);
-        assert_eq!(told(&mut node), listed, "nobody is heard who has decided anything since");
+        assert_eq!(reported(&mut node), listed, "nobody is heard who has decided anything since");
         hear(&mut node, Some(NodeId(2)));
-        assert_eq!(told(&mut node), prompt_leader_resend, "somebody is who may have");
+        assert_eq!(reported(&mut node), prompt_leader_resend, "somebody is who may have");
     }
 
     #[test]

@@ -24,7 +24,7 @@ use ringmain_wire::native::vouching::{
 
 use super::NativeHeader;
 use super::decode;
-use super::login::told;
+use super::login::login_error;
 use super::refuse;
 use super::registry::apis;
 use super::reply;
@@ -70,7 +70,7 @@ fn native_impersonate(
                 };
                 // A caller with a token has its roles in place of a stamp.
                 let roles = str::from_utf8(stamp).ok().filter(|_| is_known).and_then(decode_roles);
-                known.map(|()| (Some(address_of(address)), user, session, roles)).map_err(told)
+                known.map(|()| (Some(address_of(address)), user, session, roles)).map_err(login_error)
             }
         }
     } else {
@@ -157,7 +157,7 @@ fn native_check_password(
         Err(_) => Err(Refusal::Malformed),
     };
     if let Err(refusal) = checked {
-        let (code, problem) = told(refusal);
+        let (code, problem) = login_error(refusal);
         refuse(context.clients, from, header.api, header.correlation, code, problem);
     }
     Flow::Next
@@ -168,7 +168,7 @@ pub(super) fn encode_response(header: NativeHeader, known: Result<Hidden, Refusa
     match known {
         Ok(stamp) => header.encode(&CheckPasswordResponse { stamp }),
         Err(refusal) => {
-            let (code, problem) = told(refusal);
+            let (code, problem) = login_error(refusal);
             frame::encode_error(header.api, header.correlation, code, problem)
         }
     }

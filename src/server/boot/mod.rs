@@ -233,7 +233,7 @@ impl From<DirectoryError> for BootError {
 
 /// Boots a node from `directory`, initializing the directory if it is empty.
 ///
-/// `tell` receives the findings before anything based on them is persisted. An interrupted boot may already have fixed where a log ends,
+/// `on_report` receives the findings before anything based on them is persisted. An interrupted boot may already have fixed where a log ends,
 /// and the next boot would then not report it again.
 ///
 /// # Errors
@@ -241,7 +241,7 @@ impl From<DirectoryError> for BootError {
 pub fn boot(
     directory: &mut dyn Directory,
     options: BootOptions,
-    tell: &mut dyn FnMut(&BootReport),
+    on_report: &mut dyn FnMut(&BootReport),
 ) -> Result<Booted, BootError> {
     let before = identity::load(directory, options)?;
     let known = load_checkpoint(directory)?;
@@ -261,7 +261,7 @@ pub fn boot(
         Ok(read) => read,
         Err(error) => {
             report.name_partitions(&Catalog::default());
-            tell(&report);
+            on_report(&report);
             return Err(error);
         }
     };
@@ -269,7 +269,7 @@ pub fn boot(
     let others = partitions.iter_mut().flatten().filter(|partition| partition.id() != PartitionId::METADATA);
     report.segments_missing.extend(segments::check(directory, others)?);
     report.name_partitions(&catalog);
-    tell(&report);
+    on_report(&report);
     segments::remove_unreferenced(directory, partitions.iter_mut().flatten())?;
     let damaged = partitions.iter().flatten().filter(|partition| partition.is_damaged());
     let damaged = damaged.map(Partition::id).collect();

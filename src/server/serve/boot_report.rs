@@ -8,7 +8,7 @@ use crate::boot::BootReport;
 /// The most commit groups of a log that can be in flight when a broker exits: the maximum of `storage.groups_in_flight`.
 const GROUPS_IN_FLIGHT_MAX: u32 = 64;
 
-pub(super) fn tell(report: &BootReport) {
+pub(super) fn log_report(report: &BootReport) {
     if report.is_new {
         info!("the data directory is new");
     }

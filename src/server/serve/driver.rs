@@ -42,7 +42,7 @@ impl DriverChoice {
     }
 
     /// Logs the choice, as a warning if the slower driver is used without being requested.
-    pub(super) fn tell(&self, requested: Option<Driver>) {
+    pub(super) fn report(&self, requested: Option<Driver>) {
         match &self.reason {
             None => info!("running on io_uring"),
             Some(reason) if requested.is_some() => info!("running on epoll instead of io_uring: {reason}"),
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn io_uring_is_taken_where_it_can_be_had_and_else_it_is_told_why_not() {
+    fn io_uring_is_taken_where_it_can_be_had_and_else_it_is_reported_why_not() {
         let refused = || Err(RingError::Filtered);
         let by_itself = DriverChoice::among(None, || Ok(())).unwrap();
         assert_eq!(by_itself, DriverChoice { driver: Driver::Uring, reason: None });

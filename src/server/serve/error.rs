@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_few_descriptors_are_told_from_every_call_that_needs_one() {
+    fn too_few_descriptors_are_reported_from_every_call_that_needs_one() {
         let errno = Errno::MFILE.raw_os_error();
         let refused = || io::Error::from_raw_os_error(errno);
         let directory =

@@ -281,7 +281,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     let booted = reserve::boot_with_reserve(&mut directory, boot_options).map_err(ServeError::Boot)?;
     let history = crate::boot::record_start(&mut directory, &booted, seed);
     service_thread::check_flags(setup.tier.as_ref(), &booted.catalog)?;
-    driver.tell(setup.driver);
+    driver.report(setup.driver);
     let mut reserves = Reserves::of(directory.root(), options.shards);
     reserves.iter_mut().for_each(Reserves::keep);
 
@@ -537,7 +537,7 @@ impl Node {
                 never = &mut wall_clock => match never {},
                 _ = disk_check.tick() => {
                     if let Ok(found) = rustix::fs::statvfs(self.directory.root()) {
-                        self.disk.tell(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
+                        self.disk.report(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
                         self.disk.set_reserved(found.f_bfree.saturating_sub(found.f_bavail) * found.f_frsize);
                     }
                 }

@@ -19,7 +19,7 @@ use rustix::fs::{
 };
 use tracing::debug;
 
-use super::boot_report::tell;
+use super::boot_report::log_report;
 use super::filesystem::{BTRFS, XFS};
 use crate::boot::disk::{DataDirectory, START_RESERVE};
 use crate::boot::{BootError, BootOptions, Booted, boot};
@@ -74,7 +74,7 @@ pub(super) fn boot_with_reserve(
 ) -> Result<Booted, BootError> {
     let mut reserves = [START_RESERVE, RESERVE].into_iter();
     loop {
-        match boot(directory, options, &mut |report| tell(report)) {
+        match boot(directory, options, &mut |report| log_report(report)) {
             Err(BootError::Directory(error))
                 if error.is_out_of_space() && reserves.any(|name| release(directory.root(), name)) => {}
             booted => return booted,

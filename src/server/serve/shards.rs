@@ -263,7 +263,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
     };
     match encryption {
         Some(config) => {
-            run(parts, || make().map(|host| TlsHost::new(host, config).telling(memory)), listening)
+            run(parts, || make().map(|host| TlsHost::new(host, config).reporting(memory)), listening)
         }
         None => run(parts, make, listening),
     }

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_log_file_tells_when_the_broker_was_there() {
+    fn the_newest_log_file_reports_when_the_broker_was_there() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(last_written(directory.path()), None);
         std::fs::create_dir(directory.path().join(LOG_DIRECTORY)).unwrap();

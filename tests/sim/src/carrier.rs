@@ -167,19 +167,19 @@ impl World {
         }
         let before_cuts = self.contents_before_cuts(index)?;
         let mut effects = core::mem::take(&mut self.node.shard(index).unasked);
-        let mut told = 0;
+        let mut reported = 0;
         while let Some((connection, unsent)) = self.node.shard(index).closed.pop_front() {
             if let Some(link) = self.link_of(index, connection) {
                 self.server_gone(link);
             }
             self.node.shard(index).forget_connection(connection);
             self.node.shard(index).host.handle(now, Event::Closed { connection, unsent }, &mut effects);
-            told += 1;
+            reported += 1;
         }
         for _ in 0..ARRIVALS_PER_TURN_MAX {
             let Some(arrival) = self.node.shard(index).arrivals.pop_front() else { break };
-            self.tell(index, now, arrival, &mut effects);
-            told += 1;
+            self.report(index, now, arrival, &mut effects);
+            reported += 1;
         }
         let shards = self.node.shard(index).mail.len();
         let first = self.random.schedule.below(shards as u64) as usize;
@@ -187,12 +187,12 @@ impl World {
             while let Some(mail) = self.node.shard(index).mail[from].pop_front() {
                 let event = Event::Mail { from: ShardId(from as u16), mail };
                 self.node.shard(index).host.handle(now, event, &mut effects);
-                told += 1;
+                reported += 1;
             }
         }
         self.node.shard(index).host.poll_awaited(now, &mut effects);
         self.node.shard(index).host.finish_turn(now, &mut effects);
-        self.note("turn", [u64::from(index), told, effects.len() as u64]);
+        self.note("turn", [u64::from(index), reported, effects.len() as u64]);
         self.handle_completed_truncations(index, &before_cuts)?;
         self.check_shard(index, &effects)?;
         self.start_effects(index, effects)?;
@@ -209,7 +209,7 @@ impl World {
         Ok(())
     }
 
-    fn tell(&mut self, index: u16, now: Now, arrival: Arrival, effects: &mut Effects<Mail>) {
+    fn report(&mut self, index: u16, now: Now, arrival: Arrival, effects: &mut Effects<Mail>) {
         match arrival {
             Arrival::Accepted { connection } => {
                 let Some(link) = self.link_of(index, connection) else { return };

@@ -536,8 +536,8 @@ impl Checker {
         key: Option<&[u8]>,
         value: Option<&[u8]>,
     ) -> Result<RecordTag, Violation> {
-        let told = tag_of(key, value).filter(|(tag, _)| tag.0 < self.records.len() as u64);
-        let Some((tag, value)) = told else {
+        let reported = tag_of(key, value).filter(|(tag, _)| tag.0 < self.records.len() as u64);
+        let Some((tag, value)) = reported else {
             let what = format!("{partition} holds something that nobody sent at offset {offset}");
             return Err(Violation { invariant: "I8", what });
         };

@@ -95,9 +95,9 @@ impl LogImage {
 
     /// Returns the file and byte range of each intact group, from generation `from` on, that other groups show to have been durable.
     pub(super) fn proven_durable_ranges(&self, from: Generation) -> Vec<(&str, Range<u64>)> {
-        let told =
+        let reported =
             |seen: &Seen| seen.intact && seen.group.generation() >= from && self.proves_durable(&seen.group);
-        let groups = self.groups.iter().filter(|&(_, seen)| told(seen));
+        let groups = self.groups.iter().filter(|&(_, seen)| reported(seen));
         groups.map(|((path, start), seen)| (path.as_str(), *start..*start + seen.length)).collect()
     }
 

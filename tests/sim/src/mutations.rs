@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutant_runs_as_many_seeds_as_it_is_told_or_as_its_kind_needs() {
+    fn a_mutant_runs_as_many_seeds_as_it_is_reported_or_as_its_kind_needs() {
         let words = |patch: &str, count, scenario| {
             words(Path::new(patch), MutantSeeds { from: 5, count, jobs: 2 }, scenario).join(" ")
         };
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_what_has_caught_a_mutant() {
+    fn it_is_reported_what_has_caught_a_mutant() {
         let printed = "the last that happened:\n1 node starts\nseed 7 broke a promise\nI4: node 1 commits\nanother batch\n\
                        seed 9 broke a promise\nI1: none";
         let caught = Some(("7".to_owned(), "I4: node 1 commits".to_owned()));

@@ -192,7 +192,7 @@ impl World {
         let mut damage = None;
         let verified = verify(&mut directory, &mut |finding| {
             if finding.kind == FindingKind::SegmentDamaged && self.rot.has_hit_file(&finding.path) {
-                self.rot.handle_told(&finding.path);
+                self.rot.handle_report(&finding.path);
             } else if finding.kind.is_damage() && finding.kind != FindingKind::CopyDamaged {
                 damage.get_or_insert(finding);
             }

@@ -192,7 +192,7 @@ pub(super) fn draw_sharing(seed: u64) -> Option<SharingConfig> {
         sparse_scan_every: Duration::from_millis(*random.pick(&[3, 40, 300_000])),
         disk: {
             let disk = DiskSpaceGauge::default();
-            disk.tell(100, *random.pick(&[10, 90, 90]));
+            disk.report(100, *random.pick(&[10, 90, 90]));
             disk
         },
     })

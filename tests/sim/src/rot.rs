@@ -34,7 +34,7 @@ pub(super) struct Corruption {
     /// Index files that were ever hit.
     indexes: BTreeSet<String>,
     /// Files that verification reported as damaged before this start.
-    told: BTreeSet<String>,
+    reported: BTreeSet<String>,
     /// For each partition, the time of the last failed read of one of its files.
     reads_failed: BTreeMap<PartitionId, u64>,
     /// Index files that could not be read since this start. The node may continue without them.
@@ -88,12 +88,12 @@ impl Corruption {
 
     /// Clears the reported damage before a new verification.
     pub(super) fn clear_reported_damage(&mut self) {
-        self.told.clear();
+        self.reported.clear();
     }
 
     /// Notes that verification reported a file as damaged.
-    pub(super) fn handle_told(&mut self, path: &str) {
-        self.told.insert(path.to_owned());
+    pub(super) fn handle_report(&mut self, path: &str) {
+        self.reported.insert(path.to_owned());
     }
 }
 
@@ -269,7 +269,7 @@ impl World {
         for &extent in partition.segments().extents() {
             let path = segment_file_name(partition.id(), extent.name());
             let hits = self.hits_now(partition.id(), extent);
-            if !hits.is_empty() && !self.rot.told.contains(&path) {
+            if !hits.is_empty() && !self.rot.reported.contains(&path) {
                 let what = format!("{path} has rotted, and no look through it tells: {hits:?}");
                 return Err(Violation { invariant: "I14", what });
             }

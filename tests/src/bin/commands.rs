@@ -121,7 +121,7 @@ fn try_all(trial: Option<Trial>) -> Result<ExitCode, CommandsError> {
 fn run(trial: Trial) -> Result<bool, CommandsError> {
     match trial {
         Trial::Outputs { only, write } => {
-            let untrue = if write { OnMismatch::Written } else { OnMismatch::Told };
+            let untrue = if write { OnMismatch::Written } else { OnMismatch::Reported };
             let report = outputs::run(untrue, only.as_deref())?;
             report.differences.iter().for_each(|difference| println!("{difference}"));
             let (commands, differences) = (report.commands, report.differences.len());

@@ -42,14 +42,14 @@ pub(super) fn read_partitions(
     broker: SocketAddr,
     topic: &str,
     producer: Option<ProducerId>,
-    mut tell: impl FnMut(PartitionIndex, u64, u64) -> Result<(), Violation>,
+    mut report: impl FnMut(PartitionIndex, u64, u64) -> Result<(), Violation>,
 ) -> Result<(), CrashError> {
     let mut shards = Shards::connect(broker, topic)?;
     for (partition, shard) in shards.owners.clone() {
         let (topic, session) = (shards.topic, shards.session(shard)?);
         let mut reader = PartitionReader { topic, partition, session, producer, next: 0 };
         let (start, end) = reader.read_all()?;
-        tell(partition, start, end)?;
+        report(partition, start, end)?;
         reader.find_by_time(start, end)?;
     }
     Ok(())

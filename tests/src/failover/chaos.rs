@@ -122,16 +122,16 @@ fn mount_disks(nodes: &mut Nodes, bytes: u64) -> Result<(), FailoverError> {
     }
     for node in 0..NODES {
         let image = nodes.place().join(format!("disk-{}.img", node + 1));
-        make_ext4(&image, bytes).map_err(told)?;
+        make_ext4(&image, bytes).map_err(reported)?;
         let point = nodes.place().join(format!("disk-{}", node + 1));
-        let disk = Mounted::image(&image, point, Filesystem::Ext4).map_err(told)?;
+        let disk = Mounted::image(&image, point, Filesystem::Ext4).map_err(reported)?;
         nodes.set_data(node, disk.path().join("data"));
         nodes.disks.push(disk);
     }
     Ok(())
 }
 
-fn told(error: SiegeError) -> FailoverError {
+fn reported(error: SiegeError) -> FailoverError {
     std::io::Error::other(error.to_string()).into()
 }
 
@@ -223,7 +223,7 @@ impl Chaos {
                 self.nodes.shards[node] = 3 - self.nodes.shards[node];
                 self.nodes.start(node)?;
             }
-            (Fault::DiskFull, _) => self.nodes.disks[node].leave(ROOM_BYTES).map_err(told)?,
+            (Fault::DiskFull, _) => self.nodes.disks[node].leave(ROOM_BYTES).map_err(reported)?,
             (Fault::CutOff, Some(network)) => network.isolate(node)?,
             (Fault::CutOneWay, Some(network)) => network.cut(Place::Node(node), other)?,
             (Fault::CutFromClients, Some(network)) => network.cut(Place::Clients, node)?,
@@ -234,7 +234,7 @@ impl Chaos {
 
     fn put_right(&mut self) -> Result<(), FailoverError> {
         self.network.iter().try_for_each(Network::heal)?;
-        self.nodes.disks.iter().try_for_each(Mounted::clear).map_err(told)?;
+        self.nodes.disks.iter().try_for_each(Mounted::clear).map_err(reported)?;
         for node in 0..NODES {
             self.nodes.go_on(node)?;
         }

@@ -64,7 +64,7 @@ fn follower(nodes: &Nodes, asked: usize) -> Result<usize, FailoverError> {
 
 fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) -> Result<(), FailoverError> {
     let before = load.measure(MEASURED);
-    figures.add("p99 of acknowledgements before", milliseconds(before.percentile(99)), "ms", Goal::Told);
+    figures.add("p99 of acknowledgements before", milliseconds(before.percentile(99)), "ms", Goal::Reported);
     let goal = Goal::BelowWhenQuiet(2.0);
 
     nodes.stop(follower)?;
@@ -74,7 +74,7 @@ fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) 
     nodes.go_on(follower)?;
     let taken = wait_until_replicas_in_sync(nodes, load)?;
     figures.add("while it catches up, times that", times(&before, &load.take_latencies()), "x", goal);
-    figures.add("it has caught up after", taken.as_secs_f64(), "s", Goal::Told);
+    figures.add("it has caught up after", taken.as_secs_f64(), "s", Goal::Reported);
 
     load.wait(CALM);
     nodes.kill(follower)?;
@@ -89,7 +89,7 @@ fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) 
         "x",
         goal,
     );
-    figures.add("it is filled after", taken.as_secs_f64(), "s", Goal::Told);
+    figures.add("it is filled after", taken.as_secs_f64(), "s", Goal::Reported);
     Ok(())
 }
 

@@ -91,7 +91,7 @@ impl Run<'_> {
             "p99 of acknowledgements, three nodes at rest",
             milliseconds(three.percentile(99)),
             "ms",
-            Goal::Told,
+            Goal::Reported,
         );
         let changes = [
             ("while one node becomes three, times that", grown),
@@ -106,7 +106,7 @@ impl Run<'_> {
                 "  its longest time without an acknowledgement",
                 milliseconds(gap),
                 "ms",
-                Goal::Told,
+                Goal::Reported,
             );
         }
         self.lose_target_and_controller()?;

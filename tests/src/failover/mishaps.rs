@@ -45,7 +45,7 @@ const MISHAPS: [(&str, Mishap); 7] = [
     ("no majority", lose_majority),
     ("two nodes with one id", start_twin),
     ("a node of another cluster", start_with_foreign_data),
-    ("a clock that is an hour off", tell_wrong_time),
+    ("a clock that is an hour off", report_wrong_time),
     ("a node of another protocol version", speak_another_version),
     ("a name that leads nowhere", misname),
     ("an older copy of a data directory", start_on_older_copy),
@@ -114,7 +114,7 @@ fn start_with_foreign_data(nodes: &mut Nodes) -> Result<(), FailoverError> {
 }
 
 /// Impersonates a node and reports a wrong time.
-fn tell_wrong_time(nodes: &mut Nodes) -> Result<(), FailoverError> {
+fn report_wrong_time(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let witness = Witness::of(nodes)?;
     nodes.kill(OTHER)?;
     let mut connection = None;
@@ -172,9 +172,9 @@ fn start_on_older_copy(nodes: &mut Nodes) -> Result<(), FailoverError> {
     nodes.set_data(OTHER, older);
     let witness = Witness::at(OTHER, nodes)?;
     nodes.start(OTHER)?;
-    let told = witness.wait_for(nodes, "is an older copy", || Ok(()))?;
+    let reported = witness.wait_for(nodes, "is an older copy", || Ok(()))?;
     let command =
-        told.split('`').nth(1).ok_or_else(|| FailoverError::Unsaid(format!("no command: {told}")))?;
+        reported.split('`').nth(1).ok_or_else(|| FailoverError::Unsaid(format!("no command: {reported}")))?;
     nodes.end(OTHER, STOPPED_WITHIN)?;
     execute(Command::new("sh").args(["-c", command]))?;
     nodes.start(OTHER)?;
@@ -238,22 +238,22 @@ impl Witness {
         mut repeat: impl FnMut() -> io::Result<()>,
     ) -> Result<String, FailoverError> {
         let watch = Stopwatch::start();
-        let (mut logged, mut told) = (None, None);
-        while logged.is_none() || told.is_none() {
+        let (mut logged, mut reported) = (None, None);
+        while logged.is_none() || reported.is_none() {
             if watch.left_of(SAID_WITHIN).is_none() {
-                let place = if told.is_none() { "`cluster health`" } else { "its log" };
+                let place = if reported.is_none() { "`cluster health`" } else { "its log" };
                 return Err(FailoverError::Unsaid(format!("{words:?} is not in {place}")));
             }
             repeat()?;
             let log = fs::read(nodes.log(self.node))?;
             logged = logged.or_else(|| line_with(words, log.get(self.heard_bytes..).unwrap_or_default()));
-            if told.is_none() {
-                told = health(nodes, self.node)?.and_then(|problems| line_with(words, &problems));
+            if reported.is_none() {
+                reported = health(nodes, self.node)?.and_then(|problems| line_with(words, &problems));
             }
             park_timeout(POLLED_EVERY);
         }
-        let [told, logged] = [told, logged].map(Option::unwrap_or_default);
-        println!("  health: {told}\n  log: {logged}");
+        let [reported, logged] = [reported, logged].map(Option::unwrap_or_default);
+        println!("  health: {reported}\n  log: {logged}");
         Ok(logged)
     }
 }

@@ -49,7 +49,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
     create(&client, partitions)?;
     drop(client);
     drop(nodes.wait_until_healthy(SETTLED_WITHIN)?);
-    figures.add("created, and led, in", began.elapsed().as_secs_f64(), "s", Goal::Told);
+    figures.add("created, and led, in", began.elapsed().as_secs_f64(), "s", Goal::Reported);
     idle::measure(nodes, figures)?;
 
     let lost = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
@@ -65,7 +65,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
     if orphans.is_empty() {
         return Err(FailoverError::NotHealthy(format!("node {} leads nothing any more", lost + 1)));
     }
-    figures.add("led by the node that is killed", orphans.len() as f64, "partitions", Goal::Told);
+    figures.add("led by the node that is killed", orphans.len() as f64, "partitions", Goal::Reported);
 
     nodes.kill(lost)?;
     let killed = Stopwatch::start();
@@ -90,7 +90,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
         pause(POLLED_EVERY);
     }
     let seconds = |latencies: &Latencies, percent| latencies.percentile(percent).as_secs_f64();
-    figures.add("half of those have a new leader after", seconds(&led, 50), "s", Goal::Told);
+    figures.add("half of those have a new leader after", seconds(&led, 50), "s", Goal::Reported);
     figures.add("all have one after", seconds(&led, 100), "s", GOAL);
     figures.add("all have taken a record after", seconds(&taken, 100), "s", GOAL);
 

@@ -173,11 +173,11 @@ mod tests {
         assert!(report(&[1_900, 300, 400]).meets_goals());
         assert!(!report(&[2_000, 300, 400]).meets_goals());
         assert!(!report(&[1_900, 300, 500]).meets_goals());
-        let told = report(&[1_900, 300, 400]).to_string();
+        let reported = report(&[1_900, 300, 400]).to_string();
         assert!(
-            told.contains("400 ms at the median, 1900 ms at most (goals: below 500 ms and 2000 ms)"),
-            "{told}"
+            reported.contains("400 ms at the median, 1900 ms at most (goals: below 500 ms and 2000 ms)"),
+            "{reported}"
         );
-        assert!(told.contains("disks full: without an acknowledgement for 77 ms at most"), "{told}");
+        assert!(reported.contains("disks full: without an acknowledgement for 77 ms at most"), "{reported}");
     }
 }

@@ -74,7 +74,7 @@ fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
     let (watch, before) = (Stopwatch::start(), shop.bills.len());
     shop.until_each_bills(&[first], TIMED)?;
     let rate = (shop.bills.len() - before) as f64 / watch.elapsed().as_secs_f64();
-    figures.add("one worker, undisturbed", rate, "orders/s", Goal::Told);
+    figures.add("one worker, undisturbed", rate, "orders/s", Goal::Reported);
     figures.add("its time for 900 orders", 900_000.0 / rate, "ms", Goal::BelowWhenQuiet(1_000.0));
 
     let (crashing, last) = (shop.hire()?, shop.hire()?);
@@ -122,8 +122,8 @@ fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
     let twice = judge(&shop.bills, ordered, |bill| {
         bill.worker == crashing && bill.offset >= committed.get(&bill.partition).copied().unwrap_or(0)
     })?;
-    figures.add("orders", ordered as f64, "", Goal::Told);
-    figures.add("billed again after the crash of a worker", twice as f64, "", Goal::Told);
+    figures.add("orders", ordered as f64, "", Goal::Reported);
+    figures.add("billed again after the crash of a worker", twice as f64, "", Goal::Reported);
     Ok(figures)
 }
 

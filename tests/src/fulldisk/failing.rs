@@ -55,7 +55,7 @@ fn fail_once(
     let mut session = Session::connect(options.native)?.0;
     let topic = create_topic(&mut session, "orders", PARTITIONS)?;
     let mut ledger = Ledger::default();
-    let told_before = fs::read_to_string(log).map_err(SiegeError::io("reading the broker's log"))?.len();
+    let reported_before = fs::read_to_string(log).map_err(SiegeError::io("reading the broker's log"))?.len();
     memory.leave_memory(dice.between(SOUND_BYTES.0, SOUND_BYTES.1))?;
 
     let started = Stopwatch::start();
@@ -71,8 +71,8 @@ fn fail_once(
         }
     }
     broker.fail_within(STOPS_WITHIN)?;
-    let told = fs::read_to_string(log).map_err(SiegeError::io("reading the broker's log"))?;
-    let why = told[told_before..].lines().find(|line| is_named(line)).map(str::to_owned);
+    let reported = fs::read_to_string(log).map_err(SiegeError::io("reading the broker's log"))?;
+    let why = reported[reported_before..].lines().find(|line| is_named(line)).map(str::to_owned);
     let why = why.ok_or_else(|| {
         SiegeError::broken("a node that stops because a write failed names file, operation and error")
     })?;

@@ -34,7 +34,7 @@ const ROOM_BYTES: (u64, u64) = (1 << 20, 64 << 20);
 /// The disk counts as full when nothing was accepted for this long. Longer than the broker waits before it retries an allocation.
 const FULL_AFTER: Duration = Duration::from_millis(2_500);
 /// Time limit for the broker to report a full disk. Until then it may still be trying to free space.
-const TOLD_WITHIN: Duration = Duration::from_secs(30);
+const REPORTED_WITHIN: Duration = Duration::from_secs(30);
 /// Time limit for appends to resume after space is freed.
 const RESUMED_WITHIN: Duration = Duration::from_secs(20);
 /// Delay before a batch is resent.
@@ -114,9 +114,9 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
         ledger.forget(next);
     }
     broker.stop()?;
-    let told = fs::read_to_string(&log).map_err(SiegeError::io("reading the broker's log"))?;
+    let reported = fs::read_to_string(&log).map_err(SiegeError::io("reading the broker's log"))?;
     for words in ["the disk is full", "the disk has room again"] {
-        if !told.contains(words) {
+        if !reported.contains(words) {
             return Err(SiegeError::broken(format!("the broker's log says that {words}: {}", log.display())));
         }
     }
@@ -143,7 +143,7 @@ struct Seen {
 pub(super) fn fill(session: &mut Session, ledger: &mut Ledger, topic: TopicId) -> Result<(), SiegeError> {
     let mut refused_since = Stopwatch::start();
     let mut last = None;
-    while refused_since.elapsed() < TOLD_WITHIN {
+    while refused_since.elapsed() < REPORTED_WITHIN {
         match ledger.send(session, topic)? {
             Sent::Acknowledged => refused_since = Stopwatch::start(),
             Sent::Refused(ErrorCode::DiskFull) if refused_since.elapsed() >= FULL_AFTER => return Ok(()),

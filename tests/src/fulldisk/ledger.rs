@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_a_moved_and_a_changed_batch_are_told() {
+    fn a_lost_a_moved_and_a_changed_batch_are_reported() {
         let stamped = |number, place: i64| {
             let mut bytes = batch(number);
             stamp(&mut bytes, Offset(place * BATCH_RECORDS), LeaderEpoch(2));

@@ -114,16 +114,16 @@ pub(super) fn read_all(
     producer.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = members(programs, broker, topic.clone(), assignor);
     let is_over = AtomicBool::new(false);
-    let (told, sent) = thread::scope(|scope| {
+    let (reported, sent) = thread::scope(|scope| {
         let sending = scope.spawn(|| send(&mut producer, &topic, &is_over));
-        let told = come_and_go(&mut group);
+        let reported = come_and_go(&mut group);
         is_over.store(true, Ordering::Relaxed);
-        (told, sending.join().expect("sending does not panic"))
+        (reported, sending.join().expect("sending does not panic"))
     });
-    let (told, sent) = (told?, sent?);
+    let (reported, sent) = (reported?, sent?);
     group.until("all records read", CHANGE_AT_MOST, |group| group.read.len() == sent)?;
     let twice = group.read.values().filter(|&&times| times > 1).count();
-    Ok(format!("group {topic}: {told}; {sent} records, none lost, {twice} read again"))
+    Ok(format!("group {topic}: {reported}; {sent} records, none lost, {twice} read again"))
 }
 
 fn members<'a>(programs: &'a Programs, broker: &Subject, name: String, assignor: Assignor) -> Members<'a> {
@@ -140,7 +140,7 @@ fn grow_and_shrink(
     assignor: Assignor,
     clients: &[&'static Client],
 ) -> Result<String, InteropError> {
-    let mut told = String::new();
+    let mut reported = String::new();
     for (place, client) in clients.iter().cycle().take(MEMBERS).enumerate() {
         let before: Vec<Vec<u64>> = group.members.iter().map(|member| member.held.clone()).collect();
         group.join(place, client, None)?;
@@ -151,7 +151,7 @@ fn grow_and_shrink(
         }?;
         let shares: Vec<String> =
             group.members.iter().map(|member| format!("{} {}", member.name(), member.held.len())).collect();
-        told = format!("{} after {:.1} s", shares.join(", "), taken.as_secs_f64());
+        reported = format!("{} after {:.1} s", shares.join(", "), taken.as_secs_f64());
         let keeps = |(before, member): (&Vec<u64>, &Member)| {
             member.held.iter().all(|partition| before.contains(partition))
         };
@@ -168,14 +168,17 @@ fn grow_and_shrink(
     }
     let killed = group.kill(0);
     let taken = group.until("spread evenly", CHANGE_AT_MOST, Members::is_even)?;
-    told = format!("{told}; without {} after {:.1} s", killed.name(), taken.as_secs_f64());
+    reported = format!("{reported}; without {} after {:.1} s", killed.name(), taken.as_secs_f64());
     if matches!(assignor, Assignor::Broker) {
         let left = group.leave(0)?;
         let taken = group.until("spread evenly", CHANGE_AT_MOST, Members::is_even)?;
-        told =
-            format!("{told}; {} left, others had its share after {:.1} s", left.name(), taken.as_secs_f64());
+        reported = format!(
+            "{reported}; {} left, others had its share after {:.1} s",
+            left.name(),
+            taken.as_secs_f64()
+        );
     }
-    Ok(told)
+    Ok(reported)
 }
 
 /// Sends numbered records until `is_over` is set, and returns their count.

@@ -189,12 +189,12 @@ fn administer(programs: &Programs, broker: &Guarded) -> Result<String, InteropEr
         let arguments = [&common, &user, arguments].concat();
         let asked =
             json!({"do": "tool", "class": "kafka.admin.ConfigCommand", "arguments": arguments, "input": ""});
-        let told = program.ask(&asked)?;
-        let is_reported = told["output"].as_str().is_some_and(|output| output.contains(expected));
-        if told["exit"] == 0 && is_reported {
+        let reported = program.ask(&asked)?;
+        let is_reported = reported["output"].as_str().is_some_and(|output| output.contains(expected));
+        if reported["exit"] == 0 && is_reported {
             return Ok(());
         }
-        Err(InteropError::Wrong(format!("kafka-configs {}: {told}", arguments.join(" "))))
+        Err(InteropError::Wrong(format!("kafka-configs {}: {reported}", arguments.join(" "))))
     };
     let done = "Completed updating config for user bob";
     configure(&["--alter", "--add-config", "SCRAM-SHA-512=[password=pen]"], done)?;

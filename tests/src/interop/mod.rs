@@ -66,8 +66,8 @@ pub struct Findings {
 impl Findings {
     /// Records the result of one part of the test. Later parts run even if it failed.
     fn note(&mut self, tried: Result<String, InteropError>) {
-        let told = self.take(tried);
-        self.facts.extend(told);
+        let reported = self.take(tried);
+        self.facts.extend(reported);
     }
 
     /// Returns the value, or records the error as a complaint.

@@ -45,8 +45,8 @@ struct Session {
 /// Runs the same steps on a three-node cluster of each broker in turn, and compares the results.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
-    let told = compare(programs, &mut findings);
-    findings.note(told);
+    let reported = compare(programs, &mut findings);
+    findings.note(reported);
     findings
 }
 
@@ -54,7 +54,7 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<String, Inter
     if !programs.libraries().any(|client| client.name == CLIENT) {
         return Ok(format!("moves: not tried without {CLIENT}"));
     }
-    let told = {
+    let reported = {
         let mut nodes = Nodes::new(None).map_err(InteropError::io("making a place for three nodes"))?;
         nodes.start_all().map_err(InteropError::io("starting three nodes"))?;
         nodes.wait_until_healthy(WHOLE_WITHIN)?;
@@ -65,8 +65,8 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<String, Inter
     let kafka = Kafka::start_three(&programs.packages)?;
     let expected = try_cluster(programs, "Kafka", kafka.address(), findings)?;
     let mut same = 0;
-    for ((line, told), (_, expected)) in told.iter().zip(&expected) {
-        match difference(told, expected) {
+    for ((line, reported), (_, expected)) in reported.iter().zip(&expected) {
+        match difference(reported, expected) {
             None => same += 1,
             Some(difference) => findings.complaints.push(format!("moves: {line}\n{difference}")),
         }

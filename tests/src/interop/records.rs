@@ -97,19 +97,19 @@ pub(super) fn read(response: &Value) -> Result<Vec<Record>, InteropError> {
 impl Record {
     /// Describes the field in which this record differs from `sent`, if any.
     pub(super) fn difference(&self, sent: &Self) -> Option<String> {
-        let told = |name: &str, read: &dyn core::fmt::Debug, sent: &dyn core::fmt::Debug| {
+        let reported = |name: &str, read: &dyn core::fmt::Debug, sent: &dyn core::fmt::Debug| {
             let short =
                 |value: &dyn core::fmt::Debug| format!("{value:?}").chars().take(80).collect::<String>();
             Some(format!("{name} is {} instead of {}", short(read), short(sent)))
         };
         if self.key != sent.key {
-            told("key", &self.key, &sent.key)
+            reported("key", &self.key, &sent.key)
         } else if self.value != sent.value {
-            told("value", &self.value, &sent.value)
+            reported("value", &self.value, &sent.value)
         } else if self.headers != sent.headers {
-            told("headers", &self.headers, &sent.headers)
+            reported("headers", &self.headers, &sent.headers)
         } else if sent.timestamp.is_some() && self.timestamp != sent.timestamp {
-            told("timestamp", &self.timestamp, &sent.timestamp)
+            reported("timestamp", &self.timestamp, &sent.timestamp)
         } else {
             None
         }
@@ -134,6 +134,6 @@ fn any_difference_in_a_record_is_reported() {
         Record { timestamp: Some(2), ..sent.clone() },
     ];
     for (other, field) in others.iter().zip(["key", "value", "headers", "timestamp"]) {
-        assert!(other.difference(&sent).is_some_and(|told| told.starts_with(field)), "{field}");
+        assert!(other.difference(&sent).is_some_and(|reported| reported.starts_with(field)), "{field}");
     }
 }

@@ -80,9 +80,9 @@ impl CorruptionReport {
         if self.options.flips < COVERAGE_FLIPS_MIN {
             return Ok(());
         }
-        let told = |kind| OUTCOMES[1..].iter().map(|&outcome| self.flips(kind, outcome)).sum::<u64>();
+        let reported = |kind| OUTCOMES[1..].iter().map(|&outcome| self.flips(kind, outcome)).sum::<u64>();
         let too_little = |what: &str| Err(CorruptionError::InsufficientCoverage(what.to_owned()));
-        if let Some(kind) = KINDS.into_iter().find(|kind| told(*kind) == 0) {
+        if let Some(kind) = KINDS.into_iter().find(|kind| reported(*kind) == 0) {
             return too_little(&format!("no bit of a {kind} was told"));
         }
         if self.swept_batches < SWEPT_BATCHES_MIN {

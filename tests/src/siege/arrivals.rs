@@ -67,8 +67,8 @@ pub fn run(options: &ArrivalsOptions) -> Result<(), SiegeError> {
     let turn = runtime.block_on(longest_turn(&native, &security)).map_err(refused)?;
     drop(clients);
     let mut figures = Figures::of(format!("{} clients log in over TLS at once", options.clients));
-    figures.add("until the last was let in", took.as_secs_f64() * 1e3, "ms", Goal::Told);
-    figures.add("longest turn of a shard before", before, "ms", Goal::Told);
+    figures.add("until the last was let in", took.as_secs_f64() * 1e3, "ms", Goal::Reported);
+    figures.add("longest turn of a shard before", before, "ms", Goal::Reported);
     figures.add("longest turn of a shard with them", turn, "ms", TURN_GOAL);
     figures.finish(options.judgement)?;
     broker.stop()?;

@@ -335,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_are_told_apart_and_a_changed_byte_is_found() {
+    fn batches_are_reported_apart_and_a_changed_byte_is_found() {
         let maker = BatchMaker::new();
         let stamped = |number: u64, place: i64| {
             let mut batch = maker.make(number);

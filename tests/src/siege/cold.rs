@@ -77,11 +77,11 @@ pub fn run(options: &ColdOptions) -> Result<(), SiegeError> {
         "{} MiB read {ROUNDS} times through the broker, in turn with the files",
         options.bytes >> 20
     ));
-    figures.add("segment files, one read of 1 MiB in flight", raw, "MiB/s", Goal::Told);
-    figures.add("through the broker, each checksum checked", cold, "MiB/s", Goal::Told);
+    figures.add("segment files, one read of 1 MiB in flight", raw, "MiB/s", Goal::Reported);
+    figures.add("through the broker, each checksum checked", cold, "MiB/s", Goal::Reported);
     figures.add("time, times that of the files", raw / cold, "x", Goal::BelowWhenQuiet(2.0));
-    figures.add("produce p99 without", milliseconds(seen.parts[0].percentile(99)), "ms", Goal::Told);
-    figures.add("produce p99 beside", milliseconds(seen.parts[1].percentile(99)), "ms", Goal::Told);
+    figures.add("produce p99 without", milliseconds(seen.parts[0].percentile(99)), "ms", Goal::Reported);
+    figures.add("produce p99 beside", milliseconds(seen.parts[1].percentile(99)), "ms", Goal::Reported);
     let times = ratio(&seen.parts[0], &seen.parts[1]);
     figures.add("produce p99, times that without", times, "x", Goal::BelowWhenQuiet(3.0));
     figures.finish(options.judgement)?;

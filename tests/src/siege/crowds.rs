@@ -114,9 +114,9 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
         figures.add(name, (long - long_before) as f64, "turns above 10 ms", Goal::Below(LONG_TURNS));
         // The longest iteration is reported only if it exceeds the longest one during startup.
         if longest > longest_before {
-            figures.add("  the longest took", longest as f64, "ms", Goal::Told);
+            figures.add("  the longest took", longest as f64, "ms", Goal::Reported);
         }
-        figures.add("  all were served in", milliseconds(took), "ms", Goal::Told);
+        figures.add("  all were served in", milliseconds(took), "ms", Goal::Reported);
         broker.stop()?;
         starts.push((long_before, longest_before));
         Ok::<_, SiegeError>(())
@@ -203,7 +203,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     }
     let (long, longest) = starts.into_iter().max().unwrap_or_default();
     figures.add("starts, at most", long as f64, "turns above 10 ms", Goal::Below(LONG_TURNS));
-    figures.add("  the longest of that took", longest as f64, "ms", Goal::Told);
+    figures.add("  the longest of that took", longest as f64, "ms", Goal::Reported);
     figures.finish(options.judgement)?;
     place.remove()
 }
@@ -212,12 +212,12 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
 fn turns(native: SocketAddr) -> Result<(u64, u64), SiegeError> {
     let (mut session, _) = Session::connect(native)?;
     let (stats, _): (StatsResponse, _) = session.request(Api::Stats, &StatsRequest { shards: None })?;
-    let told = |name: &str| {
+    let reported = |name: &str| {
         let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
-        let told = counters.filter(|counter| counter.name == name).map(|counter| counter.value).max();
-        told.ok_or_else(|| SiegeError::broken(format!("a node tells {name}")))
+        let reported = counters.filter(|counter| counter.name == name).map(|counter| counter.value).max();
+        reported.ok_or_else(|| SiegeError::broken(format!("a node tells {name}")))
     };
-    Ok((told("turn_longest_ms")?, told("turns_long_total")?))
+    Ok((reported("turn_longest_ms")?, reported("turns_long_total")?))
 }
 
 /// Simulates many concurrent clients on one connection.

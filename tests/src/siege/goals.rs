@@ -30,7 +30,7 @@ pub struct Judgement {
 
 impl Judgement {
     /// Prints a human-readable report. With JSON output it goes to stderr.
-    pub(super) fn tell(&self, report: &impl fmt::Display) {
+    pub(super) fn report(&self, report: &impl fmt::Display) {
         match self.format {
             Format::Text => println!("{report}"),
             Format::Json => eprintln!("{report}"),
@@ -42,7 +42,7 @@ impl Judgement {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Goal {
     /// No goal: the figure is only reported.
-    Told,
+    Reported,
     /// The figure must be below this value, or below [`LENIENT_FACTOR`] times this value in a non-strict run.
     Below(f64),
     /// The figure must be below this value in a strict run, and is otherwise only reported. Used for latency comparisons, which are noisy.
@@ -99,7 +99,7 @@ impl Figures {
 impl Figure {
     fn is_met(&self, strict: bool) -> bool {
         match self.goal {
-            Goal::Told => true,
+            Goal::Reported => true,
             Goal::Below(goal) => self.value < goal * if strict { 1.0 } else { LENIENT_FACTOR },
             Goal::BelowWhenQuiet(goal) => !strict || self.value < goal,
         }
@@ -107,7 +107,7 @@ impl Figure {
 
     fn goal(&self) -> Option<f64> {
         match self.goal {
-            Goal::Told => None,
+            Goal::Reported => None,
             Goal::Below(goal) | Goal::BelowWhenQuiet(goal) => Some(goal),
         }
     }
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_missed_goal_fails_the_run() {
-        assert!(finish(Goal::Told, true));
+        assert!(finish(Goal::Reported, true));
         assert!(finish(Goal::Below(5.0), true));
         assert!(!finish(Goal::Below(4.0), true));
         assert!(!finish(Goal::BelowWhenQuiet(3.0), true));
@@ -174,7 +174,7 @@ mod tests {
         let mut figures = Figures::of("a run".to_owned());
         figures.add("start", 0.25, "s", Goal::Below(3.0));
         figures.add("stop", 4.0, "s", Goal::BelowWhenQuiet(3.0));
-        figures.add("memory", 2.0, "KiB", Goal::Told);
+        figures.add("memory", 2.0, "KiB", Goal::Reported);
         let text = "a run\n  start: 0.25 s (goal: below 3 s)\n  stop: 4.00 s (missed: the goal is below 3 s)\n  \
                     memory: 2.00 KiB";
         assert_eq!(figures.to_string(), text);

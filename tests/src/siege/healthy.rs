@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_told_apart_and_what_is_wrong_is_found() {
+    fn records_are_reported_apart_and_what_is_wrong_is_found() {
         let stamped = |number: u64, offset: i64| {
             let mut bytes = batch(ProducerId(1), 0, number);
             ringmain_wire::batch::stamp(&mut bytes, Offset(offset), ringmain_wire::ids::LeaderEpoch(1));

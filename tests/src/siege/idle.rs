@@ -64,16 +64,16 @@ pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
     let mut figures =
         Figures::of(format!("{connections} idle Kafka connections on {} shards", place.options.shards));
     connect(connections / 2)?;
-    figures.add("memory of half of them", grown_mebibytes()?, "MiB", Goal::Told);
+    figures.add("memory of half of them", grown_mebibytes()?, "MiB", Goal::Reported);
     connect(connections)?;
     let ran_before = process.cpu_time()?;
     pause(IDLE);
     let ran = process.cpu_time()?.saturating_sub(ran_before);
     let memory = grown_mebibytes()?;
     figures.add("memory of all", memory, "MiB", Goal::BelowWhenQuiet(MEBIBYTES_EACH * connections as f64));
-    figures.add("memory of each", memory * 1024.0 / connections as f64, "KiB", Goal::Told);
+    figures.add("memory of each", memory * 1024.0 / connections as f64, "KiB", Goal::Reported);
     let percent = ran.as_secs_f64() / IDLE.as_secs_f64() * 100.0;
-    figures.add("CPU meanwhile, of one core", percent, "%", Goal::Told);
+    figures.add("CPU meanwhile, of one core", percent, "%", Goal::Reported);
 
     for client in &mut clients {
         client.greet().map_err(|error| {

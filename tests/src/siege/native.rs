@@ -72,13 +72,13 @@ pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
     for _ in 0..options.rounds {
         // Run on the runtime's worker threads, as an application's tasks would.
         let produced = runtime.spawn(async move { produce(address, records).await });
-        costs[1].push(runtime.block_on(produced).expect("it does not panic").map_err(told)?);
+        costs[1].push(runtime.block_on(produced).expect("it does not panic").map_err(reported)?);
         rest(address)?;
-        costs[2].push(produce_blocking(address, records).map_err(told)?);
+        costs[2].push(produce_blocking(address, records).map_err(reported)?);
         rest(address)?;
         let consumed = runtime.spawn(async move { consume(address, records).await });
-        costs[3].push(runtime.block_on(consumed).expect("it does not panic").map_err(told)?);
-        costs[4].push(consume_blocking(address, records).map_err(told)?);
+        costs[3].push(runtime.block_on(consumed).expect("it does not panic").map_err(reported)?);
+        costs[4].push(consume_blocking(address, records).map_err(reported)?);
         rest(address)?;
     }
     // The generator runs last: it deletes its topics, and discarding the removed files slows some disks for a while.
@@ -87,7 +87,7 @@ pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
     }
     broker.stop()?;
     place.remove()?;
-    tell(options, costs.map(median))
+    report(options, costs.map(median))
 }
 
 /// Waits until the broker has flushed what was produced, so that one measurement does not affect the next.
@@ -104,7 +104,7 @@ fn rest(address: SocketAddr) -> Result<(), SiegeError> {
     }
 }
 
-fn tell(options: &NativeOptions, costs: [Cost; 5]) -> Result<(), SiegeError> {
+fn report(options: &NativeOptions, costs: [Cost; 5]) -> Result<(), SiegeError> {
     const NAMES: [[&str; 2]; 5] = [
         ["load generator, processor time a record", "load generator, records a second"],
         ["produced with tokio, processor time a record", "produced with tokio, records a second"],
@@ -115,8 +115,8 @@ fn tell(options: &NativeOptions, costs: [Cost; 5]) -> Result<(), SiegeError> {
     let NativeOptions { records, rounds, .. } = options;
     let mut figures = Figures::of(format!("{rounds} rounds of {records} records of {RECORD_BYTES} bytes"));
     for ([time, rate], cost) in NAMES.into_iter().zip(costs) {
-        figures.add(time, cost.processor_ns_per_record, "ns", Goal::Told);
-        figures.add(rate, cost.records_per_second, "records/s", Goal::Told);
+        figures.add(time, cost.processor_ns_per_record, "ns", Goal::Reported);
+        figures.add(rate, cost.records_per_second, "records/s", Goal::Reported);
     }
     let [generated, produced, produced_blocking, consumed, consumed_blocking] = costs;
     let time = |cost: Cost| cost.processor_ns_per_record / generated.processor_ns_per_record;
@@ -254,6 +254,6 @@ fn median(costs: Vec<Cost>) -> Cost {
     }
 }
 
-fn told(error: ClientError) -> SiegeError {
+fn reported(error: ClientError) -> SiegeError {
     SiegeError::broken(format!("the native client sees no error: {error}"))
 }

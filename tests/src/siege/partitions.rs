@@ -100,8 +100,8 @@ pub fn run(options: &PartitionsOptions) -> Result<(), SiegeError> {
     produce_everywhere(&mut session, &topics)?;
     let filled_bytes = Process::of(broker.process_id()).resident_bytes()?;
     let kib_each = |bytes: u64| bytes.saturating_sub(empty_bytes) as f64 / f64::from(total) / 1024.0;
-    figures.add("memory of each, empty", kib_each(created_bytes), "KiB", Goal::Told);
-    figures.add("memory of each, with a batch of 4 records", kib_each(filled_bytes), "KiB", Goal::Told);
+    figures.add("memory of each, empty", kib_each(created_bytes), "KiB", Goal::Reported);
+    figures.add("memory of each, with a batch of 4 records", kib_each(filled_bytes), "KiB", Goal::Reported);
 
     measure_latencies(&mut figures, (&mut few_session, &few), (&mut session, &topics))?;
     measure_idle(&mut figures, &broker)?;
@@ -202,8 +202,8 @@ fn measure_latencies(
         with_many.append(load(session, topics, &mut dice)?);
     }
     let milliseconds = |latencies: &Latencies| latencies.percentile(99).as_secs_f64() * 1e3;
-    figures.add("produce p99 of a broker with 10", milliseconds(&with_few), "ms", Goal::Told);
-    figures.add("produce p99", milliseconds(&with_many), "ms", Goal::Told);
+    figures.add("produce p99 of a broker with 10", milliseconds(&with_few), "ms", Goal::Reported);
+    figures.add("produce p99", milliseconds(&with_many), "ms", Goal::Reported);
     figures.add(
         "produce p99, times that with 10",
         ratio(&with_few, &with_many),

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_for_a_core_is_told_from_running() {
+    fn waiting_for_a_core_is_reported_from_running() {
         let [ran, waited] = [677_829, 35_606].map(Duration::from_nanos);
         assert_eq!(parse_core_times("677829 35606 1\n"), Some(CoreTimes { ran, waited }));
         assert_eq!(parse_core_times("677829"), None);

@@ -78,11 +78,11 @@ pub fn run(options: &RebalancesOptions) -> Result<(), SiegeError> {
         options.groups
     ));
     let high = |latencies: &Latencies| milliseconds(latencies.percentile(99));
-    figures.add("produce p99 before", high(before), "ms", Goal::Told);
-    figures.add("produce p99 meanwhile", high(during), "ms", Goal::Told);
+    figures.add("produce p99 before", high(before), "ms", Goal::Reported);
+    figures.add("produce p99 meanwhile", high(during), "ms", Goal::Reported);
     figures.add("produce p99, times that before", ratio(before, during), "x", Goal::BelowWhenQuiet(2.0));
-    figures.add("all have rebalanced in, median", milliseconds(taken.percentile(50)), "ms", Goal::Told);
-    figures.add("the slowest time", milliseconds(taken.percentile(100)), "ms", Goal::Told);
+    figures.add("all have rebalanced in, median", milliseconds(taken.percentile(50)), "ms", Goal::Reported);
+    figures.add("the slowest time", milliseconds(taken.percentile(100)), "ms", Goal::Reported);
     figures.finish(options.judgement)?;
     broker.stop()?;
     place.remove()

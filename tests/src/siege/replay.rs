@@ -67,7 +67,7 @@ fn replay(options: &ReplayOptions, place: &Place, figures: &mut Figures) -> Resu
         names[1],
         (Process::of(broker.process_id()).resident_bytes()? >> 20) as f64,
         "MiB",
-        Goal::Told,
+        Goal::Reported,
     );
 
     let (mut session, _) = Session::connect(place.options.native)?;

@@ -110,12 +110,12 @@ fn measure_scraped(
         taken.append(scraped.map_err(|_| SiegeError::broken("every scrape is answered"))??);
     }
     let high = |latencies: &Latencies| milliseconds(latencies.percentile(99));
-    figures.add("produce p99 without scrapes", high(&without), "ms", Goal::Told);
-    figures.add("produce p99 beside them", high(&beside), "ms", Goal::Told);
+    figures.add("produce p99 without scrapes", high(&without), "ms", Goal::Reported);
+    figures.add("produce p99 beside them", high(&beside), "ms", Goal::Reported);
     figures.add("the same, times that without", ratio(&without, &beside), "x", Goal::BelowWhenQuiet(1.2));
     let [median, slowest] = [50, 100].map(|percent| milliseconds(taken.percentile(percent)));
     figures.add("a scrape takes, median", median, "ms", Goal::BelowWhenQuiet(50.0));
-    figures.add("the slowest took", slowest, "ms", Goal::Told);
+    figures.add("the slowest took", slowest, "ms", Goal::Reported);
     Ok(())
 }
 
@@ -137,12 +137,12 @@ fn scrape(http: &Http, partitions: usize) -> Result<Duration, SiegeError> {
     let begun = Stopwatch::start();
     let scraped = http.get("/metrics");
     let took = begun.elapsed();
-    let told = scraped.text().matches("\nkafka_topic_partition_current_offset{").count();
-    if scraped.status == 200 && told >= partitions {
+    let reported = scraped.text().matches("\nkafka_topic_partition_current_offset{").count();
+    if scraped.status == 200 && reported >= partitions {
         return Ok(took);
     }
     let status = scraped.status;
-    Err(SiegeError::broken(format!("a scrape tells of all {partitions} partitions: {status}, of {told}")))
+    Err(SiegeError::broken(format!("a scrape tells of all {partitions} partitions: {status}, of {reported}")))
 }
 
 #[cfg(test)]

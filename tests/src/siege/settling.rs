@@ -62,9 +62,9 @@ pub fn run(options: &SettlingOptions) -> Result<(), SiegeError> {
         let latencies = load(place.options.native, topic, options)?;
         let settled = Owners::ask(&mut session)?.count("settled_bytes_total");
         for (name, permille) in names.into_iter().zip([500, 990, 999]) {
-            figures.add(name, milliseconds(latencies.permille(permille)), "ms", Goal::Told);
+            figures.add(name, milliseconds(latencies.permille(permille)), "ms", Goal::Reported);
         }
-        figures.add(names[3], (settled >> 20) as f64, "MiB", Goal::Told);
+        figures.add(names[3], (settled >> 20) as f64, "MiB", Goal::Reported);
         if (settled > 0) != (name == "on") {
             return Err(SiegeError::broken(format!("settling is {name}: {settled} bytes were settled")));
         }

@@ -120,7 +120,7 @@ pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
     let memory = watch.finish(&Process::of(broker.process_id()), &late)?;
     let StalledOptions { clients, stalled, .. } = *options;
     let report = StalledReport { clients, stalled, taken_bytes, early, late, memory, cores, healthy };
-    options.judgement.tell(&report);
+    options.judgement.report(&report);
     report.check()?;
     report.figures().finish(options.judgement)?;
     broker.stop()?;
@@ -147,9 +147,9 @@ impl StalledReport {
         let Seen { parts, asked, .. } = &self.healthy;
         let goal = Goal::BelowWhenQuiet(2.0);
         figures.add("p99 of producing", ratio(&parts[0], &merge_all_but_first(parts)), "x", goal);
-        figures.add("p99 of producing while they arrive", ratio(&parts[0], &parts[1]), "x", Goal::Told);
+        figures.add("p99 of producing while they arrive", ratio(&parts[0], &parts[1]), "x", Goal::Reported);
         figures.add("p99 of asking for metadata", ratio(&asked[0], &merge_all_but_first(asked)), "x", goal);
-        figures.add("p99 of asking while they arrive", ratio(&asked[0], &asked[1]), "x", Goal::Told);
+        figures.add("p99 of asking while they arrive", ratio(&asked[0], &asked[1]), "x", Goal::Reported);
         figures.add("resident memory", self.memory.growth(), "x", goal);
         figures
     }

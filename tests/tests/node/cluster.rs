@@ -423,24 +423,24 @@ fn replicas_and_nodes_are_described_by_every_node_and_what_is_wrong_is_named() {
     // With one node down, two partitions lose a replica and everything else is unchanged.
     cluster.nodes[2].take().unwrap().stop().unwrap();
     let client = cluster.client(0);
-    let told = wait(
+    let reported = wait(
         || client.describe_cluster().unwrap(),
         |cluster: &ClusterDescription| cluster.problems.iter().any(|problem| problem.starts_with("node 3 (")),
     );
-    let reachable: Vec<bool> = told.nodes.iter().map(|node| node.reachable).collect();
+    let reachable: Vec<bool> = reported.nodes.iter().map(|node| node.reachable).collect();
     assert_eq!(reachable, [true, true, false]);
-    assert!(told.problems.iter().any(|problem| problem.contains("cannot be reached")), "{told:?}");
-    assert!(told.nodes[1].address.ends_with(&cluster.peers[1].port.to_string()), "{told:?}");
+    assert!(reported.problems.iter().any(|problem| problem.contains("cannot be reached")), "{reported:?}");
+    assert!(reported.nodes[1].address.ends_with(&cluster.peers[1].port.to_string()), "{reported:?}");
 
     // Two nodes are down.
     cluster.nodes[1].take().unwrap().stop().unwrap();
-    let told = wait(
+    let reported = wait(
         || client.describe_cluster().unwrap(),
         |cluster: &ClusterDescription| {
             cluster.problems.iter().any(|problem| problem.starts_with("no quorum"))
         },
     );
-    assert!(told.problems[0].contains("1 of 3 nodes can be reached, 2 are needed"), "{told:?}");
+    assert!(reported.problems[0].contains("1 of 3 nodes can be reached, 2 are needed"), "{reported:?}");
     wait(
         || client.stats().unwrap().shards,
         |shards| {

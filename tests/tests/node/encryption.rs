@@ -101,8 +101,8 @@ fn advertised_kafka_port(connection: &mut (impl Read + Write)) -> i32 {
     answer.resize(4 + u32::from_be_bytes(size) as usize, 0);
     connection.read_exact(&mut answer[4..]).unwrap();
     let (frame, _) = frame::split(&answer, u32::MAX).unwrap().unwrap();
-    let (_, told) = MetadataResponse::decode(frame, VERSION).unwrap();
-    told.brokers[0].port
+    let (_, reported) = MetadataResponse::decode(frame, VERSION).unwrap();
+    reported.brokers[0].port
 }
 
 #[test]

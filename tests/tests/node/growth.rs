@@ -410,7 +410,7 @@ fn balance_separates_the_large_partitions_of_a_quiet_cluster_and_then_moves_noth
 }
 
 #[test]
-fn a_decommissioned_node_tells_its_users_so() {
+fn a_decommissioned_node_reports_its_users_so() {
     let mut nodes = Nodes::new();
     let [first, second] = [0, 1].map(|index| {
         let node = nodes.setup(index, Some(index as u32 + 1)).with_logins(Demand::Optional).start().unwrap();

@@ -16,8 +16,8 @@ fn every_node_reports_the_hot_partition_and_key_and_lists_unresponsive_nodes() {
         let record = ProduceRecord::new("an order").key("sale-item-123");
         producer.send("orders", &record).unwrap().wait().unwrap();
     };
-    let named = |told: &HotResponse| {
-        let all = told.shards.iter().flat_map(|shard| &shard.partitions);
+    let named = |reported: &HotResponse| {
+        let all = reported.shards.iter().flat_map(|shard| &shard.partitions);
         let keys =
             all.filter_map(|busy| Some((busy.index.get(), busy.keys.as_ref()?.first()?.head.clone()?)));
         keys.collect::<Vec<_>>()
@@ -28,11 +28,14 @@ fn every_node_reports_the_hot_partition_and_key_and_lists_unresponsive_nodes() {
             (0..30).for_each(|_| order());
             asked.hot_partitions(HotRequest::default()).unwrap()
         };
-        let told = wait(ask, |told| !named(told).is_empty() && told.unheard.is_empty());
-        assert_eq!((named(&told), told.shards.len()), (vec![(38, b"sale-item-123".to_vec())], 9));
+        let reported = wait(ask, |reported| !named(reported).is_empty() && reported.unheard.is_empty());
+        assert_eq!((named(&reported), reported.shards.len()), (vec![(38, b"sale-item-123".to_vec())], 9));
     }
     let here = client.hot_partitions(HotRequest { this_node_only: true }).unwrap();
     assert_eq!((here.shards.len(), here.unheard), (3, Vec::new()));
     cluster.stop_node(2);
-    wait(|| client.hot_partitions(HotRequest::default()).unwrap(), |told| told.unheard == [NodeId(3)]);
+    wait(
+        || client.hot_partitions(HotRequest::default()).unwrap(),
+        |reported| reported.unheard == [NodeId(3)],
+    );
 }

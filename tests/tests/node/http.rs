@@ -63,8 +63,11 @@ fn validate_only_creates_nothing() {
     let wish = json!({ "name": "orders", "configs": { "retention.ms": "60000" }, "validate_only": true });
     let valid = http.post("/v1/topics", &wish);
     assert_eq!(valid.status, 200, "{valid:?}");
-    let told = valid.json();
-    assert_eq!((&told["name"], &told["configs"]["retention.ms"]), (&json!("orders"), &json!("60000")));
+    let reported = valid.json();
+    assert_eq!(
+        (&reported["name"], &reported["configs"]["retention.ms"]),
+        (&json!("orders"), &json!("60000"))
+    );
     assert_eq!(http.get("/v1/topics/orders").status, 404);
     node.stop().unwrap();
 }
@@ -126,8 +129,8 @@ fn a_group_gets_an_order_works_on_it_and_says_so() {
         let polled = curl(address, "GET", &path, "").unwrap();
         assert_eq!(polled["messages"][1]["offset"], number, "{polled}");
         let done = json!({ "partition": 9, "offset": number });
-        let told = curl(address, "PUT", &format!("{group}/offsets"), &done.to_string()).unwrap();
-        assert_eq!(told, json!({ "partition": 9, "offset": number, "next": number + 1 }));
+        let reported = curl(address, "PUT", &format!("{group}/offsets"), &done.to_string()).unwrap();
+        assert_eq!(reported, json!({ "partition": 9, "offset": number, "next": number + 1 }));
     }
 
     // Without an explicit offset, polling resumes after the completed records.

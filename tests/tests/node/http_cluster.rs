@@ -107,8 +107,8 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
         lines.filter(|line| line.contains("orders")).map(str::to_owned).collect()
     };
     wait_for("the same leaders", || {
-        let told: Vec<_> = https.iter().map(|http| leaders(http)).collect();
-        (told[0].len() == 3 && told.iter().all(|one| *one == told[0])).then_some(())
+        let reported: Vec<_> = https.iter().map(|http| leaders(http)).collect();
+        (reported[0].len() == 3 && reported.iter().all(|one| *one == reported[0])).then_some(())
     });
     for (node, _) in nodes {
         node.stop().unwrap();

@@ -212,8 +212,8 @@ async fn a_group_goes_on_when_its_topic_is_there_again() {
     client.delete_topic("orders").await.unwrap();
     // Wait until the group notices the deletion.
     while !member.assignment().is_empty() {
-        if let Ok(told) = timeout(Duration::from_millis(100), member.next_record()).await {
-            assert_eq!(told.unwrap_err().code(), ErrorCode::UnknownTopicOrPartition);
+        if let Ok(reported) = timeout(Duration::from_millis(100), member.next_record()).await {
+            assert_eq!(reported.unwrap_err().code(), ErrorCode::UnknownTopicOrPartition);
         }
     }
     client.create_topic(CreateTopicRequest::new("orders", 1)).await.unwrap();

@@ -113,18 +113,18 @@ fn a_clock_that_is_an_hour_off_is_reported() {
     assert_eq!(read(&mut stream).0, Some(Kind::Welcome));
     let client = client_of(&node);
     let began = now();
-    let told = loop {
+    let reported = loop {
         // Send the clock repeatedly, as nodes do.
         let wall = TimestampMs(wall_clock().get() + 3_630_000);
         stream.write_all(&encode(Kind::Clock, &Clock { wall }, []).concat()).unwrap();
         let problems = client.describe_cluster().unwrap().problems;
-        if let Some(told) = problems.into_iter().find(|problem| problem.starts_with("the clock")) {
-            break told;
+        if let Some(reported) = problems.into_iter().find(|problem| problem.starts_with("the clock")) {
+            break reported;
         }
         assert!(now() - began < TIMEOUT, "nothing is said of it");
         std::thread::park_timeout(Duration::from_millis(20));
     };
-    assert!(told.starts_with("the clock of node 2 is 60 min ahead of this one's"), "{told}");
+    assert!(reported.starts_with("the clock of node 2 is 60 min ahead of this one's"), "{reported}");
     let stats = client.stats().unwrap();
     let mut counters = stats.shards[0].counters.iter();
     let difference = counters.find(|counter| counter.name == "clock_difference_ms");

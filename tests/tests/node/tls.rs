@@ -71,9 +71,9 @@ fn a_renewed_certificate_is_taken_without_a_restart() {
         assert!(now() < until, "it still has the old one");
         std::thread::park_timeout(Duration::from_millis(100));
     }
-    let told = problems()[0].as_str().unwrap().to_owned();
+    let reported = problems()[0].as_str().unwrap().to_owned();
     let expected = ["8", "9"].map(|days| format!("the certificate ends in {days} days: "));
-    assert!(expected.iter().any(|words| told.starts_with(words)), "{told}");
+    assert!(expected.iter().any(|words| reported.starts_with(words)), "{reported}");
     node.stop().unwrap();
 }
 
@@ -97,8 +97,8 @@ fn over_http_a_client_is_the_user_that_its_certificate_names_and_others_log_in()
     let node = setup.with_logins(Demand::Required).start().unwrap();
     let (stranger, known) = (https(&node, &certificates), known(&node, &certificates));
     assert_eq!((stranger.get("/readyz").status, stranger.get("/v1/topics").status), (200, 401));
-    let told = known.send("GET", "/session", &[("ringmain-console", "1")], b"").json();
-    assert_eq!(told["user"], "CN=client", "{told}");
+    let reported = known.send("GET", "/session", &[("ringmain-console", "1")], b"").json();
+    assert_eq!(reported["user"], "CN=client", "{reported}");
     let refused = known.post("/v1/topics", &json!({ "name": "orders" }));
     assert_eq!(refused.status, 403, "nobody has permitted it");
     assert!(refused.json()["detail"].as_str().unwrap().contains("CN=client"), "{refused:?}");

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_another_disk_are_told() {
+    fn damage_and_another_disk_are_reported() {
         let text = advice().render();
         assert_eq!(Advice::parse(&text, "80"), Err(AdviceError::OtherDisk));
         let damaged = [

@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nohup_is_told_by_the_signals_that_are_ignored() {
+    fn nohup_is_reported_by_the_signals_that_are_ignored() {
         assert!(is_hang_up_ignored("SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n"));
         assert!(!is_hang_up_ignored("SigBlk:\t0000000000000001\nSigIgn:\t0000000000001000\n"));
     }

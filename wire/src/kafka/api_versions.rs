@@ -60,7 +60,7 @@ impl ApiVersion {
     /// Returns the entry advertised to clients for an API that is served in `versions`.
     ///
     /// Produce is advertised from version 0 although none below 3 is served, because librdkafka up to 2.10 compresses only then.
-    pub fn told(api: Api, versions: &RangeInclusive<i16>) -> Self {
+    pub fn reported(api: Api, versions: &RangeInclusive<i16>) -> Self {
         let min_version = if api == Api::Produce { 0 } else { *versions.start() };
         Self { api_key: api.key(), min_version, max_version: *versions.end() }
     }
@@ -72,7 +72,7 @@ impl ApiVersionsResponse<'_> {
     pub fn unsupported(versions: &RangeInclusive<i16>) -> Self {
         Self {
             error_code: ErrorCode::UnsupportedVersion,
-            api_keys: vec![ApiVersion::told(Api::ApiVersions, versions)],
+            api_keys: vec![ApiVersion::reported(Api::ApiVersions, versions)],
             ..Self::default()
         }
     }

@@ -97,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn who_speaks_something_else_is_told_so() {
-        let told = |bytes: &[u8]| length(bytes, 100).unwrap_err().to_string();
+    fn who_speaks_something_else_is_reported_so() {
+        let reported = |bytes: &[u8]| length(bytes, 100).unwrap_err().to_string();
         assert_eq!(
-            told(b"GET / HTTP/1.1"),
+            reported(b"GET / HTTP/1.1"),
             "a request of 1195725856 bytes, the limit is 96; its first bytes read \"GET \", which is not the Kafka protocol"
         );
-        assert!(told(&[0x16, 3, 1, 0]).ends_with("its first bytes are those of TLS"));
-        assert_eq!(told(&[0x7f, 0, 0, 0]), "a request of 2130706432 bytes, the limit is 96");
+        assert!(reported(&[0x16, 3, 1, 0]).ends_with("its first bytes are those of TLS"));
+        assert_eq!(reported(&[0x7f, 0, 0, 0]), "a request of 2130706432 bytes, the limit is 96");
         let is_size = |bytes: &[u8]| length(bytes, 100).unwrap_err().is_size();
         assert!(is_size(&[0, 0, 0, 97]) && is_size(&[0x7f, 0, 0, 0]));
         assert!(!is_size(b"GET / HTTP/1.1") && !is_size(&[0x16, 3, 1, 0]) && !is_size(&[0xff; 4]));

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_are_told_together() {
+    fn shards_are_reported_together() {
         let of = |stages: Vec<StageLatency>| ShardStages { stages, ..ShardStages::default() };
         let queue = StageLatency { stage: "queue".into(), ..stage(7, &[(10, 1)]) };
         let shards =

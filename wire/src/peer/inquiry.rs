@@ -32,9 +32,9 @@ pub struct AskHeat {
     pub request: u64,
 }
 
-/// Body of [`Kind::HeatTold`](super::Kind::HeatTold).
+/// Body of [`Kind::HeatResponse`](super::Kind::HeatTold).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct HeatTold {
+pub struct HeatResponse {
     /// The ID of the request.
     pub request: u64,
     /// The load with all topics and keys. The receiver removes what its client may not see.

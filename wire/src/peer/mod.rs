@@ -47,7 +47,7 @@ pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
 pub use self::identity::{Identify, Identity, Instance};
 pub use self::inquiry::{
-    AskHeat, AskReplicas, Clock, HeatTold, LedPartition, Replicas, ShardStatus, StatusRequest,
+    AskHeat, AskReplicas, Clock, HeatResponse, LedPartition, Replicas, ShardStatus, StatusRequest,
     StatusResponse, SyncReport,
 };
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
@@ -57,7 +57,7 @@ pub use self::replication::{
 };
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
-    ListChange, Outcome, PaceTold, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
+    ListChange, Outcome, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought, ThrottleUpdate,
 };
 pub use self::transactions::{
     AskTransaction, EnrolledCommit, TransactionAnswered, TransactionOperation, TransactionReply,
@@ -217,10 +217,10 @@ pub enum Kind {
     TransactionAnswered = KINDS_FROM + 40,
     /// Requests the partitions that cause most of the receiver's load: [`AskHeat`].
     AskHeat = KINDS_FROM + 41,
-    /// The response with those partitions: [`HeatTold`].
-    HeatTold = KINDS_FROM + 42,
-    /// The rate at which the receiver may forward batches to the sender's hot partitions: [`PaceTold`].
-    PaceTold = KINDS_FROM + 43,
+    /// The response with those partitions: [`HeatResponse`].
+    HeatResponse = KINDS_FROM + 42,
+    /// The rate at which the receiver may forward batches to the sender's hot partitions: [`ThrottleUpdate`].
+    ThrottleUpdate = KINDS_FROM + 43,
     /// Whether the sender's partitions are in sync: [`SyncReport`].
     SyncReport = KINDS_FROM + 44,
     /// Sent instead of [`Hello`](Self::Hello) to find out which node listens at an address: [`Identify`].
@@ -292,8 +292,8 @@ impl Kind {
         Self::AskTransaction,
         Self::TransactionAnswered,
         Self::AskHeat,
-        Self::HeatTold,
-        Self::PaceTold,
+        Self::HeatResponse,
+        Self::ThrottleUpdate,
         Self::SyncReport,
         Self::Identify,
         Self::Identity,
@@ -344,7 +344,7 @@ impl Kind {
                 | Self::GroupAnswered
                 | Self::TransactionAnswered
                 | Self::ShareResponse
-                | Self::HeatTold
+                | Self::HeatResponse
                 | Self::StatusResponse
         )
     }
@@ -357,8 +357,8 @@ impl Kind {
             Self::ListensTls => KAFKA_TLS_VERSION,
             Self::DecideUser | Self::DecideAcls => USERS_VERSION,
             Self::DecideQuota => QUOTAS_VERSION,
-            Self::AskHeat | Self::HeatTold => HEAT_VERSION,
-            Self::PaceTold => PACE_VERSION,
+            Self::AskHeat | Self::HeatResponse => HEAT_VERSION,
+            Self::ThrottleUpdate => PACE_VERSION,
             Self::Identify | Self::Identity | Self::LeaseRequest | Self::LeaseGrant | Self::AuthMode => {
                 SAFEGUARDS_VERSION
             }

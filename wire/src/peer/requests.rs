@@ -40,9 +40,9 @@ pub struct ProducedOn {
     pub append_time: TimestampMs,
 }
 
-/// Body of [`Kind::PaceTold`](super::Kind::PaceTold). It replaces the sender's previous one and is valid for five seconds.
+/// Body of [`Kind::ThrottleUpdate`](super::Kind::PaceTold). It replaces the sender's previous one and is valid for five seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct PaceTold {
+pub struct ThrottleUpdate {
     /// The partitions whose producers must be throttled; empty when throttling ends.
     pub partitions: Vec<PartitionId>,
     /// The total rate that each shard of the receiving node may forward to these partitions. A batch costs its size plus 4 KiB.

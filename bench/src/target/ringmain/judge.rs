@@ -13,9 +13,9 @@ pub(super) fn judge(acks: Acks, replicas: u16, settings: &[(String, String)]) ->
     };
     let (messages, ms) = (number("flush.messages"), number("flush.ms"));
     let is_synced = messages == 1 || ms == 0 || messages.min(ms) == FLUSH_UNSET;
-    let told = |wanted: &[&str]| {
-        let told = settings.iter().filter(|(key, _)| wanted.contains(&key.as_str()));
-        told.map(|(key, value)| format!(", {key}={value}")).collect::<String>()
+    let reported = |wanted: &[&str]| {
+        let reported = settings.iter().filter(|(key, _)| wanted.contains(&key.as_str()));
+        reported.map(|(key, value)| format!(", {key}={value}")).collect::<String>()
     };
     let durability = if is_synced {
         Durability::Synced
@@ -27,10 +27,10 @@ pub(super) fn judge(acks: Acks, replicas: u16, settings: &[(String, String)]) ->
     let sync = if is_synced {
         ", synced before every acknowledgement".to_owned()
     } else {
-        told(&["flush.messages", "flush.ms"])
+        reported(&["flush.messages", "flush.ms"])
     };
     let replication = if replicas > 1 {
-        format!(", replicas={replicas}{}", told(&["min.insync.replicas"]))
+        format!(", replicas={replicas}{}", reported(&["min.insync.replicas"]))
     } else {
         String::new()
     };
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_told_and_outlast_a_node() {
+    fn copies_are_reported_and_outlast_a_node() {
         let replication = ("min.insync.replicas", "2");
         let words = "acks=all, synced before every acknowledgement, replicas=3, min.insync.replicas=2";
         assert_eq!(judged(Acks::All, 3, &[replication]), (Durability::Synced, words.to_owned()));

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_tells_of_the_last_time_and_a_long_reason_ends_between_characters() {
+    fn a_letter_reports_of_the_last_time_and_a_long_reason_ends_between_characters() {
         let order = Record {
             topic: "orders".into(),
             partition: PartitionIndex(3),

@@ -249,15 +249,15 @@ fn metrics_count_what_was_sent_again() {
 #[test]
 fn connection_loss_and_recovery_are_each_reported_once() {
     let mut world = World::with_topic(1, TOPIC, 1);
-    let told = |world: &mut World| core::iter::from_fn(|| world.core.poll_outage()).collect::<Vec<_>>();
-    assert_eq!(told(&mut world), []);
+    let reported = |world: &mut World| core::iter::from_fn(|| world.core.poll_outage()).collect::<Vec<_>>();
+    assert_eq!(reported(&mut world), []);
     world.down = true;
     world.cut_all();
     world.advance(Duration::from_secs(20));
-    let lost = told(&mut world);
+    let lost = reported(&mut world);
     assert!(matches!(&lost[..], [Outage::Began { reason, .. }] if reason == "cut"), "{lost:?}");
     world.down = false;
     world.advance(Duration::from_secs(20));
-    let back = told(&mut world);
+    let back = reported(&mut world);
     assert!(matches!(&back[..], [Outage::Ended { .. }]), "{back:?}");
 }

@@ -167,16 +167,19 @@ fn unreachable_leader_is_written_to_through_another_node_and_reported_once() {
     let mut world = World::clustered(NODES, 1, 1);
     (world.broker.leader, world.unreachable) = (1, Some("two"));
     let (mut world, producer) = start(world);
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for tag in 1..40 {
         send(&mut world, producer, tag..tag + 1);
         world.advance(MS * 10);
         assert!(holds(&world, tag + 1), "{tag}");
         world.advance(MS * 990);
-        told.extend(core::iter::from_fn(|| world.core.poll_outage()));
+        reported.extend(core::iter::from_fn(|| world.core.poll_outage()));
     }
     assert!(asked(&mut world).iter().all(|&node| node == 0));
-    assert!(matches!(&told[..], [Outage::Rerouted { endpoint, .. }] if endpoint.host == "two"), "{told:?}");
+    assert!(
+        matches!(&reported[..], [Outage::Rerouted { endpoint, .. }] if endpoint.host == "two"),
+        "{reported:?}"
+    );
 
     world.unreachable = None;
     for tag in 40..60 {
@@ -228,7 +231,7 @@ fn client_with_one_bootstrap_address_outlives_that_node() {
 }
 
 /// Builds the response of a node that knows these other nodes.
-fn told(others: [u32; 2]) -> LeadersResponse {
+fn reported(others: [u32; 2]) -> LeadersResponse {
     let node = |node| NodeEndpoints { node: NodeId(node), host: node.to_string(), ports: vec![7100] };
     LeadersResponse { nodes: others.map(node).to_vec(), ..LeadersResponse::default() }
 }
@@ -242,7 +245,7 @@ fn stale_leaders_are_avoided_until_new_metadata_arrives() {
         let partitions = [0, 1].map(partition).to_vec();
         let topic = TopicMetadata { name: TOPIC.to_owned(), id: TopicId([1; 16]), partitions, error: 0 };
         let leaders = TopicLeaders { partitions: epochs.map(leader).to_vec() };
-        LeadersResponse { topics: vec![topic], leaders: vec![leaders], ..told([2, 3]) }
+        LeadersResponse { topics: vec![topic], leaders: vec![leaders], ..reported([2, 3]) }
     };
     let mut cluster = Cluster::new(vec![Endpoint { host: "1".to_owned(), port: 7100 }]);
     assert_eq!(cluster.want(TOPIC), Ok(None));
@@ -268,12 +271,12 @@ fn stale_leaders_are_avoided_until_new_metadata_arrives() {
 fn responsive_address_keeps_its_turn_whatever_metadata_it_returns() {
     let endpoint = |host: &str| Endpoint { host: host.to_owned(), port: 7100 };
     let mut cluster = Cluster::new(vec![endpoint("1")]);
-    cluster.handle_metadata(told([2, 3]));
+    cluster.handle_metadata(reported([2, 3]));
     assert!(!cluster.addresses.has_alternative());
     cluster.addresses.handle_failed();
     assert_eq!(cluster.addresses.current(), &endpoint("2"));
     cluster.handle_greeting(&endpoint("2"), &HelloResponse { node: NodeId(2), ..HelloResponse::default() });
-    cluster.handle_metadata(told([1, 3]));
+    cluster.handle_metadata(reported([1, 3]));
     assert_eq!(cluster.addresses.current(), &endpoint("2"), "members of groups go there, too");
     assert!(cluster.addresses.has_alternative(), "the one that was given");
     cluster.addresses.handle_failed();
@@ -287,7 +290,7 @@ fn lost_nodes_are_tried_after_the_others_in_order_of_loss() {
     let mut reported_at = |host: &str, node, others| {
         let hello = HelloResponse { node: NodeId(node), ..HelloResponse::default() };
         cluster.handle_greeting(&endpoint(host), &hello);
-        cluster.handle_metadata(told(others));
+        cluster.handle_metadata(reported(others));
         others
             .into_iter()
             .filter(|&other| other > node)
@@ -328,7 +331,7 @@ fn client_restricted_to_one_node_contacts_no_other() {
 fn response_in_flight_adds_no_other_node_to_a_restricted_client() {
     let mut cluster = Cluster::new(vec![Endpoint { host: "1".to_owned(), port: 7100 }]);
     cluster.keep_to_one_node();
-    cluster.handle_metadata(told([2, 3]));
+    cluster.handle_metadata(reported([2, 3]));
     assert!(!cluster.addresses.has_others());
 }
 

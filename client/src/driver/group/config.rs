@@ -166,7 +166,7 @@ pub(super) struct Listener(Option<Arc<Mutex<RebalanceCallback>>>);
 
 impl Listener {
     /// Calls the listener, if there is one. Returns the offsets that it wants committed.
-    pub(super) fn tell(&self, kind: RebalanceKind, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
+    pub(super) fn report(&self, kind: RebalanceKind, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
         let mut rebalance = Rebalance { kind, partitions, commits: Vec::new() };
         if let Some(listener) = &self.0 {
             listener.lock().unwrap_or_else(PoisonError::into_inner)(&mut rebalance);

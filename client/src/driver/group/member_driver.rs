@@ -65,19 +65,19 @@ impl MemberDriver {
                     let pending =
                         self.client.request_as_member(self.consumer.key(), Api::JoinGroup, request, timeout);
                     tokio::select! {
-                        joined = pending => self.tell(|member, now| member.handle_joined(now, joined)),
+                        joined = pending => self.report(|member, now| member.handle_joined(now, joined)),
                         () = self.run_side_tasks() => None,
                     };
                 }
                 Task::Count(topics) => {
                     let mut counted = self.count(topics).await;
                     if let Ok(topics) = &counted
-                        && self.tell(|member, _| member.is_returning_leader()) == Some(true)
+                        && self.report(|member, _| member.is_returning_leader()) == Some(true)
                     {
                         // The topics may have gained partitions while the member was away.
                         match self.count_assigned(topics.clone()).await {
                             Ok(before) => {
-                                self.tell(|member, now| member.handle_partition_counts(now, Ok(before)));
+                                self.report(|member, now| member.handle_partition_counts(now, Ok(before)));
                             }
                             // Retry, whatever the error is.
                             Err(error) => {
@@ -85,7 +85,7 @@ impl MemberDriver {
                             }
                         }
                     }
-                    self.tell(|member, now| member.handle_partition_counts(now, counted));
+                    self.report(|member, now| member.handle_partition_counts(now, counted));
                 }
                 Task::Sync(request) => {
                     let timeout =
@@ -99,20 +99,20 @@ impl MemberDriver {
                 }
                 Task::Begin(partitions) => {
                     let is_assignment = partitions.iter().all(|(_, known)| known.is_none());
-                    let waits = self.tell(|member, now| member.waits_for_leaders(now)) == Some(true);
+                    let waits = self.report(|member, now| member.waits_for_leaders(now)) == Some(true);
                     let found = start_offsets::find(&self, partitions, waits).await;
                     // Some partitions may be found later than others.
-                    let is_first = self.tell(|member, _| member.is_starting()) == Some(true);
+                    let is_first = self.report(|member, _| member.is_starting()) == Some(true);
                     if let Ok(found) = &found
                         && is_assignment
                         && (is_first || !found.begun.is_empty())
                     {
                         let begun = found.begun.iter().map(|begun| begun.partition.clone());
-                        let held = self.tell(|member, _| member.partitions());
+                        let held = self.report(|member, _| member.partitions());
                         let mut partitions: Vec<Partition> =
                             held.into_iter().flatten().chain(begun).collect();
                         partitions.sort_unstable();
-                        self.config.listener.tell(RebalanceKind::Assigned, partitions);
+                        self.config.listener.report(RebalanceKind::Assigned, partitions);
                     }
                     let key = self.consumer.key();
                     self.client.shared().command(|state, now| start_offsets::begin(state, now, key, found));
@@ -123,7 +123,7 @@ impl MemberDriver {
                         .client
                         .request_as_member(self.consumer.key(), Api::GroupHeartbeat, request, timeout)
                         .await;
-                    self.tell(|member, now| member.handle_heartbeat(now, response));
+                    self.report(|member, now| member.handle_heartbeat(now, response));
                 }
                 Task::Commit(request) => {
                     let outcome = self.commit(Some(self.consumer.key()), &request).await;
@@ -135,7 +135,7 @@ impl MemberDriver {
                 Task::Release { partitions, is_lost } => {
                     self.client.shared().command(|state, _| state.core.unassign_all(self.consumer.key()));
                     let kind = if is_lost { RebalanceKind::Lost } else { RebalanceKind::Revoked };
-                    let commits = self.config.listener.tell(kind, partitions);
+                    let commits = self.config.listener.report(kind, partitions);
                     self.with_member(|attendance, _| {
                         attendance.has_lost |= attendance.member.handle_released(&commits);
                         if is_lost {
@@ -155,7 +155,7 @@ impl MemberDriver {
                     }
                     let refusal = left.as_ref().ok().and_then(|left| GroupErrorCode::from_number(left.error));
                     let refusal = refusal.map(|code| ClientError::Group { group: self.group.clone(), code });
-                    self.tell(|member, now| member.handle_left(now, left.err().or(refusal)));
+                    self.report(|member, now| member.handle_left(now, left.err().or(refusal)));
                 }
             }
         }
@@ -171,7 +171,7 @@ impl MemberDriver {
                 SideTask::Heartbeat(request) => {
                     let timeout = self.config.settings.session_timeout / 2;
                     let response = self.client.ask_group(None, Api::GroupHeartbeat, request, timeout).await;
-                    self.tell(|member, now| member.handle_side_heartbeat(now, response));
+                    self.report(|member, now| member.handle_side_heartbeat(now, response));
                 }
                 SideTask::Commit(request) => {
                     let outcome = self.commit(None, &request).await;
@@ -213,8 +213,8 @@ impl MemberDriver {
     }
 
     fn revoke_partitions(&self, partitions: Vec<Partition>) {
-        let commits = self.config.listener.tell(RebalanceKind::Revoked, partitions.clone());
-        self.tell(|member, _| member.handle_revoked(partitions, &commits));
+        let commits = self.config.listener.report(RebalanceKind::Revoked, partitions.clone());
+        self.report(|member, _| member.handle_revoked(partitions, &commits));
     }
 
     async fn commit(
@@ -293,7 +293,7 @@ impl MemberDriver {
         }
     }
 
-    fn tell<T>(&self, change: impl FnOnce(&mut Member, Duration) -> T) -> Option<T> {
+    fn report<T>(&self, change: impl FnOnce(&mut Member, Duration) -> T) -> Option<T> {
         self.with_member(|attendance, now| change(&mut attendance.member, now))
     }
 

@@ -46,7 +46,7 @@ struct Member {
     disk: Disk,
     replicas: Replicas,
     /// The leader that this node reports to its clients.
-    told: Option<NodeId>,
+    reported: Option<NodeId>,
     generation: Generation,
     served: Served,
     /// Whether the node is isolated in both directions.
@@ -109,7 +109,7 @@ impl Cluster {
                 store: Store::new(store_config(generation, &flush_config()), Vec::new()),
                 disk: Disk::new(),
                 replicas: Replicas::new(NodeId(node as u32), seed ^ node as u64),
-                told: None,
+                reported: None,
                 generation,
                 served: Served::new(),
                 is_cut_off: false,
@@ -179,7 +179,7 @@ impl Cluster {
         }
         while let Some(change) = member.replicas.poll_change() {
             self.leaders_elected += usize::from(change.leader == Some(NodeId(node as u32)));
-            member.told = change.leader;
+            member.reported = change.leader;
         }
         while let Some(Completion { ticket, result }) = member.store.poll_completion() {
             match result {

@@ -175,7 +175,7 @@ fn topics_share_files_only_if_they_expire_at_the_same_age_and_disk_space_is_not_
         (25, PartitionLimits { retention_ms: None, ..by_age }, false),
     ] {
         let mut node = node_with(50);
-        node.store.config.settle.sharing.as_ref().unwrap().disk.tell(100, free_bytes);
+        node.store.config.settle.sharing.as_ref().unwrap().disk.report(100, free_bytes);
         load(&mut node, &topics, 1);
         for topic in topics {
             node.store.set_limits(topic, limits);

@@ -221,7 +221,7 @@ mod dialling {
     fn dialled(host: TlsHost<Frames>, generation: u32) -> (Ring, Event<'static, ()>) {
         let mut ring = Ring::with(host, 0);
         ring.id.generation = generation;
-        ring.tell(Event::Shutdown);
+        ring.report(Event::Shutdown);
         let Some(Effect::Connect { dial, address, .. }) = ring.others.pop() else { panic!("it dials") };
         assert_eq!((dial, &*address), (DialToken(7), "[::1]:33092"));
         let event = Event::Connected { dial, connection: ring.id, encryption: None };
@@ -231,7 +231,7 @@ mod dialling {
     /// Returns an event loop whose host has dialled a peer that accepted the connection.
     fn connected(certificates: &Certificates, allows_plaintext: bool) -> Ring {
         let (mut ring, event) = dialled(host(certificates, allows_plaintext), 0);
-        ring.tell(event);
+        ring.report(event);
         ring
     }
 
@@ -294,7 +294,7 @@ mod dialling {
                 let Some(Effect::Connect { dial, .. }) = again else { panic!("{again:?}") };
                 ring = Ring::with(ring.host, 1);
                 ring.id.generation = 1;
-                ring.tell(Event::Connected { dial, connection: ring.id, encryption: None });
+                ring.report(Event::Connected { dial, connection: ring.id, encryption: None });
                 assert_eq!(ring.inner().accepted, [(Listener::Peer, None)]);
             } else {
                 assert!(again.is_none());
@@ -317,7 +317,7 @@ mod dialling {
         ring.close();
 
         let (mut ring, event) = dialled(ring.host, 1);
-        ring.tell(event);
+        ring.report(event);
         ring.has_ended = true;
         while ring.turn() {}
         assert!(ring.is_closed && ring.others.is_empty());
@@ -330,7 +330,7 @@ mod dialling {
         let mut effects = Effects::new();
         ring.host.handle(ring.now, event, &mut effects);
         let [Effect::Compute { token, .. }] = effects[..] else { panic!("{effects:?}") };
-        ring.tell(Event::Computed { token, result: Err(ComputationError::Busy) });
+        ring.report(Event::Computed { token, result: Err(ComputationError::Busy) });
         while ring.turn() {}
         assert!(ring.is_closed && ring.others.is_empty());
         assert!(matches!(ring.inner().failed[..], [DialError::Insecure(_)]), "{:?}", ring.inner().failed);

@@ -30,7 +30,7 @@ pub(super) struct Ring {
     pub(super) to_client: Vec<u8>,
     /// Whether the other end has stopped sending.
     pub(super) has_ended: bool,
-    told_end: bool,
+    reported_end: bool,
     /// The size of the largest send.
     pub(super) largest_send: usize,
     /// Effects that do not belong to a connection.
@@ -42,7 +42,7 @@ impl Ring {
     pub(super) fn accept(certificates: &Certificates, listener: Listener, seed: u64) -> Self {
         let mut ring = Self::with(TlsHost::new(Frames::default(), certificates.layer()), seed);
         let event = Event::Accepted { connection: ring.id, listener, ends: None, encryption: None };
-        ring.tell(event);
+        ring.report(event);
         ring
     }
 
@@ -60,13 +60,13 @@ impl Ring {
             to_host: VecDeque::new(),
             to_client: Vec::new(),
             has_ended: false,
-            told_end: false,
+            reported_end: false,
             largest_send: 0,
             others: Vec::new(),
         }
     }
 
-    pub(super) fn tell(&mut self, event: Event<'_, ()>) {
+    pub(super) fn report(&mut self, event: Event<'_, ()>) {
         let mut effects = Effects::new();
         self.host.handle(self.now, event, &mut effects);
         self.carry_out(effects);
@@ -79,7 +79,7 @@ impl Ring {
                     assert!(
                         connection == self.id && self.receives.is_none() && !self.closes && !self.is_closed
                     );
-                    assert!(!self.told_end, "nothing comes behind the end");
+                    assert!(!self.reported_end, "nothing comes behind the end");
                     self.receives = Some(into);
                 }
                 Effect::Send { connection, segments } => {
@@ -96,7 +96,7 @@ impl Ring {
                 }
                 Effect::Compute { token, computation } => {
                     let result = computation.carry_out();
-                    self.tell(Event::Computed { token, result });
+                    self.report(Event::Computed { token, result });
                 }
                 other => self.others.push(other),
             }
@@ -113,7 +113,7 @@ impl Ring {
             let room = into.as_ref().map_or(16 * 1024, |buffer| buffer.capacity() - buffer.len());
             let length = self.dice.length(room).min(self.to_host.len());
             let arrived: Vec<u8> = self.to_host.drain(..length).collect();
-            self.told_end = arrived.is_empty();
+            self.reported_end = arrived.is_empty();
             let data = match into {
                 None => Received::Lent(&arrived),
                 Some(mut buffer) => {
@@ -121,7 +121,7 @@ impl Ring {
                     Received::Filled(buffer)
                 }
             };
-            self.tell(Event::Received { connection: self.id, data });
+            self.report(Event::Received { connection: self.id, data });
             has_worked = true;
         }
         if let Some(segments) = &self.sending {
@@ -131,7 +131,7 @@ impl Ring {
             self.sent += length;
             if self.sent == bytes.len() {
                 let segments = self.sending.take().expect("looked at above");
-                self.tell(Event::Sent { connection: self.id, segments });
+                self.report(Event::Sent { connection: self.id, segments });
             }
             has_worked = true;
         }
@@ -150,7 +150,7 @@ impl Ring {
     pub(super) fn close(&mut self) {
         (self.is_closed, self.receives) = (true, None);
         let unsent = self.sending.take().unwrap_or_default();
-        self.tell(Event::Closed { connection: self.id, unsent });
+        self.report(Event::Closed { connection: self.id, unsent });
     }
 
     /// Returns the inner host, with the events it has received.

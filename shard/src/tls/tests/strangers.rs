@@ -64,7 +64,7 @@ fn unfinished_handshakes_have_a_total_memory_limit() {
     let said = vec![0x16; 100_000];
     let memory = Arc::new(TlsMemory::default());
     let host = TlsHost::new(Frames::default(), Certificates::make().layer());
-    let mut host = host.telling(Arc::clone(&memory));
+    let mut host = host.reporting(Arc::clone(&memory));
     let fit = BYTES_MAX / said.len();
     assert_eq!(accept(&mut host, fit + 2), []);
     for slot in 0..fit {

@@ -201,12 +201,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_gets_nothing_from_its_group_is_told_once_each_time() {
+    fn who_gets_nothing_from_its_group_is_reported_once_each_time() {
         let (began, mut outside) = (instant(), UnassignedTimer::default());
-        let mut told =
+        let mut reported =
             |seconds, is_assigned| outside.is_due(is_assigned, began + Duration::from_secs(seconds));
-        assert_eq!([0, 9, 10, 60].map(|seconds| told(seconds, false)), [false, false, true, false]);
-        assert!(!told(61, true));
-        assert_eq!([62, 71, 72].map(|seconds| told(seconds, false)), [false, false, true]);
+        assert_eq!([0, 9, 10, 60].map(|seconds| reported(seconds, false)), [false, false, true, false]);
+        assert!(!reported(61, true));
+        assert_eq!([62, 71, 72].map(|seconds| reported(seconds, false)), [false, false, true]);
     }
 }

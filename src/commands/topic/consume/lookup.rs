@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_reads_without_a_leader_is_told_that_there_may_be_more() {
+    fn who_reads_without_a_leader_is_reported_that_there_may_be_more() {
         let explained =
             |partitions: &[u32]| explain("orders", &partitions.iter().copied().map(PartitionIndex).collect());
         let rest = ": reading only what the node that answers knows to be committed; see `cluster health`";

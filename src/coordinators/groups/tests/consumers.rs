@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Sends a heartbeat. Returns the member epoch and, if the response has an assignment, its partition count.
-    pub(super) fn told(&mut self, beat: ConsumerHeartbeat) -> (i32, Option<usize>) {
+    pub(super) fn reported(&mut self, beat: ConsumerHeartbeat) -> (i32, Option<usize>) {
         let heard = self.beat(beat).unwrap();
         (heard.epoch, heard.assignment.map(|assignment| assignment.len()))
     }
@@ -68,21 +68,21 @@ impl World {
 #[test]
 fn newcomer_gets_the_partitions_that_others_revoked() {
     let mut world = world(&[(TOPIC, 4)]);
-    assert_eq!(world.told(join("a")), (1, Some(4)));
-    assert_eq!(world.told(join("b")), (2, Some(0)));
+    assert_eq!(world.reported(join("a")), (1, Some(4)));
+    assert_eq!(world.reported(join("b")), (2, Some(0)));
     let keeps = world.beat(beat("a", 1)).unwrap();
     assert_eq!((keeps.epoch, keeps.assignment.as_ref().map(BTreeSet::len)), (1, Some(2)));
-    assert_eq!((world.told(beat("b", 2)), world.state()), ((2, None), GroupState::Reconciling));
+    assert_eq!((world.reported(beat("b", 2)), world.state()), ((2, None), GroupState::Reconciling));
     let has_it_all = ConsumerHeartbeat { partitions: Some(partitions(0..4)), ..beat("a", 1) };
-    assert_eq!(world.told(has_it_all), (1, None), "it still reads what b is to have");
-    assert_eq!(world.told(ConsumerHeartbeat { partitions: keeps.assignment, ..beat("a", 1) }), (2, None));
-    assert_eq!((world.told(beat("b", 2)), world.state()), ((2, Some(2)), GroupState::Stable));
+    assert_eq!(world.reported(has_it_all), (1, None), "it still reads what b is to have");
+    assert_eq!(world.reported(ConsumerHeartbeat { partitions: keeps.assignment, ..beat("a", 1) }), (2, None));
+    assert_eq!((world.reported(beat("b", 2)), world.state()), ((2, Some(2)), GroupState::Stable));
 }
 
 #[test]
 fn offsets_count_in_the_epoch_that_the_member_is_in() {
     let mut world = world(&[(TOPIC, 2)]);
-    world.told(join("a"));
+    world.reported(join("a"));
     let from = |epoch| Caller { group: GROUP.into(), member: "a".into(), generation: epoch, instance: None };
     let mut commit = |epoch| match world.answer(commit(from(epoch), 0, 5)) {
         Answer::Commit(result) => result,
@@ -99,12 +99,12 @@ fn offsets_count_in_the_epoch_that_the_member_is_in() {
 fn member_with_a_stale_epoch_can_commit_partitions_held_since_that_epoch() {
     let mut world = world(&[(TOPIC, 4)]);
     let from = |epoch| Caller { group: GROUP.into(), member: "a".into(), generation: epoch, instance: None };
-    world.told(join("a"));
-    world.told(join("b"));
+    world.reported(join("a"));
+    world.reported(join("b"));
     let keeps = world.beat(beat("a", 1)).unwrap().assignment.unwrap();
     let kept = keeps.first().unwrap().index.get();
     let moved = partitions(0..4).difference(&keeps).next().unwrap().index.get();
-    assert_eq!(world.told(ConsumerHeartbeat { partitions: Some(keeps), ..beat("a", 1) }), (2, None));
+    assert_eq!(world.reported(ConsumerHeartbeat { partitions: Some(keeps), ..beat("a", 1) }), (2, None));
     let stale = Err(GroupError::StaleMemberEpoch);
     for offset in [5, 6] {
         assert_eq!(world.commit(from(1), kept, offset), Ok(()));
@@ -112,8 +112,8 @@ fn member_with_a_stale_epoch_can_commit_partitions_held_since_that_epoch() {
         assert_eq!(world.commit(from(3), kept, offset), stale, "no such epoch was told");
         world.restart();
     }
-    world.told(beat("b", -1));
-    let (epoch, has) = world.told(beat("a", 2));
+    world.reported(beat("b", -1));
+    let (epoch, has) = world.reported(beat("a", 2));
     assert_eq!(has, Some(4));
     assert_eq!((world.commit(from(2), kept, 7), world.commit(from(2), moved, 7)), (Ok(()), stale));
     assert_eq!(world.commit(from(epoch), moved, 7), Ok(()));
@@ -122,9 +122,9 @@ fn member_with_a_stale_epoch_can_commit_partitions_held_since_that_epoch() {
 #[test]
 fn member_that_does_not_revoke_in_time_is_removed() {
     let mut world = world(&[(TOPIC, 2)]);
-    world.told(join("a"));
-    world.told(join("b"));
-    world.told(beat("a", 1));
+    world.reported(join("a"));
+    world.reported(join("b"));
+    world.reported(beat("a", 1));
     let mut epoch = 2;
     for _ in 0..13 {
         world.wait(HEARTBEAT_EVERY);
@@ -144,7 +144,7 @@ fn a_static_member_that_is_back_in_time_disturbs_nobody() {
     let mine = world.beat(join("a", "1")).unwrap().assignment;
     assert_eq!(world.beat(join("b", "1")), Err(GroupError::UnreleasedInstance));
     let away = ConsumerHeartbeat { instance: Some("1".into()), ..beat("a", -2) };
-    assert_eq!(world.told(away), (-2, None));
+    assert_eq!(world.reported(away), (-2, None));
     world.wait(SESSION / 2);
     let back = world.beat(join("b", "1")).unwrap();
     assert_eq!((back.epoch, back.assignment), (1, mine));
@@ -160,11 +160,11 @@ fn both_protocols_take_a_group_over_once_nobody_is_in_it() {
     let classic = world.flush_alone(consumer("old"));
     assert_eq!(world.beat(join("a")), Err(GroupError::OtherProtocol), "its leader assigns no partitions");
     world.wait(SESSION);
-    let (epoch, has) = world.told(join("a"));
+    let (epoch, has) = world.reported(join("a"));
     assert!(epoch > classic.generation && has == Some(2));
     world.restart();
-    assert_eq!(world.told(beat("a", epoch)), (epoch, None));
-    world.told(beat("a", -1));
+    assert_eq!(world.reported(beat("a", epoch)), (epoch, None));
+    world.reported(beat("a", -1));
     let again = world.flush_alone(consumer("old"));
     assert!(again.generation > epoch);
     world.restart();
@@ -187,8 +187,8 @@ fn failed_join_leaves_the_group_to_the_other_protocol() {
 fn static_members_that_have_stopped_can_start_with_the_other_protocol() {
     let mut world = world(&[(TOPIC, 2)]);
     let one = |beat: ConsumerHeartbeat| ConsumerHeartbeat { instance: Some("1".into()), ..beat };
-    world.told(one(join("a")));
-    world.told(one(beat("a", -2)));
+    world.reported(one(join("a")));
+    world.reported(one(beat("a", -2)));
     let joined = world.flush_alone(static_consumer("1"));
     world.restart();
     assert_eq!(world.commit(caller(&joined), 0, 5), Ok(()));
@@ -199,11 +199,11 @@ fn offsets_stay_for_a_week_after_the_last_member_also_under_the_other_protocol()
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
     let mut world = world(&[(TOPIC, 2)]);
     world.coordinator.settings.consumer_session_timeout = 30 * DAY;
-    world.told(join("a"));
+    world.reported(join("a"));
     let from = Caller { group: GROUP.into(), member: "a".into(), generation: 1, instance: None };
     world.commit(from, 0, 5).unwrap();
     world.wait(8 * DAY);
-    world.told(beat("a", -1));
+    world.reported(beat("a", -1));
     // A classic member requests an id and then dies.
     world.ask(Request::Join(consumer("old")));
     world.wait(DAY);
@@ -215,8 +215,8 @@ fn offsets_stay_for_a_week_after_the_last_member_also_under_the_other_protocol()
 #[test]
 fn a_group_has_one_kind_also_where_the_log_refused_the_end_of_the_other() {
     let mut world = world(&[(TOPIC, 2)]);
-    world.told(join("a"));
-    world.told(beat("a", -1));
+    world.reported(join("a"));
+    world.reported(beat("a", -1));
     world.is_slow = true;
     let ticket = world.join(consumer("old"));
     world.write(Err(GroupError::Unavailable));
@@ -232,15 +232,15 @@ fn a_group_has_one_kind_also_where_the_log_refused_the_end_of_the_other() {
 fn member_that_narrows_its_subscription_after_a_coordinator_move_releases_the_rest() {
     let mut world = world(&[(TOPIC, 2), ("bills", 2)]);
     let join = |id| ConsumerHeartbeat { topics: Some(vec![TOPIC.into(), "bills".into()]), ..join(id) };
-    world.told(join("a"));
-    world.told(join("b"));
+    world.reported(join("a"));
+    world.reported(join("b"));
     let keeps = world.beat(beat("a", 1)).unwrap().assignment;
-    assert_eq!(world.told(ConsumerHeartbeat { partitions: keeps, ..beat("a", 1) }), (2, None));
-    assert_eq!((world.told(beat("b", 2)), world.state()), ((2, Some(2)), GroupState::Stable));
+    assert_eq!(world.reported(ConsumerHeartbeat { partitions: keeps, ..beat("a", 1) }), (2, None));
+    assert_eq!((world.reported(beat("b", 2)), world.state()), ((2, Some(2)), GroupState::Stable));
     world.restart();
     // Of the two topics, the member is assigned the second.
     let less = ConsumerHeartbeat { topics: Some(vec![TOPIC.into()]), ..beat("a", 2) };
-    assert_eq!((world.told(less), world.state()), ((2, Some(0)), GroupState::Reconciling));
+    assert_eq!((world.reported(less), world.state()), ((2, Some(0)), GroupState::Reconciling));
 }
 
 #[test]
@@ -250,31 +250,31 @@ fn member_that_widens_its_subscription_after_a_coordinator_move_gets_an_assignme
         topics: Some(vec![TOPIC.into(), "bills".into()]),
         ..beat
     };
-    assert_eq!(world.told(join("a")), (1, Some(1)));
-    assert_eq!(world.told(both(join("b"))), (2, Some(3)));
-    assert_eq!((world.told(beat("a", 1)), world.state()), ((2, None), GroupState::Stable));
+    assert_eq!(world.reported(join("a")), (1, Some(1)));
+    assert_eq!(world.reported(both(join("b"))), (2, Some(3)));
+    assert_eq!((world.reported(beat("a", 1)), world.state()), ((2, None), GroupState::Stable));
     world.restart();
-    assert_eq!(world.told(both(beat("a", 2))), (3, None));
-    assert_eq!(world.told(beat("b", 2)), (2, Some(2)), "one of them is a's from now on");
+    assert_eq!(world.reported(both(beat("a", 2))), (3, None));
+    assert_eq!(world.reported(beat("b", 2)), (2, Some(2)), "one of them is a's from now on");
 }
 
 #[test]
 fn existing_member_cannot_grow_the_group_beyond_its_size_limit() {
     let mut world = world(&[(TOPIC, 1)]);
-    world.told(join("a"));
+    world.reported(join("a"));
     let topics = (0..200_000).map(|number| format!("topic-{number}")).collect();
     let large = ConsumerHeartbeat { topics: Some(topics), ..beat("a", 1) };
     assert_eq!(world.beat(large), Err(GroupError::Full));
-    assert_eq!(world.told(beat("a", 1)), (1, None));
+    assert_eq!(world.reported(beat("a", 1)), (1, None));
 }
 
 #[test]
 fn members_of_a_group_that_reads_very_many_partitions_can_commit_and_others_can_join() {
     let mut world = world(&[(TOPIC, 50_000)]);
-    assert_eq!(world.told(join("a")), (1, Some(50_000)));
+    assert_eq!(world.reported(join("a")), (1, Some(50_000)));
     let from = Caller { group: GROUP.into(), member: "a".into(), generation: 1, instance: None };
     assert_eq!(world.commit(from, 49_999, 7), Ok(()));
-    assert_eq!(world.told(join("b")), (2, Some(0)));
+    assert_eq!(world.reported(join("b")), (2, Some(0)));
 }
 
 #[test]
@@ -289,15 +289,15 @@ fn heartbeat_response_waits_until_the_state_it_depends_on_is_durable() {
     world.poll();
     let refused = Some(Answer::ConsumerHeartbeat(Err(GroupError::Unavailable)));
     assert_eq!(tickets.map(|ticket| world.take(ticket)), [refused.clone(), refused]);
-    assert_eq!(world.told(join("a")), (1, Some(2)));
+    assert_eq!(world.reported(join("a")), (1, Some(2)));
     world.restart();
-    assert_eq!(world.told(beat("a", 1)), (1, None));
+    assert_eq!(world.reported(beat("a", 1)), (1, None));
 }
 
 #[test]
 fn members_are_removed_when_that_is_durable() {
     let mut world = world(&[(TOPIC, 2)]);
-    world.told(join("a"));
+    world.reported(join("a"));
     world.is_slow = true;
     let members = vec![Leaving { member: "a".into(), instance: None }];
     let remove = Request::Leave(LeaveGroup { group: GROUP.into(), members });
@@ -315,22 +315,22 @@ fn members_are_removed_when_that_is_durable() {
 #[test]
 fn deleted_group_leaves_no_member_in_the_log() {
     let mut world = world(&[(TOPIC, 2)]);
-    world.told(join("a"));
+    world.reported(join("a"));
     world.is_slow = true;
     world.ask(Request::ConsumerHeartbeat(beat("a", -1)));
     world.write(Err(GroupError::Unavailable));
     world.is_slow = false;
     assert_eq!(world.answer(Request::Delete(GROUP.into())), Answer::Delete(Ok(())));
-    assert_eq!(world.told(join("b")), (1, Some(2)));
+    assert_eq!(world.reported(join("b")), (1, Some(2)));
     world.restart();
-    assert_eq!(world.told(beat("b", 1)), (1, None), "it shares them with nobody");
+    assert_eq!(world.reported(beat("b", 1)), (1, None), "it shares them with nobody");
 }
 
 #[test]
 fn instance_id_belongs_to_the_member_that_had_it_last() {
     let mut world = world(&[(TOPIC, 2)]);
     let one = |beat: ConsumerHeartbeat| ConsumerHeartbeat { instance: Some("1".into()), ..beat };
-    world.told(one(join("a")));
+    world.reported(one(join("a")));
     world.is_slow = true;
     world.ask(Request::ConsumerHeartbeat(one(beat("a", -1))));
     let ticket = world.ask(Request::ConsumerHeartbeat(one(join("b"))));
@@ -341,18 +341,18 @@ fn instance_id_belongs_to_the_member_that_had_it_last() {
     let refused = Answer::ConsumerHeartbeat(Err(GroupError::Unavailable));
     assert_eq!(world.take(ticket), Some(refused), "that a is gone is not written down");
     world.restart();
-    assert_eq!(world.told(one(join("b"))), (3, Some(2)));
+    assert_eq!(world.reported(one(join("b"))), (3, Some(2)));
 }
 
 #[test]
 fn pattern_subscription_matches_existing_and_later_topics() {
     let mut world = world(&[("orders-eu", 1), ("bills", 7)]);
     let pattern = ConsumerHeartbeat { topics: None, pattern: Some("orders-.*".into()), ..join("a") };
-    assert_eq!(world.told(pattern), (1, Some(1)));
+    assert_eq!(world.reported(pattern), (1, Some(1)));
     world.topics.0.insert("orders-us".into(), TopicShape { id: TopicId([9; 16]), partitions: 3 });
     world.coordinator.handle_topic(world.now, TopicChange::Created { topic: "orders-us".into() });
-    assert_eq!(world.told(beat("a", 1)), (2, Some(4)));
-    assert_eq!(world.told(beat("a", 2)), (2, None));
+    assert_eq!(world.reported(beat("a", 1)), (2, Some(4)));
+    assert_eq!(world.reported(beat("a", 2)), (2, None));
 }
 
 #[test]
@@ -379,7 +379,7 @@ fn offsets_do_not_expire_before_patterns_are_resolved() {
 #[test]
 fn new_partition_is_read_from_its_first_record_even_before_a_pattern_is_resolved() {
     let mut world = world(&[(TOPIC, 1)]);
-    world.told(ConsumerHeartbeat { topics: None, pattern: Some("ord.*".into()), ..join("a") });
+    world.reported(ConsumerHeartbeat { topics: None, pattern: Some("ord.*".into()), ..join("a") });
     world.restart();
     let id = world.topics.0[TOPIC].id;
     let grown = TopicChange::Grown { topic: TOPIC.into(), id, partitions: 1..2 };
@@ -416,7 +416,11 @@ fn member_waiting_for_a_target_always_gets_a_response() {
     world.poll();
     assert_eq!(world.take(gone), Some(Answer::ConsumerHeartbeat(Err(GroupError::UnknownMember))));
     let Some(Answer::ConsumerHeartbeat(Ok(heard))) = world.take(stays) else { panic!("not heard") };
-    assert_eq!(world.told(beat("b", heard.epoch)), (3, Some(1_000)), "also what the other one was to have");
+    assert_eq!(
+        world.reported(beat("b", heard.epoch)),
+        (3, Some(1_000)),
+        "also what the other one was to have"
+    );
     world.steps = 1;
     let waits = world.ask(Request::ConsumerHeartbeat(join("c")));
     world.restart();

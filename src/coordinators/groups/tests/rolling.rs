@@ -63,21 +63,21 @@ fn group_upgrades_with_its_first_new_protocol_member_and_downgrades_after_its_la
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     world.commit(caller(&old), 0, 5).unwrap();
-    assert_eq!(world.told(join("a")), (3, Some(0)), "the other one has them all");
+    assert_eq!(world.reported(join("a")), (3, Some(0)), "the other one has them all");
     assert_eq!(heartbeat(&mut world, caller(&old)), Err(GroupError::Rebalancing));
-    assert_eq!(world.told(beat("a", 3)), (3, None));
+    assert_eq!(world.reported(beat("a", 3)), (3, None));
     let (old, has) = take_part(&mut world, &old.member, consumer("old"));
     assert_eq!((old.generation, has), (3, vec![2, 3]));
-    assert_eq!(world.told(beat("a", 3)), (3, Some(2)));
+    assert_eq!(world.reported(beat("a", 3)), (3, Some(2)));
     assert_eq!((heartbeat(&mut world, caller(&old)), world.state()), (Ok(()), GroupState::Stable));
     assert_eq!(world.commit(caller(&old), 2, 7), Ok(()));
     let late = Caller { generation: 1, ..caller(&old) };
     assert_eq!(world.commit(late.clone(), 2, 8), Ok(()), "it has had that since then");
     assert_eq!(world.commit(late, 0, 8), Err(GroupError::StaleGeneration));
     world.restart();
-    assert_eq!((heartbeat(&mut world, caller(&old)), world.told(beat("a", 3))), (Ok(()), (3, None)));
+    assert_eq!((heartbeat(&mut world, caller(&old)), world.reported(beat("a", 3))), (Ok(()), (3, None)));
 
-    world.told(beat("a", -1));
+    world.reported(beat("a", -1));
     assert_eq!(heartbeat(&mut world, caller(&old)), Err(GroupError::Rebalancing));
     let ticket = world.join(JoinGroup { member: old.member.to_string(), ..consumer("old") });
     let alone = world.joined(ticket).unwrap();
@@ -94,25 +94,25 @@ fn group_upgrades_with_its_first_new_protocol_member_and_downgrades_after_its_la
 fn cooperative_member_first_revokes_the_partitions_that_move() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, cooperative(&[]), &[0, 1, 2, 3]);
-    world.told(join("a"));
+    world.reported(join("a"));
     let (reported, keeps) = take_part(&mut world, &old.member, cooperative(&[0, 1, 2, 3]));
     assert_eq!((reported.generation, keeps), (1, vec![2, 3]));
-    assert_eq!(world.told(beat("a", 3)), (3, None), "the other one may still read them");
+    assert_eq!(world.reported(beat("a", 3)), (3, None), "the other one may still read them");
     assert_eq!(heartbeat(&mut world, caller(&reported)), Err(GroupError::Rebalancing));
     let (reported, keeps) = take_part(&mut world, &old.member, cooperative(&[2, 3]));
     assert_eq!((reported.generation, keeps), (3, vec![2, 3]));
-    assert_eq!(world.told(beat("a", 3)), (3, Some(2)));
+    assert_eq!(world.reported(beat("a", 3)), (3, Some(2)));
 }
 
 #[test]
 fn partitions_revoked_by_a_leader_are_free_once_the_member_confirms() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, cooperative(&[0, 1, 2, 3]), &[2, 3]);
-    assert_eq!(world.told(join("a")), (3, Some(0)));
+    assert_eq!(world.reported(join("a")), (3, Some(0)));
     let ticket = world.sync(&old, &[]);
     assert_eq!(world.synced(ticket), Err(GroupError::Rebalancing), "that share is over");
     take_part(&mut world, &old.member, cooperative(&[2, 3]));
-    assert_eq!(world.told(beat("a", 3)), (3, Some(2)));
+    assert_eq!(world.reported(beat("a", 3)), (3, Some(2)));
 }
 
 #[test]
@@ -120,15 +120,15 @@ fn member_that_does_not_rejoin_in_time_is_removed() {
     let mut world = world(&[(TOPIC, 4)]);
     let slow = JoinGroup { rebalance_timeout: 4 * HEARTBEAT_EVERY, ..consumer("old") };
     let old = settle(&mut world, slow, &[0, 1, 2, 3]);
-    world.told(join("a"));
+    world.reported(join("a"));
     for _ in 0..3 {
         assert_eq!(heartbeat(&mut world, caller(&old)), Err(GroupError::Rebalancing));
         world.wait(HEARTBEAT_EVERY);
-        assert_eq!(world.told(beat("a", 3)), (3, None));
+        assert_eq!(world.reported(beat("a", 3)), (3, None));
     }
     world.wait(HEARTBEAT_EVERY);
     assert_eq!(heartbeat(&mut world, caller(&old)), Err(GroupError::UnknownMember));
-    assert_eq!(world.told(beat("a", 3)), (4, Some(4)));
+    assert_eq!(world.reported(beat("a", 3)), (4, Some(4)));
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn member_waiting_for_the_next_generation_must_rejoin_the_converted_group() {
     settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     let waiting = world.join(consumer("late"));
     assert_eq!(world.take(waiting), None);
-    world.told(join("a"));
+    world.reported(join("a"));
     assert_eq!(world.joined(waiting), Err(GroupError::Rebalancing));
     let (_, has) = take_part(&mut world, "", consumer("late"));
     assert!(has.is_empty(), "{has:?} are still with the first member");
@@ -148,7 +148,7 @@ fn static_member_returning_with_the_other_protocol_keeps_its_assignment() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, static_consumer("1"), &[0, 1, 2, 3]);
     let back = ConsumerHeartbeat { instance: Some("1".into()), ..join("a") };
-    assert_eq!(world.told(back), (2, Some(4)));
+    assert_eq!(world.reported(back), (2, Some(4)));
     let late = Caller { instance: Some("1".into()), ..caller(&old) };
     assert_eq!(heartbeat(&mut world, late), Err(GroupError::FencedInstance));
 
@@ -165,9 +165,9 @@ fn static_member_returning_with_the_other_protocol_keeps_its_assignment() {
 fn members_are_asked_to_reassign_even_after_a_coordinator_move() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
-    world.told(join("a"));
+    world.reported(join("a"));
     let (old, _) = take_part(&mut world, &old.member, consumer("old"));
-    world.told(beat("a", -1));
+    world.reported(beat("a", -1));
     let ticket = world.join(JoinGroup { member: old.member.to_string(), ..consumer("old") });
     world.joined(ticket).unwrap();
     world.restart();
@@ -180,7 +180,7 @@ fn member_assigned_by_another_protocol_must_rejoin() {
     let ticket = world.join(JoinGroup { protocols: by(&["range", "roundrobin"]), ..consumer("old") });
     let old = world.joined(ticket).unwrap();
     world.join(JoinGroup { protocols: by(&["roundrobin"]), ..consumer("late") });
-    world.told(join("a"));
+    world.reported(join("a"));
     let sync = SyncGroup { from: caller(&old), protocol: old.protocol.clone(), ..SyncGroup::default() };
     let ticket = world.ask(Request::Sync(sync));
     assert_eq!(world.synced(ticket), Err(GroupError::Rebalancing));
@@ -198,7 +198,7 @@ fn sticky_assignor_user_data_does_not_prevent_the_upgrade() {
     let sync = SyncGroup { from: caller(&old), assignments, ..SyncGroup::default() };
     let ticket = world.ask(Request::Sync(sync));
     world.synced(ticket).unwrap();
-    assert_eq!(world.told(join("a")), (3, Some(0)));
+    assert_eq!(world.reported(join("a")), (3, Some(0)));
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn members_stay_in_their_group_until_its_replacement_is_fully_logged() {
     world.write(Ok(()));
     world.restart();
     world.is_slow = false;
-    assert_eq!(world.told(join("b")), (3, Some(0)), "the first one reads them all");
+    assert_eq!(world.reported(join("b")), (3, Some(0)), "the first one reads them all");
 }
 
 #[test]
@@ -224,8 +224,8 @@ fn a_classic_group_whose_end_the_log_has_refused_does_not_come_back() {
     world.ask(Request::ConsumerHeartbeat(join("a")));
     world.write(Err(GroupError::Unavailable));
     world.is_slow = false;
-    world.told(join("a"));
-    world.told(beat("a", -1));
+    world.reported(join("a"));
+    world.reported(beat("a", -1));
     let members = vec![Leaving { member: old.member.to_string(), instance: None }];
     let leave = Request::Leave(LeaveGroup { group: GROUP.into(), members });
     assert_eq!(world.answer(leave), Answer::Leave(Ok(vec![Ok(())])));
@@ -238,10 +238,10 @@ fn a_classic_group_whose_end_the_log_has_refused_does_not_come_back() {
 fn member_regains_partitions_revoked_for_a_join_that_the_log_refused() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
-    world.told(ConsumerHeartbeat { assignor: Some("range".into()), ..join("a") });
+    world.reported(ConsumerHeartbeat { assignor: Some("range".into()), ..join("a") });
     let (old, has) = take_part(&mut world, &old.member, consumer("old"));
     assert_eq!(has, [2, 3]);
-    world.told(beat("a", 3));
+    world.reported(beat("a", 3));
     world.is_slow = true;
     world.ask(Request::ConsumerHeartbeat(join("b")));
     world.join(JoinGroup { member: old.member.to_string(), ..consumer("old") });
@@ -261,7 +261,7 @@ fn static_member_can_switch_protocol_even_in_a_full_group() {
     let refused = Answer::ConsumerHeartbeat(Err(GroupError::Full));
     assert_eq!(world.answer(Request::ConsumerHeartbeat(join("a"))), refused);
     let back = ConsumerHeartbeat { instance: Some("1".into()), ..join("a") };
-    assert_eq!(world.told(back), (2, Some(4)));
+    assert_eq!(world.reported(back), (2, Some(4)));
 }
 
 #[test]
@@ -272,7 +272,7 @@ fn member_that_could_join_before_the_upgrade_can_join_after_it() {
         JoinGroup { protocols: by(&["range", "roundrobin"]), ..consumer("old") },
         &[0, 1, 2, 3],
     );
-    world.told(join("a"));
+    world.reported(join("a"));
     let (late, _) =
         take_part(&mut world, "", JoinGroup { protocols: by(&["roundrobin"]), ..consumer("late") });
     assert_eq!(late.protocol.as_deref(), Some("roundrobin"));
@@ -288,7 +288,7 @@ fn a_static_member_may_come_back_with_another_assignor() {
     assert_eq!((joined.generation, joined.protocol.as_deref()), (2, Some("roundrobin")));
     lead(&mut world, &joined, &[0, 1, 2, 3]);
     // Repeat in a group where the coordinator assigns.
-    world.told(join("a"));
+    world.reported(join("a"));
     let (joined, _) = take_part(&mut world, "", back("range"));
     assert_eq!(joined.protocol.as_deref(), Some("range"));
 }

@@ -44,7 +44,7 @@ fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
 }
 
 /// Returns the error that a client gets when the controller is lost after receiving its request.
-fn told<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
+fn reported<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
     let (mut node, connection) = ask(Duration::ZERO, api, request);
     let to = Peer { node: NodeId(2), shard: ShardId(0) };
     let (now, host) = (node.now.mono, node.shard_mut(0));
@@ -61,7 +61,7 @@ fn told<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
 #[test]
 fn lost_controller_may_have_created_a_topic_so_clients_do_not_retry_automatically() {
     let create = CreateTopicRequest::new("orders", 1);
-    assert_eq!(told(Api::CreateTopic, &create), Some(ErrorCode::TimedOut));
+    assert_eq!(reported(Api::CreateTopic, &create), Some(ErrorCode::TimedOut));
     let alter = AlterTopicRequest { name: "orders".to_owned(), ..AlterTopicRequest::default() };
-    assert_eq!(told(Api::AlterTopic, &alter), Some(ErrorCode::NotLeader), "twice is as good as once");
+    assert_eq!(reported(Api::AlterTopic, &alter), Some(ErrorCode::NotLeader), "twice is as good as once");
 }

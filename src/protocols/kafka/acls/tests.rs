@@ -69,8 +69,8 @@ fn acls_are_created_described_and_deleted_as_in_kafka() {
     let done = vec![(KafkaError::None, String::new()); 4];
     assert_eq!(create(&mut client, wanted.clone()), done);
     assert_eq!(create(&mut client, wanted), done, "they may be there");
-    let told = |name: &str, operations: &[i8]| (name.to_owned(), operations.to_vec());
-    let all = [told("ord", &[4]), told("orders", &[3, 8]), told(CLUSTER, &[2])];
+    let reported = |name: &str, operations: &[i8]| (name.to_owned(), operations.to_vec());
+    let all = [reported("ord", &[4]), reported("orders", &[3, 8]), reported(CLUSTER, &[2])];
     assert_eq!(describe(&mut client, &any()), all);
     let matching = || DeleteAclsFilter {
         resource_type_filter: 2,
@@ -98,7 +98,7 @@ fn acls_are_created_described_and_deleted_as_in_kafka() {
         response.filter_results.iter().map(|result| (result.error_code, result.matching_acls.len()));
     let (done, refused) = (KafkaError::None, KafkaError::InvalidRequest);
     assert!(deleted.eq([(done, 1), (done, 1), (done, 1), (done, 0), (refused, 0)]));
-    assert_eq!(describe(&mut client, &any()), [told("orders", &[8]), told(CLUSTER, &[2])]);
+    assert_eq!(describe(&mut client, &any()), [reported("orders", &[8]), reported(CLUSTER, &[2])]);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn there_are_no_acls_without_authentication() {
 fn topic_creator_sees_the_settings_only_with_permission() {
     let orders = Resource::topic("orders");
     let mut client = Client::permitted(1, &[(Operation::Create, orders)]);
-    let told = |client: &mut Client| {
+    let reported = |client: &mut Client| {
         let topic =
             CreatableTopic { name: "orders", num_partitions: 1, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
@@ -179,9 +179,9 @@ fn topic_creator_sees_the_settings_only_with_permission() {
             created.num_partitions,
         )
     };
-    assert_eq!(told(&mut client), (KafkaError::TopicAuthorizationFailed, true, -1));
+    assert_eq!(reported(&mut client), (KafkaError::TopicAuthorizationFailed, true, -1));
     client.permit(&[(Operation::DescribeConfigs, orders)], None);
-    assert_eq!(told(&mut client), (KafkaError::None, false, 1));
+    assert_eq!(reported(&mut client), (KafkaError::None, false, 1));
 }
 
 #[test]

@@ -253,7 +253,7 @@ fn topic_id(broker: &mut impl Broker) -> TopicId {
 fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     let mut results = Vec::new();
     let id = topic_id(broker);
-    macro_rules! tell {
+    macro_rules! report {
         ($label:literal, $version:literal, $request:expr, $response:ty) => {
             results.push(($label, summary(&ask!(broker, false, $version, $request, $response))))
         };
@@ -269,26 +269,26 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         let topic = produce::TopicProduceData { name, partition_data: vec![partition], ..Default::default() };
         produce::ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() }
     };
-    tell!("Produce", 11, produce(orders), produce::ProduceResponse<'_>);
-    tell!("Produce, no topic", 11, produce(none), produce::ProduceResponse<'_>);
+    report!("Produce", 11, produce(orders), produce::ProduceResponse<'_>);
+    report!("Produce, no topic", 11, produce(none), produce::ProduceResponse<'_>);
 
     let fetch = |topic, topic_id| {
         let partition = fetch::FetchPartition { partition_max_bytes: 1_000, ..Default::default() };
         let topics = vec![fetch::FetchTopic { topic, topic_id, partitions: vec![partition] }];
         fetch::FetchRequest { max_bytes: 1_000, topics, ..Default::default() }
     };
-    tell!("Fetch", 12, fetch(orders, id), fetch::FetchResponse<'_>);
-    tell!("Fetch, no topic", 12, fetch(none, id), fetch::FetchResponse<'_>);
-    tell!("Fetch by id", 13, fetch("", id), fetch::FetchResponse<'_>);
-    tell!("Fetch by id, no topic", 13, fetch("", TopicId([9; 16])), fetch::FetchResponse<'_>);
+    report!("Fetch", 12, fetch(orders, id), fetch::FetchResponse<'_>);
+    report!("Fetch, no topic", 12, fetch(none, id), fetch::FetchResponse<'_>);
+    report!("Fetch by id", 13, fetch("", id), fetch::FetchResponse<'_>);
+    report!("Fetch by id, no topic", 13, fetch("", TopicId([9; 16])), fetch::FetchResponse<'_>);
 
     let list = |name| {
         let end = list_offsets::ListOffsetsPartition { timestamp: -1, ..Default::default() };
         let topics = vec![list_offsets::ListOffsetsTopic { name, partitions: vec![end] }];
         list_offsets::ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
     };
-    tell!("ListOffsets", 7, list(orders), list_offsets::ListOffsetsResponse<'_>);
-    tell!("ListOffsets, no topic", 7, list(none), list_offsets::ListOffsetsResponse<'_>);
+    report!("ListOffsets", 7, list(orders), list_offsets::ListOffsetsResponse<'_>);
+    report!("ListOffsets, no topic", 7, list(none), list_offsets::ListOffsetsResponse<'_>);
 
     let metadata = |name, topic_id| MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { name, topic_id }]),
@@ -297,9 +297,9 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         ..Default::default()
     };
     let by_name = |name| metadata(Some(name), TopicId::default());
-    tell!("Metadata", 9, by_name(orders), MetadataResponse<'_>);
-    tell!("Metadata, no topic", 9, by_name(none), MetadataResponse<'_>);
-    tell!("Metadata by id", 12, metadata(None, id), MetadataResponse<'_>);
+    report!("Metadata", 9, by_name(orders), MetadataResponse<'_>);
+    report!("Metadata, no topic", 9, by_name(none), MetadataResponse<'_>);
+    report!("Metadata by id", 12, metadata(None, id), MetadataResponse<'_>);
     let all = MetadataRequest { topics: None, ..Default::default() };
     results
         .push(("Metadata of all", is_reported(&ask!(broker, false, 9, all, MetadataResponse<'_>), orders)));
@@ -312,21 +312,21 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         let group = offset_fetch::OffsetFetchRequestGroup { group_id: billing, topics, ..Default::default() };
         offset_fetch::OffsetFetchRequest { groups: vec![group], ..Default::default() }
     };
-    tell!("OffsetFetch", 8, offsets(Some(orders)), offset_fetch::OffsetFetchResponse<'_>);
-    tell!("OffsetFetch, no topic", 8, offsets(Some(none)), offset_fetch::OffsetFetchResponse<'_>);
+    report!("OffsetFetch", 8, offsets(Some(orders)), offset_fetch::OffsetFetchResponse<'_>);
+    report!("OffsetFetch, no topic", 8, offsets(Some(none)), offset_fetch::OffsetFetchResponse<'_>);
     let all = ask!(broker, false, 8, offsets(None), offset_fetch::OffsetFetchResponse<'_>);
     results.push(("OffsetFetch of all", format!("{} {}", summary(&all), is_reported(&all, orders))));
     let topics = vec![offset_fetch::OffsetFetchRequestTopic { name: orders, partition_indexes: vec![0] }];
     let one =
         offset_fetch::OffsetFetchRequest { group_id: billing, topics: Some(topics), ..Default::default() };
-    tell!("OffsetFetch of one group", 7, one, offset_fetch::OffsetFetchResponse<'_>);
+    report!("OffsetFetch of one group", 7, one, offset_fetch::OffsetFetchResponse<'_>);
 
     let find = |key, key_type| find_coordinator::FindCoordinatorRequest {
         key_type,
         coordinator_keys: vec![key],
         ..Default::default()
     };
-    tell!("FindCoordinator", 4, find(billing, 0), find_coordinator::FindCoordinatorResponse<'_>);
+    report!("FindCoordinator", 4, find(billing, 0), find_coordinator::FindCoordinatorResponse<'_>);
     let found = ask!(broker, false, 4, find(TRANSACTION, 1), find_coordinator::FindCoordinatorResponse<'_>);
     results.push(("FindCoordinator of a transaction", is_denied(&found)));
 
@@ -339,7 +339,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         protocols: vec![join_group::JoinGroupRequestProtocol { name: "range", metadata: b"" }],
         ..Default::default()
     };
-    tell!("JoinGroup", 7, join, join_group::JoinGroupResponse<'_>);
+    report!("JoinGroup", 7, join, join_group::JoinGroupResponse<'_>);
     let sync = sync_group::SyncGroupRequest {
         group_id: billing,
         member_id: "nobody",
@@ -347,15 +347,15 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         protocol_name: Some("range"),
         ..Default::default()
     };
-    tell!("SyncGroup", 5, sync, sync_group::SyncGroupResponse<'_>);
+    report!("SyncGroup", 5, sync, sync_group::SyncGroupResponse<'_>);
     let beat = heartbeat::HeartbeatRequest { group_id: billing, member_id: "nobody", ..Default::default() };
-    tell!("Heartbeat", 4, beat, heartbeat::HeartbeatResponse);
+    report!("Heartbeat", 4, beat, heartbeat::HeartbeatResponse);
     let members = vec![leave_group::MemberIdentity { member_id: "nobody", ..Default::default() }];
     let leave = leave_group::LeaveGroupRequest { group_id: billing, members, ..Default::default() };
-    tell!("LeaveGroup", 5, leave, leave_group::LeaveGroupResponse<'_>);
+    report!("LeaveGroup", 5, leave, leave_group::LeaveGroupResponse<'_>);
     let describe =
         describe_groups::DescribeGroupsRequest { groups: vec![billing], include_authorized_operations: true };
-    tell!("DescribeGroups", 5, describe, describe_groups::DescribeGroupsResponse<'_>);
+    report!("DescribeGroups", 5, describe, describe_groups::DescribeGroupsResponse<'_>);
     let list = list_groups::ListGroupsRequest::default();
     let list = ask!(broker, false, 4, list, list_groups::ListGroupsResponse<'_>);
     results.push(("ListGroups", format!("{} {}", summary(&list), is_reported(&list, billing))));
@@ -368,34 +368,34 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         ..Default::default()
     };
     type Heard<'a> = consumer_group_heartbeat::ConsumerGroupHeartbeatResponse<'a>;
-    tell!("ConsumerGroupHeartbeat", 1, beat(None), Heard<'_>);
-    tell!("ConsumerGroupHeartbeat with a topic", 1, beat(Some(vec![orders])), Heard<'_>);
+    report!("ConsumerGroupHeartbeat", 1, beat(None), Heard<'_>);
+    report!("ConsumerGroupHeartbeat with a topic", 1, beat(Some(vec![orders])), Heard<'_>);
     let describe = consumer_group_describe::ConsumerGroupDescribeRequest {
         group_ids: vec![readers],
         include_authorized_operations: true,
     };
-    tell!("ConsumerGroupDescribe", 1, describe, consumer_group_describe::ConsumerGroupDescribeResponse<'_>);
+    report!("ConsumerGroupDescribe", 1, describe, consumer_group_describe::ConsumerGroupDescribeResponse<'_>);
 
     let create = |name| CreateTopicsRequest {
         topics: vec![CreatableTopic { name, num_partitions: 1, replication_factor: 1, ..Default::default() }],
         validate_only: true,
         ..Default::default()
     };
-    tell!("CreateTopics", 7, create(actions), CreateTopicsResponse<'_>);
-    tell!("CreateTopics, is there", 7, create(orders), CreateTopicsResponse<'_>);
+    report!("CreateTopics", 7, create(actions), CreateTopicsResponse<'_>);
+    report!("CreateTopics, is there", 7, create(orders), CreateTopicsResponse<'_>);
     let raise = create_partitions::CreatePartitionsRequest {
         topics: vec![create_partitions::CreatePartitionsTopic { name: orders, count: 2, assignments: None }],
         timeout_ms: 5_000,
         validate_only: true,
     };
-    tell!("CreatePartitions", 3, raise, create_partitions::CreatePartitionsResponse<'_>);
+    report!("CreatePartitions", 3, raise, create_partitions::CreatePartitionsResponse<'_>);
     let delete = |name| {
         let partitions = vec![delete_records::DeleteRecordsPartition::default()];
         let topics = vec![delete_records::DeleteRecordsTopic { name, partitions }];
         delete_records::DeleteRecordsRequest { topics, timeout_ms: 5_000 }
     };
-    tell!("DeleteRecords", 2, delete(orders), delete_records::DeleteRecordsResponse<'_>);
-    tell!("DeleteRecords, no topic", 2, delete(none), delete_records::DeleteRecordsResponse<'_>);
+    report!("DeleteRecords", 2, delete(orders), delete_records::DeleteRecordsResponse<'_>);
+    report!("DeleteRecords, no topic", 2, delete(none), delete_records::DeleteRecordsResponse<'_>);
     results.push(("InitProducerId", producer_id(broker, false)));
     let end = |topic| {
         let partition = offset_for_leader_epoch::OffsetForLeaderPartition::default();
@@ -404,8 +404,8 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         offset_for_leader_epoch::OffsetForLeaderEpochRequest { topics, ..Default::default() }
     };
     type EpochEnds<'a> = offset_for_leader_epoch::OffsetForLeaderEpochResponse<'a>;
-    tell!("OffsetForLeaderEpoch", 4, end(orders), EpochEnds<'_>);
-    tell!("OffsetForLeaderEpoch, no topic", 4, end(none), EpochEnds<'_>);
+    report!("OffsetForLeaderEpoch", 4, end(orders), EpochEnds<'_>);
+    report!("OffsetForLeaderEpoch, no topic", 4, end(none), EpochEnds<'_>);
 
     for (label, resource_type, resource_name) in
         [("of a topic", 2, orders), ("of a group", 32, billing), ("of a broker", 4, "1")]
@@ -438,46 +438,46 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         results.push((label, format!("IncrementalAlterConfigs {}", is_denied(&answer))));
     }
     let list = list_config_resources::ListConfigResourcesRequest::default();
-    tell!("ListConfigResources", 1, list, list_config_resources::ListConfigResourcesResponse<'_>);
+    report!("ListConfigResources", 1, list, list_config_resources::ListConfigResourcesResponse<'_>);
     let sizes = describe_log_dirs::DescribeLogDirsRequest { topics: None };
-    tell!("DescribeLogDirs", 4, sizes, describe_log_dirs::DescribeLogDirsResponse<'_>);
+    report!("DescribeLogDirs", 4, sizes, describe_log_dirs::DescribeLogDirsResponse<'_>);
     let topics = vec![elect_leaders::TopicPartitions { topic: orders, partitions: vec![0] }];
     let elect = elect_leaders::ElectLeadersRequest { topic_partitions: Some(topics), ..Default::default() };
-    tell!("ElectLeaders", 2, elect, elect_leaders::ElectLeadersResponse<'_>);
+    report!("ElectLeaders", 2, elect, elect_leaders::ElectLeadersResponse<'_>);
     let list = list_partition_reassignments::ListPartitionReassignmentsRequest::default();
     type Moving<'a> = list_partition_reassignments::ListPartitionReassignmentsResponse<'a>;
-    tell!("ListPartitionReassignments", 0, list, Moving<'_>);
+    report!("ListPartitionReassignments", 0, list, Moving<'_>);
     let moves = alter_partition_reassignments::AlterPartitionReassignmentsRequest::default();
     type Moved<'a> = alter_partition_reassignments::AlterPartitionReassignmentsResponse<'a>;
-    tell!("AlterPartitionReassignments", 0, moves, Moved<'_>);
+    report!("AlterPartitionReassignments", 0, moves, Moved<'_>);
     let quotas = describe_client_quotas::DescribeClientQuotasRequest::default();
-    tell!("DescribeClientQuotas", 1, quotas, describe_client_quotas::DescribeClientQuotasResponse<'_>);
+    report!("DescribeClientQuotas", 1, quotas, describe_client_quotas::DescribeClientQuotasResponse<'_>);
     let entity = vec![alter_client_quotas::EntityData { entity_type: "user", entity_name: Some("nobody") }];
     let entries = vec![alter_client_quotas::AlteredEntry { entity, ops: vec![] }];
     let alter = alter_client_quotas::AlterClientQuotasRequest { entries, validate_only: true };
-    tell!("AlterClientQuotas", 1, alter, alter_client_quotas::AlterClientQuotasResponse<'_>);
+    report!("AlterClientQuotas", 1, alter, alter_client_quotas::AlterClientQuotasResponse<'_>);
     let describe =
         describe_user_scram_credentials::DescribeUserScramCredentialsRequest { users: Some(vec![]) };
     type Users<'a> = describe_user_scram_credentials::DescribeUserScramCredentialsResponse<'a>;
-    tell!("DescribeUserScramCredentials", 0, describe, Users<'_>);
+    report!("DescribeUserScramCredentials", 0, describe, Users<'_>);
     let deletions = vec![ScramCredentialDeletion { name: "nobody", mechanism: 1 }];
     let alter = AlterUserScramCredentialsRequest { deletions, upsertions: vec![] };
-    tell!("AlterUserScramCredentials", 0, alter, AlterUserScramCredentialsResponse<'_>);
+    report!("AlterUserScramCredentials", 0, alter, AlterUserScramCredentialsResponse<'_>);
     let partitions = vec![describe_quorum::RequestedPartition::default()];
     let topics = vec![describe_quorum::RequestedTopic { topic_name: "__cluster_metadata", partitions }];
     let describe = describe_quorum::DescribeQuorumRequest { topics };
-    tell!("DescribeQuorum", 1, describe, describe_quorum::DescribeQuorumResponse<'_>);
+    report!("DescribeQuorum", 1, describe, describe_quorum::DescribeQuorumResponse<'_>);
     let describe = describe_cluster::DescribeClusterRequest {
         include_cluster_authorized_operations: true,
         ..Default::default()
     };
-    tell!("DescribeCluster", 1, describe, describe_cluster::DescribeClusterResponse<'_>);
+    report!("DescribeCluster", 1, describe, describe_cluster::DescribeClusterResponse<'_>);
     let describe = |name| {
         let topics = vec![describe_producers::TopicRequest { name, partition_indexes: vec![0] }];
         describe_producers::DescribeProducersRequest { topics }
     };
-    tell!("DescribeProducers", 0, describe(orders), describe_producers::DescribeProducersResponse<'_>);
-    tell!(
+    report!("DescribeProducers", 0, describe(orders), describe_producers::DescribeProducersResponse<'_>);
+    report!(
         "DescribeProducers, no topic",
         0,
         describe(none),
@@ -487,8 +487,8 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         |topics| describe_topic_partitions::DescribeTopicPartitionsRequest { topics, ..Default::default() };
     type Partitions<'a> = describe_topic_partitions::DescribeTopicPartitionsResponse<'a>;
     let named = |name| vec![describe_topic_partitions::TopicRequest { name }];
-    tell!("DescribeTopicPartitions", 0, describe(named(orders)), Partitions<'_>);
-    tell!("DescribeTopicPartitions, no topic", 0, describe(named(none)), Partitions<'_>);
+    report!("DescribeTopicPartitions", 0, describe(named(orders)), Partitions<'_>);
+    report!("DescribeTopicPartitions, no topic", 0, describe(named(none)), Partitions<'_>);
     let all = ask!(broker, false, 0, describe(vec![]), Partitions<'_>);
     results.push(("DescribeTopicPartitions of all", is_reported(&all, orders)));
 
@@ -499,7 +499,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         permission_type: 1,
         ..Default::default()
     };
-    tell!("DescribeAcls", 3, describe, describe_acls::DescribeAclsResponse<'_>);
+    report!("DescribeAcls", 3, describe, describe_acls::DescribeAclsResponse<'_>);
     let nameless = AclCreation {
         resource_type: 2,
         principal: PRINCIPAL,
@@ -508,7 +508,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         permission_type: 3,
         ..Default::default()
     };
-    tell!("CreateAcls", 3, CreateAclsRequest { creations: vec![nameless] }, CreateAclsResponse<'_>);
+    report!("CreateAcls", 3, CreateAclsRequest { creations: vec![nameless] }, CreateAclsResponse<'_>);
     let filter = DeleteAclsFilter {
         resource_type_filter: 2,
         resource_name_filter: Some(none),
@@ -516,7 +516,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         permission_type: 1,
         ..Default::default()
     };
-    tell!("DeleteAcls", 3, DeleteAclsRequest { filters: vec![filter] }, DeleteAclsResponse<'_>);
+    report!("DeleteAcls", 3, DeleteAclsRequest { filters: vec![filter] }, DeleteAclsResponse<'_>);
 
     // The remaining requests may create or delete resources.
     let action = MetadataRequest { allow_auto_topic_creation: true, ..by_name(actions) };
@@ -525,19 +525,19 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 7 }];
     let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: orders, partitions }];
     let delete = offset_delete::OffsetDeleteRequest { group_id: billing, topics };
-    tell!("OffsetDelete", 0, delete, offset_delete::OffsetDeleteResponse<'_>);
+    report!("OffsetDelete", 0, delete, offset_delete::OffsetDeleteResponse<'_>);
     let delete = delete_groups::DeleteGroupsRequest { groups_names: vec![billing] };
-    tell!("DeleteGroups", 2, delete, delete_groups::DeleteGroupsResponse<'_>);
+    report!("DeleteGroups", 2, delete, delete_groups::DeleteGroupsResponse<'_>);
     let delete = |name, topic_id| delete_topics::DeleteTopicsRequest {
         topics: vec![delete_topics::DeleteTopicState { name, topic_id }],
         timeout_ms: 5_000,
         ..Default::default()
     };
     type Deleted<'a> = delete_topics::DeleteTopicsResponse<'a>;
-    tell!("DeleteTopics, no topic", 6, delete(Some(none), TopicId::default()), Deleted<'_>);
+    report!("DeleteTopics, no topic", 6, delete(Some(none), TopicId::default()), Deleted<'_>);
     let deleted = ask!(broker, false, 6, delete(None, id), Deleted<'_>);
     results.push(("DeleteTopics by id", format!("{} {}", summary(&deleted), is_reported(&deleted, orders))));
-    tell!("DeleteTopics", 6, delete(Some(orders), TopicId::default()), Deleted<'_>);
+    report!("DeleteTopics", 6, delete(Some(orders), TopicId::default()), Deleted<'_>);
     results
 }
 

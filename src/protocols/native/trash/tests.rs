@@ -191,7 +191,7 @@ fn a_topic_is_purged_on_expiry_on_request_or_for_space() {
             client.ask::<DeleteTopicResponse>(Api::PurgeTopic, &PurgeTopicRequest { id: client.id }).unwrap();
         },
         |client| {
-            client.node.shard(0).kafka.disk.tell(1_000, 10);
+            client.node.shard(0).kafka.disk.report(1_000, 10);
             client.node.pass(Duration::from_secs(2));
         },
     ];

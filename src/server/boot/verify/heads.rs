@@ -65,12 +65,12 @@ impl Verifier<'_> {
         let meaning = format!(
             "one of the two copies of the {path} is damaged, by a torn write or by corruption: the other one is used"
         );
-        self.tell(Finding::new(FindingKind::CopyDamaged, path, meaning).at(position as u64))
+        self.report(Finding::new(FindingKind::CopyDamaged, path, meaning).at(position as u64))
     }
 
     fn report_unusable(&mut self, path: &str, error: impl Display) -> Result<(), Stopped> {
         let meaning =
             format!("{error}: no broker starts on the directory, and nothing more of it can be read");
-        self.tell(Finding::new(FindingKind::HeadUnusable, path, meaning).at(0))
+        self.report(Finding::new(FindingKind::HeadUnusable, path, meaning).at(0))
     }
 }

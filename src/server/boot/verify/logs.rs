@@ -23,7 +23,7 @@ impl Verifier<'_> {
                 mended.sequence
             );
             let finding = Finding::new(FindingKind::LogDamaged, file_name(*log, mended.file), meaning);
-            self.tell(finding.at(mended.position))?;
+            self.report(finding.at(mended.position))?;
         }
         for (log, cut) in &found.report.cuts {
             self.report_torn_tail(*log, cut)?;
@@ -32,7 +32,7 @@ impl Verifier<'_> {
             let path = partition_directory(PartitionId::METADATA);
             let meaning = format!("{error}; no broker starts on the directory");
             let finding = Finding::new(FindingKind::TopicsUnknown, path, meaning);
-            self.tell(finding.of(PartitionId::METADATA))?;
+            self.report(finding.of(PartitionId::METADATA))?;
         }
         for partition in living.values().filter(|partition| partition.is_damaged()) {
             let meaning = format!(
@@ -40,7 +40,7 @@ impl Verifier<'_> {
                 partition.end()
             );
             let path = partition_directory(partition.id());
-            self.tell(Finding::new(FindingKind::PartitionReadOnly, path, meaning).of(partition.id()))?;
+            self.report(Finding::new(FindingKind::PartitionReadOnly, path, meaning).of(partition.id()))?;
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ impl Verifier<'_> {
                     "{which} of the log, once durable, cannot be read: partitions that the rest of the logs does not \
                      prove whole open read-only"
                 );
-                self.tell(Finding::new(FindingKind::LogDamaged, path, meaning).at(*position))
+                self.report(Finding::new(FindingKind::LogDamaged, path, meaning).at(*position))
             }
             Lost::Entries(heads) => {
                 for head in heads {
@@ -74,7 +74,7 @@ impl Verifier<'_> {
                         consequence(head.partition, living)
                     );
                     let finding = Finding::new(FindingKind::LogDamaged, path.clone(), meaning);
-                    self.tell(finding.at(position + u64::from(head.position)).of(head.partition))?;
+                    self.report(finding.at(position + u64::from(head.position)).of(head.partition))?;
                 }
                 Ok(())
             }
@@ -88,7 +88,7 @@ impl Verifier<'_> {
              of the file (whole groups: {groups_complete}, damaged ones: {groups_damaged}, unknown blocks: {blocks_unknown})"
         );
         let finding = Finding::new(FindingKind::TornTail, file_name(log, cut.file), meaning);
-        self.tell(finding.at(cut.position))
+        self.report(finding.at(cut.position))
     }
 
     /// Reports an error that would stop boot. Nothing further can be checked.
@@ -96,7 +96,7 @@ impl Verifier<'_> {
         let meaning =
             format!("{error}; no broker starts on the directory, and the rest of it was not checked");
         let refused = |path: &str| Finding::new(FindingKind::Refused, path, meaning.clone());
-        self.tell(match error {
+        self.report(match error {
             BootError::Replay { generation, log, error, .. } => {
                 let (file, position) = location_of(*error);
                 refused(&log_file_name(*generation, *log, file)).at(position)

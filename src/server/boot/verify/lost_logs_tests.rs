@@ -26,11 +26,11 @@ fn boot_names_the_topics_of_damaged_partitions() {
     log[place] ^= 1;
     memory.0.remove(&segment_path());
     let mut reported = Vec::new();
-    let mut tell = |report: &BootReport| {
+    let mut on_report = |report: &BootReport| {
         reported.extend(report.rot.iter().map(|(_, corruption)| report.describe(&corruption.lost)));
         reported.extend(report.segments_missing.iter().map(|path| report.owner_of(path)));
     };
-    boot(&mut memory, OPTIONS, &mut tell).unwrap();
+    boot(&mut memory, OPTIONS, &mut on_report).unwrap();
     let lost = "a batch of the records 0 to 0 (orders/1); `ringmain cluster health` says whether records are missing";
     assert_eq!(reported, [lost, "orders/0"]);
 }

@@ -92,22 +92,23 @@ impl Summary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
-/// Verifies a data directory that no broker is using, and passes each finding to `tell`.
+/// Verifies a data directory that no broker is using, and passes each finding to `report`.
 ///
 /// # Errors
-/// Returns an error if `tell` does.
+/// Returns an error if `report` does.
 pub fn verify(
     directory: &mut dyn ReadDirectory,
-    tell: &mut dyn FnMut(Finding) -> Result<(), Stopped>,
+    report: &mut dyn FnMut(Finding) -> Result<(), Stopped>,
 ) -> Result<Summary, Stopped> {
-    let mut verifier = Verifier { directory, tell, catalog: Catalog::default(), summary: Summary::default() };
+    let mut verifier =
+        Verifier { directory, report, catalog: Catalog::default(), summary: Summary::default() };
     verifier.run()?;
     Ok(verifier.summary)
 }
 
 struct Verifier<'a> {
     directory: &'a mut dyn ReadDirectory,
-    tell: &'a mut dyn FnMut(Finding) -> Result<(), Stopped>,
+    report: &'a mut dyn FnMut(Finding) -> Result<(), Stopped>,
     /// Empty until the metadata log has been read.
     catalog: Catalog,
     summary: Summary,
@@ -126,7 +127,7 @@ impl Verifier<'_> {
             Err(error) => return self.report_refusal(&error),
         };
         for path in found.unneeded {
-            self.tell(unnamed(path, "a log that is no longer needed: the next start removes it"))?;
+            self.report(unnamed(path, "a log that is no longer needed: the next start removes it"))?;
         }
         let (living, report) = match self.find_live_partitions(superblock.node_id, replayed) {
             Ok(found) => found,
@@ -140,7 +141,7 @@ impl Verifier<'_> {
         self.check_unreferenced(&living)
     }
 
-    fn tell(&mut self, finding: Finding) -> Result<(), Stopped> {
+    fn report(&mut self, finding: Finding) -> Result<(), Stopped> {
         let named = finding.partition.and_then(|id| self.catalog.by_id(id.topic));
         let topic = named.map(|topic| topic.name.clone());
         let Summary { damages, torn_tails, segments_missing, unnamed, .. } = &mut self.summary;
@@ -151,11 +152,11 @@ impl Verifier<'_> {
             FindingKind::Unnamed => *unnamed += 1,
             _ => {}
         }
-        (self.tell)(Finding { topic, ..finding })
+        (self.report)(Finding { topic, ..finding })
     }
 
     fn report_unreadable(&mut self, path: &str, error: &DirectoryError) -> Result<(), Stopped> {
-        self.tell(Finding::new(FindingKind::Unreadable, path, error.to_string()))
+        self.report(Finding::new(FindingKind::Unreadable, path, error.to_string()))
     }
 
     /// Reports top-level entries that do not belong to the broker.
@@ -164,7 +165,7 @@ impl Verifier<'_> {
             Ok(names) => {
                 let foreign = names.into_iter().filter(|name| !EXPECTED.contains(&name.as_str()));
                 for name in foreign {
-                    self.tell(unnamed(name, "not the broker's: it is left alone"))?;
+                    self.report(unnamed(name, "not the broker's: it is left alone"))?;
                 }
                 Ok(())
             }
@@ -224,7 +225,7 @@ impl Verifier<'_> {
         };
         for SkippedPath { partition, path, why } in left {
             let finding = unnamed(path, &format!("{why}: a start leaves it alone"));
-            self.tell(Finding { partition, ..finding })?;
+            self.report(Finding { partition, ..finding })?;
         }
         for directory in found {
             let id = directory.partition;
@@ -236,10 +237,10 @@ impl Verifier<'_> {
                 Some(_) => "no segment of its partition: a start removes it",
             };
             if !living.contains_key(&id) && directory.files.is_empty() {
-                self.tell(unnamed(directory.path, meaning).of(id))?;
+                self.report(unnamed(directory.path, meaning).of(id))?;
             }
             for file in directory.files {
-                self.tell(unnamed(file.path, meaning).of(id))?;
+                self.report(unnamed(file.path, meaning).of(id))?;
             }
         }
         Ok(())

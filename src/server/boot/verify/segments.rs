@@ -102,7 +102,7 @@ impl Verifier<'_> {
         }
         let meaning = format!("the records {from} to {} lie in no segment and in no log", to.get() - 1);
         let finding = Finding::new(FindingKind::RecordsMissing, partition_path(partition), meaning);
-        self.tell(finding.of(partition.id()))
+        self.report(finding.of(partition.id()))
     }
 
     fn check_segment(
@@ -121,7 +121,7 @@ impl Verifier<'_> {
                     extent.end.get() - 1
                 );
                 return self
-                    .tell(Finding::new(FindingKind::SegmentMissing, path, meaning).of(partition.id()));
+                    .report(Finding::new(FindingKind::SegmentMissing, path, meaning).of(partition.id()));
             }
             Err(error) => return self.report_unreadable(&path, &error),
         }
@@ -172,7 +172,7 @@ impl Verifier<'_> {
                 if found.is_some() { "the other copy is used" } else { "nothing in it can be served" };
             let meaning =
                 format!("a copy of the table that says where its batches lie is damaged: {outcome}");
-            self.tell(
+            self.report(
                 Finding::new(FindingKind::SegmentDamaged, *path, meaning).at(position).of(partition.id()),
             )?;
         }
@@ -213,7 +213,7 @@ impl Verifier<'_> {
                 Finding::new(FindingKind::SegmentDamaged, *path, meaning).at(0)
             }
         };
-        self.tell(finding.of(partition.id()))
+        self.report(finding.of(partition.id()))
     }
 
     /// Verifies the batches at the start of a chunk, and returns whether and where to continue.
@@ -279,7 +279,7 @@ impl Verifier<'_> {
         };
         let meaning = format!("{reason}: from here on nothing in it can be served");
         let finding = Finding::new(FindingKind::SegmentDamaged, segment.path, meaning);
-        self.tell(finding.at(position).of(segment.partition.id()))?;
+        self.report(finding.at(position).of(segment.partition.id()))?;
         Ok(Progress::Aborted)
     }
 
@@ -294,7 +294,7 @@ impl Verifier<'_> {
         let meaning =
             format!("{reason}: the batch that claims the records {first} to {last} cannot be served");
         let finding = Finding::new(FindingKind::SegmentDamaged, segment.path, meaning);
-        self.tell(finding.at(position).of(segment.partition.id()))
+        self.report(finding.at(position).of(segment.partition.id()))
     }
 }
 

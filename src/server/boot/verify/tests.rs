@@ -560,7 +560,7 @@ fn records_missing_between_segments_are_reported() {
     partition.flushed_by_replay(extent(6, 8));
     let mut directory = Memory::default();
     let mut missing = Vec::new();
-    let mut tell = |finding: Finding| {
+    let mut report = |finding: Finding| {
         if finding.kind == FindingKind::RecordsMissing {
             missing.push(finding.meaning);
         }
@@ -568,7 +568,7 @@ fn records_missing_between_segments_are_reported() {
     };
     let mut verifier = Verifier {
         directory: &mut directory,
-        tell: &mut tell,
+        report: &mut report,
         catalog: Catalog::default(),
         summary: Summary::default(),
     };

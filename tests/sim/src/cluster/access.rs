@@ -200,8 +200,8 @@ impl World {
             (Stage::DeletedUser { number }, true) => {
                 return breach(format!("serves {} after its deletion was acknowledged", name_of(number)));
             }
-            (Stage::Forbidden, false) => self.tell(REFUSED, [node as u64 + 1, 0, 0]),
-            (Stage::DeletedUser { .. }, false) => self.tell(USER_REFUSED, [node as u64 + 1, 0, 0]),
+            (Stage::Forbidden, false) => self.report(REFUSED, [node as u64 + 1, 0, 0]),
+            (Stage::DeletedUser { .. }, false) => self.report(USER_REFUSED, [node as u64 + 1, 0, 0]),
             (_, false) => {}
         }
         Ok(())

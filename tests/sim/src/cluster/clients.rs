@@ -376,7 +376,7 @@ impl World {
                     .records
                     .iter()
                     .for_each(|record| self.history.handle_failed(Value(record.tag.0), error));
-                return self.tell("delivery given up", [index as u64, delivery.records.len() as u64, 0]);
+                return self.report("delivery given up", [index as u64, delivery.records.len() as u64, 0]);
             }
         };
         if !self.must_persist(partition_of(&delivery.topic, delivery.partition)) {
@@ -545,14 +545,14 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_may_be_told_of_damage_where_disks_fail() {
+    fn a_reader_may_be_reported_of_damage_where_disks_fail() {
         let mut world = World::new(0, None);
-        let mut tell = |faults: &[Fault]| {
+        let mut report = |faults: &[Fault]| {
             world.plan.faults = faults.to_vec();
             let error = ClientError::Refused { code: ErrorCode::PartitionDamaged, message: String::new() };
             world.fetched(Fetched::Failed { topic: TOPIC.into(), partition: PartitionIndex(0), error })
         };
-        assert_eq!(tell(&[Fault::Kill, Fault::FailingDisk]), Ok(()));
-        assert!(tell(&[Fault::Kill]).is_err());
+        assert_eq!(report(&[Fault::Kill, Fault::FailingDisk]), Ok(()));
+        assert!(report(&[Fault::Kill]).is_err());
     }
 }

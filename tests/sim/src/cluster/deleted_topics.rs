@@ -98,7 +98,7 @@ impl World {
                         format!("node {} has {} after its deletion was acknowledged", node + 1, topic.name);
                     return Err(Violation { invariant: "deleted topics", what });
                 }
-                self.tell(CHECKED, [node as u64 + 1, 0, 0]);
+                self.report(CHECKED, [node as u64 + 1, 0, 0]);
             }
         }
         Ok(())

@@ -45,7 +45,7 @@ impl World {
 
     /// Injects a fault into `node`, or between `node` and `other`, for `time`.
     pub(super) fn strike(&mut self, fault: Fault, node: usize, other: usize, time: u64) {
-        self.tell(fault.name(), [node as u64 + 1, other as u64 + 1, time / MILLISECOND]);
+        self.report(fault.name(), [node as u64 + 1, other as u64 + 1, time / MILLISECOND]);
         let (until, nodes) = (self.now + time, self.cluster_size());
         match fault {
             Fault::Kill => self.end(node, Ending::Process, time),
@@ -135,7 +135,7 @@ impl World {
         found.disk.flip_within(inode, bytes, &mut self.random);
         found.is_corrupt = true;
         self.has_lost = true;
-        self.tell("bits flip", [node as u64 + 1, 0, 0]);
+        self.report("bits flip", [node as u64 + 1, 0, 0]);
         self.end(node, Ending::Process, time);
     }
 
@@ -146,14 +146,14 @@ impl World {
         }
         self.has_lost = true;
         self.end(node, Ending::Process, time);
-        self.tell("comes back empty", [node as u64 + 1, 0, 0]);
+        self.report("comes back empty", [node as u64 + 1, 0, 0]);
         self.nodes[node].disk = Disk::default();
         self.changes.forget_disk(node);
     }
 
     /// Ends all faults. Writers continue until each partition has accepted a record.
     pub(super) fn heal(&mut self) {
-        self.tell("faults end", [0; 3]);
+        self.report("faults end", [0; 3]);
         self.end_identity_faults();
         self.phase = Phase::Healing { until: self.now + HEALED_WITHIN };
         let was_cut = self.severed.values().any(|&until| until + OUTDATED_FOR > self.now);

@@ -153,7 +153,7 @@ impl World {
     fn reassign(&mut self, nodes: Option<Vec<NodeId>>) {
         let index = self.random.below(u64::from(self.plan.partitions));
         let digits = nodes.iter().flatten().fold(0, |digits, node| digits * 10 + u64::from(node.get()));
-        self.tell(if nodes.is_some() { "move asked for" } else { "move taken back" }, [index, digits, 0]);
+        self.report(if nodes.is_some() { "move asked for" } else { "move taken back" }, [index, digits, 0]);
         let moves =
             vec![PartitionMove { topic: TOPIC.to_owned(), index: PartitionIndex(index as u32), nodes }];
         let throttle = self.random.chance(200).then(|| *self.random.pick(&[0, 1 << 20, 8 << 20]));
@@ -168,18 +168,18 @@ impl World {
         let node = *self.changes.leaver.get_or_insert(drawn);
         if self.random.chance(400) && self.may_lose(node) {
             self.has_lost = true;
-            self.tell("node dies", [node as u64 + 1, 0, 0]);
+            self.report("node dies", [node as u64 + 1, 0, 0]);
             self.end(node, Ending::Power, 0);
             self.nodes[node].is_given_up = true;
         }
-        self.tell(if stays { "node is to stay" } else { "node is to leave" }, [node as u64 + 1, 0, 0]);
+        self.report(if stays { "node is to stay" } else { "node is to leave" }, [node as u64 + 1, 0, 0]);
         let request = DecommissionRequest { node: id_of(node), stays, throttle: None };
         self.clients[OPERATOR].core.decommission(Duration::from_nanos(self.now), request, ASKED_FOR);
     }
 
     /// Handles a replica that a shard removed in its last iteration.
     pub(super) fn handle_replica_removed(&mut self, node: usize, shard: usize, id: PartitionId) {
-        self.tell("copy has left its node", [node as u64 + 1, 0, 0]);
+        self.report("copy has left its node", [node as u64 + 1, 0, 0]);
         // Its records no longer count, and must not mask the progress of other replicas.
         self.copied.most = 0;
         let catalog = self.nodes[node].shards[shard].host.inner().catalog();
@@ -236,7 +236,7 @@ impl World {
         let (has_left, is_leaving) = (layout.former().contains_key(&id), layout.leaving().contains(&id));
         let is_member = catalog.is_member(id);
         if has_left && !is_member {
-            self.tell("node has left", [node as u64 + 1, 0, 0]);
+            self.report("node has left", [node as u64 + 1, 0, 0]);
             self.end(node, Ending::Process, 0);
             self.nodes[node].is_given_up = true;
             self.nodes[node].standing = Standing::Unborn;

@@ -88,7 +88,7 @@ impl World {
         match name_disk(&mut SimDirectory::new(&mut found.disk, &mut random, None, errors), drawn) {
             Ok(disk) => self.apply(node, disk),
             Err(_) => {
-                self.tell("start fails for its disk", [node as u64 + 1, 0, 0]);
+                self.report("start fails for its disk", [node as u64 + 1, 0, 0]);
                 self.after(200 * MILLISECOND, SimEvent::Boot { node });
             }
         }
@@ -134,7 +134,7 @@ impl World {
         if Kind::from_number(frame.header.api) == Some(Kind::Admitted) {
             let admission = frame::decode(frame.body).expect("nodes say what can be read");
             self.nodes[node].standing = Standing::Admitted { disk: *disk, admission };
-            self.tell("node admitted", [node as u64 + 1, 0, 0]);
+            self.report("node admitted", [node as u64 + 1, 0, 0]);
             self.after(10 * MILLISECOND, SimEvent::Boot { node });
         }
     }

@@ -296,13 +296,13 @@ fn finish(mut world: World) -> ClusterOutcome {
             Some(Violation { invariant: "assertion", what })
         }
     };
-    let told = |violation| {
+    let reported = |violation| {
         (violation, format!("  under {:?}\n{}  and at last\n{}", world.plan, world.story, world.trace))
     };
     ClusterOutcome {
         trace_hash: world.trace.hash(),
         acknowledged: world.history.acknowledged(),
-        failure: violation.map(told),
+        failure: violation.map(reported),
         met: world.met,
     }
 }
@@ -450,7 +450,7 @@ impl World {
     }
 
     /// Traces and counts a notable event.
-    fn tell(&mut self, what: &'static str, numbers: [u64; 3]) {
+    fn report(&mut self, what: &'static str, numbers: [u64; 3]) {
         self.trace.note(self.now, what, numbers);
         self.story.note(self.now, what, numbers);
         *self.met.entry(what).or_default() += 1;
@@ -518,7 +518,7 @@ impl World {
             None if matches!(self.phase, Phase::Healing { .. }) => {
                 judge::compare(&self.nodes, &self.agreement.compacted)?;
                 self.compare_transactions()?;
-                self.tell("all is equal", [0; 3]);
+                self.report("all is equal", [0; 3]);
                 self.phase = Phase::Reading { until: self.now + HEALED_WITHIN };
                 self.after(0, SimEvent::Look);
             }

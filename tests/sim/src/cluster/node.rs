@@ -130,17 +130,17 @@ impl Shard {
             return self.arrivals.len();
         }
         let busy: BTreeSet<ConnectionId> = self.arrivals.iter().filter_map(Arrival::connection).collect();
-        let (mut told, mut others, mut later) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut reported, mut others, mut later) = (Vec::new(), Vec::new(), Vec::new());
         for arrival in self.arrivals.drain(..) {
             match arrival {
                 Arrival::Closed { connection } if busy.contains(&connection) => later.push(arrival),
-                Arrival::Closed { .. } => told.push(arrival),
+                Arrival::Closed { .. } => reported.push(arrival),
                 arrival => others.push(arrival),
             }
         }
-        told.append(&mut others);
-        let count = told.len();
-        self.arrivals.extend(told.into_iter().chain(later));
+        reported.append(&mut others);
+        let count = reported.len();
+        self.arrivals.extend(reported.into_iter().chain(later));
         count
     }
 }
@@ -247,12 +247,12 @@ impl World {
             }
             Ok(booted) => booted,
             Err(_) if has_trouble => {
-                self.tell("start fails for its disk", [node as u64 + 1, 0, 0]);
+                self.report("start fails for its disk", [node as u64 + 1, 0, 0]);
                 self.after(200 * MILLISECOND, SimEvent::Boot { node });
                 return Ok(());
             }
             Err(_) if is_corrupt => {
-                self.tell("start refused for rot", [node as u64 + 1, 0, 0]);
+                self.report("start refused for rot", [node as u64 + 1, 0, 0]);
                 self.nodes[node].is_given_up = true;
                 return Ok(());
             }
@@ -266,7 +266,7 @@ impl World {
         let flags =
             Flags { stops_if_claimed, accepts_loss: self.recovery.take_flag(node), ..self.flags(node) };
         let (generation, salt) = (booted.superblock.generation, booted.superblock.log_salt);
-        self.tell("node starts", [node as u64 + 1, u64::from(shards), u64::from(generation.0)]);
+        self.report("node starts", [node as u64 + 1, u64::from(shards), u64::from(generation.0)]);
         let (seed, tier) = (self.random.number(), self.start_tier(node, shards));
         let found = &mut self.nodes[node];
         let mut directory = SimDirectory::new(&mut found.disk, &mut self.random, None, errors);
@@ -319,7 +319,7 @@ impl World {
 
     pub(super) fn stop_timed_out(&mut self, node: usize, start: u64) {
         if self.nodes[node].is_up(start) {
-            self.tell("killed because it does not stop", [node as u64 + 1, 0, 0]);
+            self.report("killed because it does not stop", [node as u64 + 1, 0, 0]);
             self.end(node, Ending::Process, 0);
         }
     }
@@ -338,14 +338,14 @@ impl World {
             }
             StopReason::StorageFailed { .. } => {
                 found.trouble.has_failed = false;
-                self.tell("node ends for its disk", [node as u64 + 1, 0, 0]);
+                self.report("node ends for its disk", [node as u64 + 1, 0, 0]);
                 self.end(node, Ending::Process, 100 * MILLISECOND);
             }
             StopReason::Shutdown => {
                 found.shards[shard_index].has_stopped = true;
                 let time = found.stopping.ok_or_else(|| stuck(format!("node {} stops unasked", node + 1)))?;
                 if found.shards.iter().all(|shard| shard.has_stopped) {
-                    self.tell("node has stopped", [node as u64 + 1, 0, 0]);
+                    self.report("node has stopped", [node as u64 + 1, 0, 0]);
                     self.end(node, Ending::Process, time);
                 }
             }
@@ -397,7 +397,7 @@ impl World {
         for _ in 0..self.nodes[node].shards[shard_index].order_arrivals() {
             let arrival = self.nodes[node].shards[shard_index].arrivals.pop_front();
             let Some(arrival) = arrival else { break };
-            self.tell_shard(node, shard_index, now, arrival, &mut effects);
+            self.report_shard(node, shard_index, now, arrival, &mut effects);
         }
         let turning = &mut self.nodes[node].shards[shard_index];
         for from in 0..turning.mail.len() {
@@ -453,7 +453,7 @@ impl World {
             self.agreement.watch(node, self.nodes[node].shards[shard_index].host.inner().store(), &mut met);
         for met in met {
             let epoch = if let Met::Leader(epoch) = met { epoch.get() as u64 } else { 0 };
-            self.tell(met.name(), [node as u64 + 1, epoch, 0]);
+            self.report(met.name(), [node as u64 + 1, epoch, 0]);
             if met == Met::OtherVoters {
                 self.aim_at_voters(node);
             }
@@ -461,7 +461,7 @@ impl World {
         watched
     }
 
-    fn tell_shard(
+    fn report_shard(
         &mut self,
         node: usize,
         shard_index: usize,

@@ -13,7 +13,7 @@ use crate::{MILLISECOND, SECOND};
 /// The delay before checking whether the disk has changed since the copy, and the time that the other nodes get to learn of that. Lost
 /// messages are resent after a while.
 const CHANGED_WITHIN: u64 = 500 * MILLISECOND;
-const TOLD_WITHIN: u64 = 3 * SECOND / 2;
+const REPORTED_WITHIN: u64 = 3 * SECOND / 2;
 
 /// A copy of a disk, and the state at the time it was taken.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl World {
         let starts = core::array::from_fn(|node| self.nodes[node].start);
         self.older = Some(OlderCopy { node, disk, taken, logged, starts, has_changed });
         self.after(CHANGED_WITHIN, SimEvent::PutBack);
-        self.after(CHANGED_WITHIN + TOLD_WITHIN + time, SimEvent::PutBack);
+        self.after(CHANGED_WITHIN + REPORTED_WITHIN + time, SimEvent::PutBack);
     }
 
     /// Returns the number of durable commit groups in all logs of the node's current run.
@@ -51,7 +51,7 @@ impl World {
     pub(super) fn put_back_if_noticed(&mut self) {
         let Some(older) = &self.older else { return };
         let (node, taken) = (older.node, older.taken);
-        if self.now < taken + CHANGED_WITHIN + TOLD_WITHIN {
+        if self.now < taken + CHANGED_WITHIN + REPORTED_WITHIN {
             let has_changed =
                 self.nodes[node].start == older.starts[node] && self.logged(node) > older.logged;
             self.older.iter_mut().for_each(|older| older.has_changed = has_changed);
@@ -73,7 +73,7 @@ impl World {
     pub(super) fn put_back(&mut self, time: u64) {
         let Some(OlderCopy { node, disk, .. }) = self.older.take() else { return };
         self.has_lost = true;
-        self.tell("older copy put back", [node as u64 + 1, 0, 0]);
+        self.report("older copy put back", [node as u64 + 1, 0, 0]);
         self.end(node, Ending::Process, time);
         self.nodes[node].disk = disk;
         self.nodes[node].is_on_older_copy = true;
@@ -93,7 +93,7 @@ impl World {
             return Err(Violation { invariant: "older copies", what });
         }
         if refusing > 0 && refusing == found.shards.len() {
-            self.tell("older copy refused", [node as u64 + 1, 0, 0]);
+            self.report("older copy refused", [node as u64 + 1, 0, 0]);
             self.end(node, Ending::Process, MILLISECOND);
             self.nodes[node].disk = Disk::default();
             self.nodes[node].is_on_older_copy = false;

@@ -95,7 +95,7 @@ impl World {
             outage.is_over = true;
             if outage.requested_at.is_some_and(|at| outage.calm_since + NOTICED_WITHIN <= at) {
                 check_placement(catalog, outage.node)?;
-                self.tell(CHECKED, [outage.node as u64 + 1, 0, 0]);
+                self.report(CHECKED, [outage.node as u64 + 1, 0, 0]);
             }
             self.after(0, SimEvent::Boot { node: outage.node });
         }

@@ -61,7 +61,7 @@ impl World {
 
     /// Restarts the other nodes with empty disks.
     pub(super) fn lose_most_disks(&mut self) {
-        self.tell("most disks lost", [self.recovery.survivor as u64 + 1, 0, 0]);
+        self.report("most disks lost", [self.recovery.survivor as u64 + 1, 0, 0]);
         self.recovery.shelf = self.recovery.others().map(|node| (node, Disk::default())).collect();
         self.swap_disks();
     }
@@ -74,7 +74,7 @@ impl World {
             let copy = judge::copies_of(&self.nodes, id).find(|(node, _)| *node == survivor);
             let end = copy.map(|(_, copy)| copy.high_watermark()).unwrap_or_default();
             if self.agreement.write_off(id, end) {
-                self.tell("committed records lost", [end.get().cast_unsigned(), 0, 0]);
+                self.report("committed records lost", [end.get().cast_unsigned(), 0, 0]);
             }
             if id != PartitionId::METADATA {
                 self.history.handle_loss(id.index.get(), end.get());
@@ -87,11 +87,11 @@ impl World {
     pub(super) fn accept_loss(&mut self) {
         let survivor = self.recovery.survivor;
         if self.random.chance(500) {
-            self.tell("loss accepted by the flag", [survivor as u64 + 1, 0, 0]);
+            self.report("loss accepted by the flag", [survivor as u64 + 1, 0, 0]);
             self.recovery.has_flag = true;
             self.end(survivor, Ending::Process, 50 * MILLISECOND);
         } else {
-            self.tell("loss accepted by the command", [survivor as u64 + 1, 0, 0]);
+            self.report("loss accepted by the command", [survivor as u64 + 1, 0, 0]);
             self.recovery.operator = Some(self.clients.len());
             self.clients.push(Client::of_node(self.clients.len(), survivor, self.random.number()));
         }
@@ -101,7 +101,7 @@ impl World {
     pub(super) fn wait_for_recovery(&mut self, scene: usize) -> Step {
         let differs = judge::difference_of_voters(&self.nodes, NODES);
         let Some(differs) = differs else {
-            self.tell("recovered", [0; 3]);
+            self.report("recovered", [0; 3]);
             self.after(0, SimEvent::Scene { number: scene });
             return Ok(());
         };
@@ -124,7 +124,7 @@ impl World {
 
     /// Starts the other nodes on the lost disks. They form a majority of the voters that they know, so clients must not reach them.
     pub(super) fn bring_back_lost_disks(&mut self) {
-        self.tell("lost disks are back", [0; 3]);
+        self.report("lost disks are back", [0; 3]);
         self.swap_disks();
         self.recovery.are_lost_disks_in_use = true;
         for node in self.recovery.others() {

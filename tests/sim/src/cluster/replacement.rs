@@ -95,7 +95,7 @@ impl World {
                 return Err(Violation { invariant: "health", what });
             }
             if replacement.is_repaired && is_throttled {
-                self.tell(REPAIRED, [node as u64 + 1, 0, 0]);
+                self.report(REPAIRED, [node as u64 + 1, 0, 0]);
             }
         } else if is_throttled && self.now >= replacement.next_request_at {
             replacement.next_request_at = self.now + SECOND;

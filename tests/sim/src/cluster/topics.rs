@@ -118,14 +118,14 @@ impl World {
             _ => (Fate::Unknown, "topic in doubt"),
         };
         self.topics[number] = fate;
-        self.tell(what, [number as u64, 0, 0]);
+        self.report(what, [number as u64, 0, 0]);
     }
 
     /// Handles the response to an undelete. A topic that comes back after the final reads have begun is not checked.
     pub(super) fn handle_undeleted(&mut self, number: usize, id: TopicId, is_done: bool) {
         if is_done && self.is_active() {
             self.topics[number] = Fate::There(id);
-            self.tell("topic undeleted", [number as u64, 0, 0]);
+            self.report("topic undeleted", [number as u64, 0, 0]);
         }
     }
 

@@ -111,7 +111,7 @@ impl World {
         self.dials.remove(&number);
         let listening = self.nodes[node].listening(port, self.random.number());
         let Some((shard, listener)) = listening else {
-            return self.tell_refused(from, token, DialError::Refused);
+            return self.report_refused(from, token, DialError::Refused);
         };
         let start = self.nodes[node].start;
         self.made += 1;
@@ -147,11 +147,11 @@ impl World {
 
     pub(super) fn dial_late(&mut self, number: u64) {
         if let Some(Dial { from, token, .. }) = self.dials.remove(&number) {
-            self.tell_refused(from, token, DialError::TimedOut);
+            self.report_refused(from, token, DialError::TimedOut);
         }
     }
 
-    fn tell_refused(&mut self, from: Who, dial: DialToken, error: DialError) {
+    fn report_refused(&mut self, from: Who, dial: DialToken, error: DialError) {
         match from {
             Who::Client { client, name } => self.client_refused(client, name),
             Who::Shard { node, start, shard, .. } => {
@@ -341,16 +341,16 @@ impl World {
     pub(super) fn cut(&mut self, wire: u64) {
         let Some(found) = self.wires.get_mut(&wire) else { return };
         found.flying.iter_mut().for_each(VecDeque::clear);
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for end in &mut found.ends {
             let was_over = core::mem::replace(&mut end.phase, Phase::Over) == Phase::Over;
             end.unsent.extend(end.sending.take().unwrap_or_default());
             end.receive = None;
             if !was_over {
-                told.push(end.who);
+                reported.push(end.who);
             }
         }
-        for who in told {
+        for who in reported {
             match who {
                 Who::Client { client, name } => self.client_closed(client, name),
                 Who::Shard { node, start, shard, connection } => {

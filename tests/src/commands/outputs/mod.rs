@@ -24,7 +24,7 @@ use crate::broker::Broker;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnMismatch {
     /// Report them and fail the run.
-    Told,
+    Reported,
     /// Rewrite them, unless a JSON document has lost a field.
     Written,
 }
@@ -66,7 +66,7 @@ pub fn run(on_mismatch: OnMismatch, only: Option<&str>) -> Result<OutputsReport,
                     kept.command
                 )));
             }
-            if on_mismatch == OnMismatch::Told && !documents::is_kept(kept, said) {
+            if on_mismatch == OnMismatch::Reported && !documents::is_kept(kept, said) {
                 report.differences.push(format!("{name}: expected\n{kept}but it was\n{said}"));
             }
         }

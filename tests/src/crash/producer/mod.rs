@@ -42,11 +42,11 @@ pub struct ProducerOptions {
 
 /// Runs the producer in this process, until `stop` arrives on standard input and everything sent is acknowledged.
 pub fn run(options: &ProducerOptions) -> ExitCode {
-    let told = match end_with(options.ends_with) {
+    let reported = match end_with(options.ends_with) {
         Ok(()) => produce(options),
         Err(error) => Err(SessionError::Lost(error)),
     };
-    match told {
+    match reported {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             say(&Event::Failed(error.to_string()));

@@ -22,7 +22,7 @@ pub(in crate::fuzz) fn run_header(input: &[u8]) -> Verdict {
     if let Ok(header) = &parsed {
         assert_header(header);
     }
-    told(&parsed)
+    reported(&parsed)
 }
 
 /// Checks one whole batch: its checksum and the rules for what a producer may send.
@@ -41,7 +41,7 @@ pub(in crate::fuzz) fn run_check(input: &[u8]) -> Verdict {
         }
         Err(error) => assert!(!error.to_string().is_empty()),
     }
-    told(&checked)
+    reported(&checked)
 }
 
 /// Iterates over consecutive batches, as in a segment or a response.
@@ -115,7 +115,7 @@ fn assert_header(header: &BatchHeader) {
     assert!(i32::try_from(header.records).is_ok());
 }
 
-fn told(result: &Result<BatchHeader, BatchError>) -> Verdict {
+fn reported(result: &Result<BatchHeader, BatchError>) -> Verdict {
     if let Err(error) = result {
         assert!(!error.to_string().is_empty());
     }

@@ -48,13 +48,13 @@ pub(super) const KINDS: &[Kind] = &[
     Kind {
         package: &Package::FRANZ_GO_COPIER,
         command: |kind, start| {
-            kind.tell(Command::new(start.packages.join(kind.package.name).join("copier")), start)
+            kind.report(Command::new(start.packages.join(kind.package.name).join("copier")), start)
         },
         ..copier("franz-go", "to-franz-go", "from-franz-go")
     },
     copier("librdkafka", "to-librdkafka", "from-librdkafka"),
     Kind {
-        command: |kind, start| kind.tell(python(start.packages, "kafka_python_copier.py"), start),
+        command: |kind, start| kind.report(python(start.packages, "kafka_python_copier.py"), start),
         ..copier("kafka-python", "to-kafka-python", "from-kafka-python")
     },
     Kind {
@@ -81,7 +81,7 @@ const fn copier(client: &'static str, input: &'static str, output: &'static str)
         workers: 2,
         backlog: 120,
         counts: false,
-        command: |kind, start| kind.tell(python(start.packages, "librdkafka_copier.py"), start),
+        command: |kind, start| kind.report(python(start.packages, "librdkafka_copier.py"), start),
     }
 }
 
@@ -91,7 +91,7 @@ impl Kind {
     }
 
     /// Adds the arguments that all our copiers take.
-    fn tell(&self, mut command: Command, start: &Start<'_>) -> Command {
+    fn report(&self, mut command: Command, start: &Start<'_>) -> Command {
         command.args([start.brokers, self.input, self.output, self.name, start.transactional_id]);
         command
     }

@@ -87,7 +87,7 @@ pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
     let healthy = healthy.finish()?;
     let memory = watch.finish(&Process::of(broker.process_id()), &Owners::ask(&mut session)?)?;
     let report = FramesReport { seed: options.seed, counts, elapsed, memory, cores, healthy };
-    options.judgement.tell(&report);
+    options.judgement.report(&report);
     report.memory.check()?;
     report.figures().finish(options.judgement)?;
     broker.stop()?;

@@ -53,8 +53,8 @@ fn attribute<'a>(span: &'a Value, key: &str) -> &'a Value {
 }
 
 /// Returns the trace, name, offset and events of each span, sorted.
-fn told(spans: &[Value]) -> Vec<String> {
-    let tell = |span: &Value| {
+fn reported(spans: &[Value]) -> Vec<String> {
+    let report = |span: &Value| {
         let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
         let events: Vec<_> =
             span["events"].as_array().unwrap().iter().map(|event| text(&event["name"])).collect();
@@ -62,9 +62,9 @@ fn told(spans: &[Value]) -> Vec<String> {
         let offset = text(attribute(span, "messaging.kafka.offset"));
         format!("{trace} {} {offset}: {}", text(&span["name"]), events.join(" "))
     };
-    let mut told: Vec<_> = spans.iter().map(tell).collect();
-    told.sort();
-    told
+    let mut reported: Vec<_> = spans.iter().map(report).collect();
+    reported.sort();
+    reported
 }
 
 /// Returns the numbers of exported and dropped spans.
@@ -93,14 +93,14 @@ fn sampled_records_get_spans_whichever_way_they_come() {
         format!("2 ringmain.store 1: {STORED}"),
         format!("3 ringmain.store 2: {STORED}"),
     ];
-    assert_eq!(told(&spans), expected);
+    assert_eq!(reported(&spans), expected);
     assert!(!json!(spans).to_string().contains("secret"));
     wait(|| counted(&node), |counted| *counted == [4, 0]);
     // Remaining spans are exported on shutdown.
     produce(&client, "orders", 0, 4, Codec::Gzip);
     drop(client);
     let stopping = std::thread::spawn(|| node.stop());
-    assert_eq!(told(&collector.next().spans), [format!("4 ringmain.store 4: {STORED}")]);
+    assert_eq!(reported(&collector.next().spans), [format!("4 ringmain.store 4: {STORED}")]);
     stopping.join().unwrap().unwrap();
 }
 
@@ -190,8 +190,8 @@ fn in_a_cluster_the_leader_traces_replication_and_others_trace_forwarding() {
     while spans.len() < 5 {
         spans.extend(collector.next().answer(200, "{}").into_iter().filter(|span| span["status"].is_null()));
     }
-    let told = told(&spans);
-    let count = |name, end| told.iter().filter(|span| span.contains(name) && span.ends_with(end)).count();
-    assert_eq!(count("ringmain.store", " replicated acknowledged"), 3, "{told:?}");
-    assert_eq!(count("ringmain.forward", ": received acknowledged"), 2, "{told:?}");
+    let reported = reported(&spans);
+    let count = |name, end| reported.iter().filter(|span| span.contains(name) && span.ends_with(end)).count();
+    assert_eq!(count("ringmain.store", " replicated acknowledged"), 3, "{reported:?}");
+    assert_eq!(count("ringmain.forward", ": received acknowledged"), 2, "{reported:?}");
 }

@@ -80,14 +80,14 @@ fn texts_that_are_not_utf_8_are_read_as_by_kafka() {
 
 #[test]
 fn unanswerable_requests_have_a_descriptive_error() {
-    let told = |error: DecodeError| error.to_string();
+    let reported = |error: DecodeError| error.to_string();
     assert_eq!(
-        told(RequestHeader::split(b"\x30\x39\0\0\0\0\0\0\0\0").unwrap_err()),
+        reported(RequestHeader::split(b"\x30\x39\0\0\0\0\0\0\0\0").unwrap_err()),
         "no API has the key 12345"
     );
-    assert_eq!(told(ProduceRequest::decode(b"", 2).unwrap_err()), "Produce has versions 3 to 13, not 2");
+    assert_eq!(reported(ProduceRequest::decode(b"", 2).unwrap_err()), "Produce has versions 3 to 13, not 2");
     assert_eq!(
-        told(RequestHeader::split(b"\0\x12\0").unwrap_err()),
+        reported(RequestHeader::split(b"\0\x12\0").unwrap_err()),
         "1 bytes are left where at least 2 should follow"
     );
 }

@@ -65,9 +65,9 @@ fn unknown_api_versions_version_has_a_header_and_a_response() {
 
 #[test]
 fn produce_is_advertised_from_version_0() {
-    let reported = ApiVersion::told(Api::Produce, &(3..=11));
+    let reported = ApiVersion::reported(Api::Produce, &(3..=11));
     assert_eq!((reported.min_version, reported.max_version), (0, 11));
-    assert_eq!(ApiVersion::told(Api::Fetch, &(4..=17)).min_version, 4);
+    assert_eq!(ApiVersion::reported(Api::Fetch, &(4..=17)).min_version, 4);
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn nothing_is_done_twice_or_skipped_while_members_come_and_go() {
             if present.len() < 2 || roll.is_multiple_of(2) && present.len() < 5 {
                 present.push(world.start(has_eager_ones && roll.is_multiple_of(3)));
             } else {
-                world.tell_to_leave(present.swap_remove(roll / 2 % present.len()));
+                world.request_leave(present.swap_remove(roll / 2 % present.len()));
             }
             let pause = SECOND * (world.dice.next() % 50) as u32 / 10;
             world.run(pause);
@@ -51,7 +51,7 @@ fn nothing_is_done_twice_or_skipped_while_members_come_and_go() {
             shares.len() == present.len() && shares[shares.len() - 1] - shares[0] <= 1,
             "seed {seed}: {shares:?}"
         );
-        present.iter().for_each(|&worker| world.tell_to_leave(worker));
+        present.iter().for_each(|&worker| world.request_leave(worker));
         world.run(4 * SECOND);
         for worker in &mut world.workers {
             assert_eq!(worker.member.finish_leaving(false), Ok(()), "seed {seed}");

@@ -102,13 +102,13 @@ impl World {
         }
     }
 
-    pub(super) fn tell_to_leave(&mut self, worker: usize) {
+    pub(super) fn request_leave(&mut self, worker: usize) {
         self.workers[worker].takes = false;
         self.workers[worker].member.leave_within(self.now, 4 * SECOND, 3 * SECOND);
     }
 
     pub(super) fn leave(&mut self, worker: usize) -> Result<(), LeaveError> {
-        self.tell_to_leave(worker);
+        self.request_leave(worker);
         self.run(4 * SECOND);
         self.workers[worker].member.finish_leaving(false)
     }

@@ -248,7 +248,7 @@ fn acks_1_waits_only_for_the_leaders_disk() {
 fn leader_isolated_during_a_voter_change_is_no_longer_reported_as_leader() {
     let mut cluster = Cluster::new(21, NODES);
     cluster.heal();
-    assert_eq!(cluster.members[0].told, Some(NodeId(0)));
+    assert_eq!(cluster.members[0].reported, Some(NodeId(0)));
     (1..NODES).for_each(|node| cluster.members[node].is_cut_off = true);
     // As if a disk had just been replaced.
     cluster.members[2].copy.copy += 1;
@@ -260,7 +260,7 @@ fn leader_isolated_during_a_voter_change_is_no_longer_reported_as_leader() {
         cluster.settle();
     }
     assert!(!cluster.members[0].replicas.leads(ID));
-    assert_eq!(cluster.members[0].told, None);
+    assert_eq!(cluster.members[0].reported, None);
 }
 
 #[test]

@@ -28,13 +28,13 @@ fn leader_and_follower(cluster: &Cluster) -> (usize, usize) {
 }
 
 /// Delivers a message from the leader to a follower immediately.
-fn tell(cluster: &mut Cluster, leader: usize, follower: usize, body: Body) {
+fn report(cluster: &mut Cluster, leader: usize, follower: usize, body: Body) {
     let epoch = cluster.members[leader].replicas.epoch(ID).unwrap();
-    tell_in(cluster, epoch, leader, follower, body);
+    report_in(cluster, epoch, leader, follower, body);
 }
 
 /// Delivers a message from the leader of `epoch` to a follower immediately.
-fn tell_in(cluster: &mut Cluster, epoch: LeaderEpoch, leader: usize, follower: usize, body: Body) {
+fn report_in(cluster: &mut Cluster, epoch: LeaderEpoch, leader: usize, follower: usize, body: Body) {
     let message = Message { partition: ID, epoch, from: cluster.members[leader].copy, body };
     let (now, member) = (cluster.now.mono, &mut cluster.members[follower]);
     let mut effects: Effects<()> = Vec::new();
@@ -215,7 +215,7 @@ fn replica_with_part_of_a_compacted_range_gets_the_rest_and_truncates_nothing() 
         forgotten_upto: Offset(0),
     };
     let before = cluster.members[follower].store.partition(ID).unwrap().truncations();
-    tell(&mut cluster, leader, follower, Body::Append(append));
+    report(&mut cluster, leader, follower, Body::Append(append));
     let copy = cluster.members[follower].store.partition(ID).unwrap();
     assert_eq!(copy.truncations(), before);
     let batches: Vec<_> = copy.tail().batches().map(|batch| (batch.base_offset, batch.next_offset)).collect();
@@ -328,7 +328,7 @@ fn late_reset_message_takes_nothing_from_a_replica_that_has_more() {
     for offset in [1, 3] {
         let (_, state) = cluster.members[leader].store.partition(ID).unwrap().beginning(Offset(offset));
         let restart = Restart { round: 0, state: Bytes::from(state.encode()), replaces: false };
-        tell(&mut cluster, leader, follower, Body::Restart(restart));
+        report(&mut cluster, leader, follower, Body::Restart(restart));
         assert_eq!(held(&cluster), before, "as of {offset}");
     }
 }
@@ -368,18 +368,18 @@ fn replica_that_may_have_lost_a_vote_casts_no_other_after_a_reset_for_a_missing_
     let epoch = cluster.members[leader].replicas.epoch(ID).unwrap();
     let (_, state) = cluster.members[leader].store.partition(ID).unwrap().beginning(Offset(2));
     let mut restart = Restart { round: 1, state: Bytes::from(state.encode()), replaces: false };
-    tell(&mut cluster, leader, follower, Body::Restart(restart.clone()));
+    report(&mut cluster, leader, follower, Body::Restart(restart.clone()));
     let position = Position { epoch, offset: Offset(3) };
     let next = LeaderEpoch(epoch.get() + 1);
     let candidate = NODES - leader - follower;
-    tell_in(&mut cluster, next, candidate, follower, Body::RequestVote { position, is_real: true });
+    report_in(&mut cluster, next, candidate, follower, Body::RequestVote { position, is_real: true });
     let copy = |cluster: &Cluster| {
         let copy = cluster.members[follower].store.partition(ID).unwrap();
         (copy.is_damaged(), copy.vote().candidate)
     };
     assert_eq!(copy(&cluster), (true, None), "it may have voted for the other one in that epoch");
     restart.replaces = true;
-    tell(&mut cluster, leader, follower, Body::Restart(restart));
+    report(&mut cluster, leader, follower, Body::Restart(restart));
     assert_eq!(copy(&cluster), (false, None));
     assert!(!is_whole(&cluster, follower), "it votes when it has everything");
 }
@@ -399,11 +399,11 @@ fn replica_neither_resets_for_a_previous_leader_nor_follows_one_after_a_crash() 
     let epoch = cluster.members[leader].replicas.epoch(ID).unwrap().get();
     let end = |cluster: &Cluster| cluster.members[follower].store.partition(ID).unwrap().end();
     let before = LeaderEpoch(epoch - 1);
-    tell_in(&mut cluster, before, leader, follower, Body::Restart(restart.clone()));
+    report_in(&mut cluster, before, leader, follower, Body::Restart(restart.clone()));
     assert_eq!(end(&cluster), Offset(0));
     // Nothing in the state belongs to that epoch.
     let next = LeaderEpoch(epoch + 1);
-    tell_in(&mut cluster, next, leader, follower, Body::Restart(restart));
+    report_in(&mut cluster, next, leader, follower, Body::Restart(restart));
     assert_eq!(end(&cluster), Offset(3));
     for _ in 0..50 {
         cluster.step(follower);
@@ -428,7 +428,7 @@ fn replica_on_a_slow_disk_resets_once_however_often_it_is_requested() {
     // Nothing becomes durable in between, so the leader gets no response and repeats its request.
     for round in [1_000, 1_001] {
         let restart = Restart { round, state: Bytes::from(state.encode()), replaces: true };
-        tell(&mut cluster, leader, follower, Body::Restart(restart));
+        report(&mut cluster, leader, follower, Body::Restart(restart));
     }
     assert_eq!(truncations(&cluster), before + 1);
     for _ in 0..50 {
@@ -458,18 +458,18 @@ fn messages_from_before_a_reset_neither_truncate_the_replica_nor_let_it_vote() {
         let (high_watermark, log_start, forgotten_upto) = (Offset(2), Offset(0), Offset(0));
         Body::Append(Append { round, previous: position, entries, high_watermark, log_start, forgotten_upto })
     };
-    tell(&mut cluster, leader, follower, restart(1_000));
+    report(&mut cluster, leader, follower, restart(1_000));
     for _ in 0..50 {
         cluster.step(follower);
     }
-    tell(&mut cluster, leader, follower, append(998, Vec::new()));
+    report(&mut cluster, leader, follower, append(998, Vec::new()));
     assert!(!is_whole(&cluster, follower), "more may have been committed with its help");
     let next = Bytes::copy_from_slice(&blank(Offset(2), Offset(3), position.epoch));
-    tell(&mut cluster, leader, follower, append(1_000, vec![Entry::Batch(next)]));
+    report(&mut cluster, leader, follower, append(1_000, vec![Entry::Batch(next)]));
     assert!(is_whole(&cluster, follower));
     let before = truncations(&cluster);
-    tell(&mut cluster, leader, follower, append(998, Vec::new()));
-    tell(&mut cluster, leader, follower, restart(999));
+    report(&mut cluster, leader, follower, append(998, Vec::new()));
+    report(&mut cluster, leader, follower, restart(999));
     assert_eq!(truncations(&cluster), before, "its leader counts on what it has said since");
 }
 

@@ -7,7 +7,7 @@ use crate::replica::message::{Append, Body};
 use crate::replica::position::Position;
 
 /// Delivers a message to the third node from node `from`, which is in `epoch`.
-fn tell(cluster: &mut Cluster, from: usize, epoch: LeaderEpoch, body: Body) {
+fn report(cluster: &mut Cluster, from: usize, epoch: LeaderEpoch, body: Body) {
     let message = Message { partition: ID, epoch, from: cluster.members[from].copy, body };
     cluster.hear(from, 2, message);
 }
@@ -38,9 +38,9 @@ fn follower_votes_for_no_other_replica_in_its_leaders_epoch() {
                 log_start: Offset(0),
                 forgotten_upto: Offset(0),
             };
-            tell(&mut cluster, 0, epoch, Body::Append(append));
+            report(&mut cluster, 0, epoch, Body::Append(append));
         }
-        tell(&mut cluster, 1, epoch, Body::RequestVote { position: ahead(epoch), is_real: true });
+        report(&mut cluster, 1, epoch, Body::RequestVote { position: ahead(epoch), is_real: true });
         let given = Vote { epoch, candidate: Some(NodeId(1)) };
         let vote = cluster.members[2].store.partition(ID).unwrap().vote();
         assert_eq!(vote == given, !has_leader, "it would wait for the one that it voted for");
@@ -53,7 +53,7 @@ fn replica_that_votes_for_another_stops_requesting_votes() {
     cluster.heal();
     let [epoch, next] = [1, 2].map(|epochs| later(&cluster, epochs));
     // The replica learns of an election, but not of a leader.
-    tell(&mut cluster, 1, epoch, Body::Voted { granted: false, is_real: false });
+    report(&mut cluster, 1, epoch, Body::Voted { granted: false, is_real: false });
     cluster.under_way.clear();
     (0..40).for_each(|_| cluster.pass(10));
     let asks = |(from, _, message): &(usize, usize, Message)| {
@@ -62,7 +62,7 @@ fn replica_that_votes_for_another_stops_requesting_votes() {
             && matches!(message.body, Body::RequestVote { is_real: false, .. })
     };
     assert!(cluster.under_way.iter().any(asks));
-    tell(&mut cluster, 1, epoch, Body::RequestVote { position: ahead(epoch), is_real: true });
-    tell(&mut cluster, 1, next, Body::Voted { granted: true, is_real: false });
+    report(&mut cluster, 1, epoch, Body::RequestVote { position: ahead(epoch), is_real: true });
+    report(&mut cluster, 1, next, Body::Voted { granted: true, is_real: false });
     assert_eq!(cluster.members[2].replicas.epoch(ID), Some(epoch), "it does not stand against that one");
 }

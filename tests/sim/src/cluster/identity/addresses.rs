@@ -25,7 +25,7 @@ impl World {
     /// Ends the processes of these nodes, and starts them at new addresses after `time`.
     pub(in crate::cluster) fn change_addresses(&mut self, nodes: Range<usize>, time: u64) {
         if nodes.len() == NODES && self.plan.founders() == 1 && self.is_fully_replicated() {
-            self.tell(CHANGED, [0; 3]);
+            self.report(CHANGED, [0; 3]);
         }
         let ending = *self.random.pick(&[Ending::Process, Ending::Power]);
         for node in nodes {

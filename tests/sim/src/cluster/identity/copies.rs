@@ -36,7 +36,7 @@ impl World {
             return;
         }
         let is_drill = !self.is_undisturbed() || self.random.chance(300);
-        self.tell(if is_drill { DRILL } else { "stray copy starts" }, [node as u64 + 1, 0, 0]);
+        self.report(if is_drill { DRILL } else { "stray copy starts" }, [node as u64 + 1, 0, 0]);
         self.identity.copies = Some(Copies { first: node, is_drill, is_refused: false });
         for host in NODES..if is_drill { NODES_MAX } else { NODES + 1 } {
             let mut disk = self.nodes[self.original_of(host)].disk.clone();
@@ -89,7 +89,7 @@ impl World {
             let is_refused =
                 problems.map(Option::unwrap_or_default).all(|it| it.contains("a second instance"));
             if self.awaits_refusal() && is_refused {
-                self.tell(REFUSED, [self.original_of(host) as u64 + 1, 0, 0]);
+                self.report(REFUSED, [self.original_of(host) as u64 + 1, 0, 0]);
                 self.identity.copies.iter_mut().for_each(|copies| copies.is_refused = true);
             }
             return Ok(());

@@ -55,7 +55,7 @@ impl World {
 
     fn wipe_founder(&mut self, time: u64) {
         self.end(FOUNDER, Ending::Process, time);
-        self.tell("comes back empty", [FOUNDER as u64 + 1, 0, 0]);
+        self.report("comes back empty", [FOUNDER as u64 + 1, 0, 0]);
         self.nodes[FOUNDER].disk = Disk::default();
         self.changes.forget_disk(FOUNDER);
     }
@@ -88,7 +88,7 @@ impl World {
         } else {
             self.rejoin_founder();
         }
-        self.tell(REFUSED, [node as u64 + 1, 0, 0]);
+        self.report(REFUSED, [node as u64 + 1, 0, 0]);
         Ok(None)
     }
 

@@ -116,16 +116,16 @@ impl Source {
     }
 
     fn versions(&self) -> api_versions::ApiVersionsResponse<'static> {
-        let told = |&api: &Api| {
+        let reported = |&api: &Api| {
             let last = match api {
                 Api::Fetch if !self.fetches_by_id => FETCH_BY_NAME,
                 Api::OffsetFetch => ONE_GROUP,
                 _ => *api.versions().end(),
             };
-            api_versions::ApiVersion::told(api, &(*api.versions().start()..=last))
+            api_versions::ApiVersion::reported(api, &(*api.versions().start()..=last))
         };
         api_versions::ApiVersionsResponse {
-            api_keys: Api::ALL.iter().map(told).collect(),
+            api_keys: Api::ALL.iter().map(reported).collect(),
             ..Default::default()
         }
     }

@@ -348,7 +348,7 @@ impl World {
         }
         woken.into_iter().for_each(|(node, shard)| self.wake_shard(node, shard));
         for node in refused {
-            self.tell("start refused for the tier", [node as u64 + 1, 0, 0]);
+            self.report("start refused for the tier", [node as u64 + 1, 0, 0]);
             self.end(node, Ending::Process, 200 * MILLISECOND);
         }
         for what in met {

@@ -89,10 +89,10 @@ impl World {
             if self.random.chance(workload.outages) {
                 let time = self.random.between(200, 3_000);
                 bucket.state().away_until = self.now + time * MILLISECOND;
-                self.tell(OUTAGE, [time, 0, 0]);
+                self.report(OUTAGE, [time, 0, 0]);
             }
             if self.random.chance(workload.disputes) && bucket.state().dispute() {
-                self.tell(DISPUTED, [0; 3]);
+                self.report(DISPUTED, [0; 3]);
             }
         }
         let gap = self.random.between(10, 150) * MILLISECOND;
@@ -132,7 +132,7 @@ impl World {
         let topics = vec![DeleteRecordsTopic { name: &topic.name, partitions }];
         let request =
             DeleteRecordsRequest { topics, timeout_ms: 1_000 }.encode(0, "simulated", 2).into_bytes();
-        self.tell("deletion of records asked for", [node as u64 + 1, id.index.get().into(), offset as u64]);
+        self.report("deletion of records asked for", [node as u64 + 1, id.index.get().into(), offset as u64]);
         self.send_and_forget((node, KAFKA_PORT), vec![request]);
     }
 }

@@ -37,7 +37,7 @@ impl World {
     }
 
     fn send_aborts(&mut self, id: usize, target: AbortTarget) {
-        self.tell("operator aborts", [id as u64, 0, 0]);
+        self.report("operator aborts", [id as u64, 0, 0]);
         let ask = Ask::Abort { id, target, begun: self.transactions.ledger.begun() };
         for repeat in 0..=REPEATS {
             let is_late = repeat > 0 || self.random.chance(300);

@@ -107,7 +107,7 @@ impl World {
                 self.begin_abort(id);
             }
             if self.random.chance(20) {
-                self.tell("producer replaced", [id as u64, 0, 0]);
+                self.report("producer replaced", [id as u64, 0, 0]);
                 self.transactions.producers[index].is_zombie = true;
                 self.add_producer(Some(id));
             }
@@ -123,7 +123,7 @@ impl World {
     /// Abandons a producer and starts another one. If that has a new id, only the timeout ends the open transaction.
     fn walk_away(&mut self, index: usize) {
         let id = self.transactions.producers[index].holder.id;
-        self.tell("transaction left open", [id as u64, 0, 0]);
+        self.report("transaction left open", [id as u64, 0, 0]);
         self.retire(index);
         let id = self.random.chance(400).then_some(id);
         self.add_producer(id);
@@ -230,7 +230,7 @@ impl World {
                         "its producer is told that it is fenced",
                     )?;
                 }
-                self.tell(if is_zombie { "zombie fenced" } else { "producer fenced" }, [id as u64, 0, 0]);
+                self.report(if is_zombie { "zombie fenced" } else { "producer fenced" }, [id as u64, 0, 0]);
                 self.begin_anew(index);
                 return Ok(());
             }
