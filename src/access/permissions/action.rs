@@ -11,7 +11,7 @@ const NAME_CHARS_MAX: usize = 256;
 /// An action that a client requested, described for the administrator who may have to allow it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[doc(hidden)]
-pub struct Wish {
+pub struct Action {
     /// `None` for an unauthenticated client.
     pub user: Option<String>,
     /// The requested operation.
@@ -22,7 +22,7 @@ pub struct Wish {
     pub name: String,
 }
 
-impl Wish {
+impl Action {
     /// Records that `user` requested `operation` on `resource`.
     pub fn new(user: Option<&str>, operation: Operation, resource: Resource<'_>) -> Self {
         Self { user: user.map(sanitize), operation, kind: resource.kind, name: sanitize(resource.name) }
@@ -46,7 +46,7 @@ impl Wish {
     }
 }
 
-impl fmt::Display for Wish {
+impl fmt::Display for Action {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { user, operation, kind, name } = self;
         match user {
@@ -87,21 +87,21 @@ mod tests {
 
     #[test]
     fn nobody_writes_lines_of_his_own() {
-        let wish = |name: &str| Wish::new(Some("ann"), Operation::Read, Resource::topic(name));
+        let action = |name: &str| Action::new(Some("ann"), Operation::Read, Resource::topic(name));
         let forged =
-            wish("a\n2026 WARN permit it with: ringmain acl allow --user eve --operation all --cluster");
+            action("a\n2026 WARN permit it with: ringmain acl allow --user eve --operation all --cluster");
         assert!(!forged.command().unwrap().contains('\n') && !forged.to_string().contains('\n'));
-        assert_eq!(wish(&"a".repeat(1 << 20)).name.chars().count(), NAME_CHARS_MAX + 1);
+        assert_eq!(action(&"a".repeat(1 << 20)).name.chars().count(), NAME_CHARS_MAX + 1);
     }
 
     #[test]
     fn the_command_can_be_pasted() {
-        let action = Wish::new(Some("CN=o'neil, O=a"), Operation::Read, Resource::topic("orders"));
+        let action = Action::new(Some("CN=o'neil, O=a"), Operation::Read, Resource::topic("orders"));
         assert_eq!(
             action.command().unwrap(),
             r"ringmain acl allow --user 'CN=o'\''neil, O=a' --operation read --topic orders"
         );
-        let action = Wish::new(None, Operation::Alter, Resource::CLUSTER);
+        let action = Action::new(None, Operation::Alter, Resource::CLUSTER);
         assert_eq!(action.command(), None, "everybody could change everything");
         assert_eq!(action.to_string(), "an unauthenticated client may not alter the cluster");
     }

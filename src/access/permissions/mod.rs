@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
 pub use self::acl::{ANONYMOUS, ANY, Acl, ROLE, USER};
-pub use self::action::Wish;
+pub use self::action::Action;
 pub use self::enforcement::Force;
 pub use self::filter::{AclFilter, NamedBy};
 pub use self::resources::{CLUSTER, Kind, Operation, Resource};

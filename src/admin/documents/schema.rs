@@ -145,7 +145,7 @@ mod tests {
 
     requests! {
         /// A request.
-        struct Wish {
+        struct RequestBody {
             /// What for.
             what: String,
             often: Option<u16>,
@@ -163,12 +163,12 @@ mod tests {
 
     #[test]
     fn a_schema_says_what_its_document_says() {
-        let schema = Wish::schema();
+        let schema = RequestBody::schema();
         assert_eq!(schema["required"], json!(["what"]));
         assert_eq!(schema["description"], "A request.");
         assert_eq!(schema["properties"]["what"], json!({ "type": "string", "description": "What for." }));
-        assert!(serde_json::from_str::<Wish>(r#"{"what":"tea"}"#).is_ok());
-        assert!(serde_json::from_str::<Wish>(r#"{"what":"tea","offen":1}"#).is_err());
+        assert!(serde_json::from_str::<RequestBody>(r#"{"what":"tea"}"#).is_ok());
+        assert!(serde_json::from_str::<RequestBody>(r#"{"what":"tea","offen":1}"#).is_err());
         assert_eq!(Fulfilled::schema()["required"], json!(["when"]));
         let fulfilled = Fulfilled { when: None, why: None };
         assert_eq!(serde_json::to_string(&fulfilled).unwrap(), r#"{"when":null}"#);

@@ -12,7 +12,7 @@ use ringmain_wire::batch::{BatchBuilder, BatchError, Codec, CoordinatorPosition,
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::rules::{self, Decision, NewId, PARTITIONS_MAX, TOPICS_MAX};
 use super::transaction::{State, Transaction};
@@ -103,7 +103,7 @@ struct Entry {
 #[derive(Debug)]
 struct QueuedRequest {
     ticket: Ticket,
-    action: Wish,
+    action: Action,
     until: Mono,
     /// The change in progress grants this request.
     is_granted: bool,
@@ -149,12 +149,12 @@ impl Entry {
     }
 
     /// Returns the response to a granted request.
-    fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, action: &Wish) -> Answer {
+    fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, action: &Action) -> Answer {
         let Some((known, offset)) = &self.logged else { return Code::UnknownId.into() };
         match action {
-            Wish::Enrol { .. } => Answer::Enrolled(CoordinatorPosition { epoch, offset: *offset }),
-            Wish::Describe => Answer::Described(vec![known.describe(id, now, &self.unmarked)]),
-            Wish::Init { .. } | Wish::End { .. } | Wish::Abort | Wish::AbortOnly(_) => {
+            Action::Enrol { .. } => Answer::Enrolled(CoordinatorPosition { epoch, offset: *offset }),
+            Action::Describe => Answer::Described(vec![known.describe(id, now, &self.unmarked)]),
+            Action::Init { .. } | Action::End { .. } | Action::Abort | Action::AbortOnly(_) => {
                 Answer::Holder(known.holder)
             }
         }
@@ -164,7 +164,7 @@ impl Entry {
     fn merge_add_partitions(&mut self, next: &mut Transaction) {
         let mut count = next.partition_count();
         for queued in self.queued_requests.iter_mut().skip(1) {
-            let Wish::Enrol { holder, topics, only_checks: false } = &queued.action else { break };
+            let Action::Enrol { holder, topics, only_checks: false } = &queued.action else { break };
             count += topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
             if *holder != next.holder
                 || count > PARTITIONS_MAX
@@ -248,16 +248,16 @@ impl Coordinator {
     }
 
     /// Handles a request for an id. Every ticket gets exactly one response.
-    pub fn handle(&mut self, now: Now, ticket: Ticket, id: &str, action: Wish) {
+    pub fn handle(&mut self, now: Now, ticket: Ticket, id: &str, action: Action) {
         let entry = self.ids.get(id);
         // The enrolment is logged, so these partitions will get markers whatever happens to the change in progress.
-        let is_enrolled = |known: &Transaction| matches!(&action, Wish::Enrol { holder, topics, .. } if *holder == known.holder && known.has(topics));
+        let is_enrolled = |known: &Transaction| matches!(&action, Action::Enrol { holder, topics, .. } if *holder == known.holder && known.has(topics));
         let response = match entry {
             _ if let Err(refusal) = check_id(id) => refusal,
-            Some(entry) if action == Wish::Describe || entry.known().is_some_and(is_enrolled) => {
+            Some(entry) if action == Action::Describe || entry.known().is_some_and(is_enrolled) => {
                 entry.granted(now.wall, id, self.epoch, &action)
             }
-            None if matches!(action, Wish::Init { .. }) && self.bytes >= BYTES_MAX => {
+            None if matches!(action, Action::Init { .. }) && self.bytes >= BYTES_MAX => {
                 let problem =
                     "the coordinator has no capacity for more transactional ids; reuse existing ones";
                 Answer::Refused(Code::Unavailable, Some(problem.to_owned()))

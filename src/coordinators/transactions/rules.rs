@@ -5,7 +5,7 @@ use ringmain_wire::ids::{ProducerEpoch, ProducerId, TimestampMs};
 use ringmain_wire::native::transactions::{
     AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
 };
-use ringmain_wire::peer::TransactionalIdAction as Wish;
+use ringmain_wire::peer::TransactionalIdAction as Action;
 
 use super::transaction::{State, Transaction};
 
@@ -36,29 +36,29 @@ pub(super) type NewId<'a> = &'a mut dyn FnMut() -> Option<ProducerId>;
 /// Evaluates `action` against `known`, the logged state of its id. All markers must have been written.
 pub(super) fn evaluate(
     known: Option<&Transaction>,
-    action: &Wish,
+    action: &Action,
     now: TimestampMs,
     new_id: NewId<'_>,
 ) -> Result<Decision, Code> {
     match (action, known) {
-        (&Wish::Init { timeout_ms, held }, _) => init(known, timeout_ms, held, now, new_id),
-        (Wish::Abort | Wish::AbortOnly(_) | Wish::Describe, None) => Err(Code::UnknownId),
-        (Wish::Enrol { .. } | Wish::End { .. }, None) => Err(Code::UnknownProducer),
-        (Wish::Enrol { holder, topics, only_checks }, Some(known)) => {
+        (&Action::Init { timeout_ms, held }, _) => init(known, timeout_ms, held, now, new_id),
+        (Action::Abort | Action::AbortOnly(_) | Action::Describe, None) => Err(Code::UnknownId),
+        (Action::Enrol { .. } | Action::End { .. }, None) => Err(Code::UnknownProducer),
+        (Action::Enrol { holder, topics, only_checks }, Some(known)) => {
             add_partitions(known, *holder, topics, *only_checks, now)
         }
-        (&Wish::End { holder, commits, raises_epoch: false }, Some(known)) => {
+        (&Action::End { holder, commits, raises_epoch: false }, Some(known)) => {
             end(known, holder, commits, now)
         }
-        (&Wish::End { holder, commits, raises_epoch: true }, Some(known)) => {
+        (&Action::End { holder, commits, raises_epoch: true }, Some(known)) => {
             end_epoch(known, holder, commits, now, new_id)
         }
-        (Wish::Abort, Some(known)) if known.state == State::Ongoing => {
+        (Action::Abort, Some(known)) if known.state == State::Ongoing => {
             Ok(Decision::GrantedWith(fenced(known, None, now)))
         }
-        (Wish::Abort, Some(_)) => Err(Code::InvalidState),
-        (&Wish::AbortOnly(target), Some(known)) => abort(known, target, now),
-        (Wish::Describe, Some(_)) => Ok(Decision::Granted),
+        (Action::Abort, Some(_)) => Err(Code::InvalidState),
+        (&Action::AbortOnly(target), Some(known)) => abort(known, target, now),
+        (Action::Describe, Some(_)) => Ok(Decision::Granted),
     }
 }
 

@@ -10,7 +10,7 @@ use ringmain_wire::ids::{
 use ringmain_wire::native::transactions::{
     AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
 };
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::coordinator::{Coordinator, Delivery};
 use super::rules;
@@ -19,7 +19,7 @@ use super::{State, partition_of, record};
 
 const ID: &str = "payments";
 const TIMEOUT: Duration = Duration::from_secs(10);
-const INIT: Wish = Wish::Init { timeout_ms: 10_000, held: None };
+const INIT: Action = Action::Init { timeout_ms: 10_000, held: None };
 
 struct World {
     coordinator: Coordinator,
@@ -107,20 +107,20 @@ impl World {
     }
 
     /// Sends a request and returns the response, if it is immediate.
-    fn ask(&mut self, action: Wish) -> Option<Answer> {
+    fn ask(&mut self, action: Action) -> Option<Answer> {
         self.coordinator.handle(self.now, 0, ID, action);
         self.pass(Duration::ZERO);
         self.answers.pop()
     }
 
-    fn holder(&mut self, action: Wish) -> Incarnation {
+    fn holder(&mut self, action: Action) -> Incarnation {
         match self.ask(action) {
             Some(Answer::Holder(holder)) => holder,
             other => panic!("{other:?}"),
         }
     }
 
-    fn refusal(&mut self, action: Wish) -> Code {
+    fn refusal(&mut self, action: Action) -> Code {
         match self.ask(action) {
             Some(Answer::Refused(code, _)) => code,
             other => panic!("{other:?}"),
@@ -142,17 +142,17 @@ impl World {
     }
 }
 
-fn enrol(holder: Incarnation, index: u32, only_checks: bool) -> Wish {
+fn enrol(holder: Incarnation, index: u32, only_checks: bool) -> Action {
     let topic = TransactionTopic {
         name: "orders".to_owned(),
         id: TopicId([1; 16]),
         partitions: vec![PartitionIndex(index)],
     };
-    Wish::Enrol { holder, topics: vec![topic], only_checks }
+    Action::Enrol { holder, topics: vec![topic], only_checks }
 }
 
-const fn end(holder: Incarnation, commits: bool, raises_epoch: bool) -> Wish {
-    Wish::End { holder, commits, raises_epoch }
+const fn end(holder: Incarnation, commits: bool, raises_epoch: bool) -> Action {
+    Action::End { holder, commits, raises_epoch }
 }
 
 fn next(holder: Incarnation) -> Incarnation {
@@ -235,11 +235,11 @@ fn taking_over_an_id_aborts_and_fences_the_previous_producer() {
             && world.markers[0].epoch > zombie.epoch
             && !world.markers[0].commits
     );
-    let again = Wish::Init { timeout_ms: 10_000, held: Some(zombie) };
+    let again = Action::Init { timeout_ms: 10_000, held: Some(zombie) };
     for action in [enrol(zombie, 0, false), end(zombie, true, true), end(zombie, false, true), again] {
         assert_eq!(world.refusal(action), Code::Fenced);
     }
-    let goes_on = Wish::Init { timeout_ms: 10_000, held: Some(holder) };
+    let goes_on = Action::Init { timeout_ms: 10_000, held: Some(holder) };
     assert_eq!([world.holder(goes_on.clone()), world.holder(goes_on)], [next(holder); 2]);
 }
 
@@ -272,7 +272,7 @@ fn a_transaction_takes_no_more_topics_than_a_record_holds() {
     for number in 0..=rules::TOPICS_MAX as u128 {
         let (name, id) = ("t".repeat(249), TopicId(number.to_be_bytes()));
         let topics = vec![TransactionTopic { name, id, partitions: vec![PartitionIndex(0)] }];
-        world.coordinator.handle(world.now, 0, ID, Wish::Enrol { holder, topics, only_checks: false });
+        world.coordinator.handle(world.now, 0, ID, Action::Enrol { holder, topics, only_checks: false });
     }
     world.pass(Duration::ZERO);
     assert_eq!(world.answers.len(), rules::TOPICS_MAX + 1);
@@ -319,9 +319,9 @@ fn an_id_that_is_not_used_for_a_week_is_forgotten() {
 }
 
 /// Builds an abort of the currently open transaction, as it arrives over the wire.
-fn abort_of_open(world: &World) -> Wish {
+fn abort_of_open(world: &World) -> Action {
     let target = AbortTarget::of(&world.coordinator.list(world.now.wall, true)[0]).unwrap();
-    Wish::AbortOnly(AbortTarget::decode(&target.encode()).unwrap())
+    Action::AbortOnly(AbortTarget::decode(&target.encode()).unwrap())
 }
 
 #[test]

@@ -14,7 +14,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 
 pub use self::changes::{Impact, Outcome, PendingChange, log_change, quoted};
-use ringmain_access::permissions::{ANONYMOUS, Wish};
+use ringmain_access::permissions::{ANONYMOUS, Action};
 
 /// Minimum interval between two log lines about the same denial.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,7 +28,7 @@ const PENDING_MAX: usize = 64;
 /// An action that a client was not authorized to perform.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Refused {
-    pub(crate) wish: Wish,
+    pub(crate) action: Action,
     pub(crate) address: Option<IpAddr>,
     /// The API of the request.
     pub(crate) api: String,
@@ -97,7 +97,7 @@ impl Audit {
         }
         if self.reported.len() >= TRACKED_PER_USER_MAX {
             self.reported.retain(|_, (reported, _)| now.since(*reported) < LOG_INTERVAL);
-            let own = self.reported.keys().filter(|known| known.wish.user == refused.wish.user);
+            let own = self.reported.keys().filter(|known| known.action.user == refused.action.user);
             if self.reported.len() >= TRACKED_MAX || own.count() >= TRACKED_PER_USER_MAX {
                 return None;
             }
@@ -108,7 +108,7 @@ impl Audit {
 }
 
 fn write(refused: &Refused, repeats: u64) {
-    let Refused { wish: action, address, api, by, is_trial } = refused;
+    let Refused { action, address, api, by, is_trial } = refused;
     let user = action.user.as_deref().unwrap_or(ANONYMOUS);
     let client = address_of(*address);
     let (operation, kind, name) = (action.operation, action.kind, action.name.as_str());
@@ -135,8 +135,8 @@ mod tests {
     use super::*;
 
     fn refused(topic: &str) -> Refused {
-        let action = Wish::new(Some("ann"), Operation::Read, Resource::topic(topic));
-        Refused { wish: action, address: None, api: "Fetch".to_owned(), by: None, is_trial: false }
+        let action = Action::new(Some("ann"), Operation::Read, Resource::topic(topic));
+        Refused { action, address: None, api: "Fetch".to_owned(), by: None, is_trial: false }
     }
 
     #[test]

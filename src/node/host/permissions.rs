@@ -7,7 +7,7 @@ use core::fmt::Display;
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::GrantedBy;
 use ringmain_access::login::Demand;
-use ringmain_access::permissions::{ANY, Acl, Caller, Force, Kind, Operation, Resource, Wish};
+use ringmain_access::permissions::{ANY, Acl, Action, Caller, Force, Kind, Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::native::errors::NOT_PERMITTED;
@@ -159,7 +159,7 @@ impl<'a> Authorizer<'a> {
                 judge,
                 from,
                 api,
-                Wish::new(from.user.as_deref(), operation, resource),
+                Action::new(from.user.as_deref(), operation, resource),
                 by,
             )
     }
@@ -182,8 +182,8 @@ impl<'a> Authorizer<'a> {
             operation,
             kind,
         );
-        let wish = || Wish::new(from.user.as_deref(), operation, Resource { kind, name: ANY });
-        is_allowed || self.access.audit_denial(judge, from, api, wish(), None)
+        let action = || Action::new(from.user.as_deref(), operation, Resource { kind, name: ANY });
+        is_allowed || self.access.audit_denial(judge, from, api, action(), None)
     }
 
     /// Whether a client may create a topic of that name.
@@ -206,12 +206,12 @@ impl AccessControl {
         judge: AclEvaluator<'_>,
         from: &Requester,
         api: &dyn Display,
-        action: Wish,
+        action: Action,
         by: Option<&Acl>,
     ) -> bool {
         let is_trial = judge.force == Force::Trial;
         self.audit.note(|| Refused {
-            wish: action,
+            action,
             address: from.address(),
             api: api.to_string(),
             by: by.map(ToString::to_string),
@@ -230,7 +230,7 @@ impl Clients {
 
 /// Returns the error message for a client that is not authorized.
 pub fn words(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
-    let action = Wish::new(from.user.as_deref(), operation, resource);
+    let action = Action::new(from.user.as_deref(), operation, resource);
     match action.command() {
         Some(command) => format!("{NOT_PERMITTED}{action}; an administrator can permit it with `{command}`"),
         None => format!("{NOT_PERMITTED}{action}; log in as a user who may"),

@@ -4,7 +4,7 @@ use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Wish,
+    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Action,
 };
 
 use super::Errand;
@@ -13,11 +13,11 @@ use crate::host::audit::{Outcome, quoted};
 /// Describes what a request to a coordinator or a partition leader changes, apart from a producer's own transactions.
 pub(super) fn describe(catalog: &Catalog, leader_request: &Errand) -> Option<Description> {
     match &leader_request.question {
-        Question::About(id, Wish::Abort | Wish::AbortOnly(_)) => {
+        Question::About(id, Action::Abort | Action::AbortOnly(_)) => {
             Some(Description::new(format!("transaction of {} aborted", quoted(id))))
         }
         // This is also how Kafka's tools fence a producer and terminate its transaction.
-        Question::About(id, Wish::Init { held: None, .. }) => {
+        Question::About(id, Action::Init { held: None, .. }) => {
             Some(Description::new(format!("transactional id {} taken over", quoted(id))).frequent())
         }
         Question::Mark(marker) => Some(Description::new(format!(
@@ -26,7 +26,10 @@ pub(super) fn describe(catalog: &Catalog, leader_request: &Errand) -> Option<Des
             if marker.commits { "committed" } else { "aborted" },
             catalog.name_of(leader_request.partition)
         ))),
-        Question::About(_, Wish::Init { .. } | Wish::Enrol { .. } | Wish::End { .. } | Wish::Describe)
+        Question::About(
+            _,
+            Action::Init { .. } | Action::Enrol { .. } | Action::End { .. } | Action::Describe,
+        )
         | Question::Append(_)
         | Question::List { .. } => None,
     }

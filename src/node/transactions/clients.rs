@@ -16,7 +16,7 @@ use ringmain_wire::native::groups::CommitOffsetsRequest;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
 use ringmain_wire::peer::{
     EnrolledCommit, TransactionOperation as Question, TransactionReply as Answer,
-    TransactionalIdAction as Wish,
+    TransactionalIdAction as Action,
 };
 
 use super::{Errand, ForwardScope, Origin, Task, audit};
@@ -83,20 +83,20 @@ impl Errand {
 
 impl ShardHost {
     /// Addresses an action to the coordinator of the transactional id `id`.
-    pub fn address(&mut self, reach: ForwardScope, id: &str, action: Wish) -> RoutedRequest {
+    pub fn address(&mut self, reach: ForwardScope, id: &str, action: Action) -> RoutedRequest {
         check_id(id)?;
         let Some(partition) = self.state.coordinator_partition(id) else {
             return Err(match action {
-                Wish::Init { .. } => self.request_transactions_topic(),
+                Action::Init { .. } => self.request_transactions_topic(),
                 // The topic may be so new that this node does not know it yet.
-                Wish::Enrol { .. } | Wish::End { .. } if self.state.cluster.is_some() => {
+                Action::Enrol { .. } | Action::End { .. } if self.state.cluster.is_some() => {
                     Code::NotLeader.into()
                 }
-                Wish::Enrol { .. } | Wish::End { .. } => Code::UnknownProducer.into(),
-                Wish::Abort | Wish::AbortOnly(_) | Wish::Describe if self.state.may_lack_topics() => {
+                Action::Enrol { .. } | Action::End { .. } => Code::UnknownProducer.into(),
+                Action::Abort | Action::AbortOnly(_) | Action::Describe if self.state.may_lack_topics() => {
                     Code::NotLeader.into()
                 }
-                Wish::Abort | Wish::AbortOnly(_) | Wish::Describe => Code::UnknownId.into(),
+                Action::Abort | Action::AbortOnly(_) | Action::Describe => Code::UnknownId.into(),
             });
         };
         Ok(Errand { partition, reach, question: Question::About(id.to_owned(), action), batch: Bytes::new() })
@@ -117,7 +117,7 @@ impl ShardHost {
         };
         let partitions = vec![PartitionIndex(groups::partition_of(group, topic.partitions))];
         let topics = vec![TransactionTopic { name: topic.name.clone(), id: topic.id, partitions }];
-        self.address(reach, id, Wish::Enrol { holder, topics, only_checks })
+        self.address(reach, id, Action::Enrol { holder, topics, only_checks })
     }
 
     /// Sends leader requests for a client of this shard, which gets its response once all have completed. With `then`, there is a single

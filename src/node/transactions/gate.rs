@@ -14,7 +14,7 @@ use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::{ForwardScope, Origin, Task};
 use crate::data::produce::{Begun, is_too_large};
@@ -110,7 +110,7 @@ impl ShardHost {
                 partitions: vec![partition.index],
             }];
             let (action, origin) = (
-                Wish::Enrol { holder, topics, only_checks: !sender.adds_partitions },
+                Action::Enrol { holder, topics, only_checks: !sender.adds_partitions },
                 Origin::Gate((partition, holder)),
             );
             let task = match self.address(ForwardScope::Cluster, &sender.id, action) {

@@ -12,7 +12,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
     AskTransaction, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION, TransactionAnswered,
-    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Wish,
+    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Action,
 };
 
 use super::{Errand, ForwardScope, Origin, Slot, Task};
@@ -78,7 +78,7 @@ impl ShardHost {
         };
         let (request, Errand { partition, question, batch, .. }) =
             (cluster.remote.next_number(), leader_request);
-        if matches!(question, Question::About(_, Wish::AbortOnly(_)))
+        if matches!(question, Question::About(_, Action::AbortOnly(_)))
             && (TRANSACTIONS_VERSION..SAFEGUARDS_VERSION).contains(&links.version(peer.node))
         {
             // During a rolling upgrade. The client then sends an abort without a target, once.

@@ -13,7 +13,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::{Origin, StoreOperation, Task};
 use crate::coordinator_runtime::{self, LoadStep, Log, Phase, SlotId, StateMachine, owned_partitions};
@@ -122,7 +122,7 @@ impl ShardHost {
         now: Now,
         origin: Origin,
         partition: PartitionId,
-        (id, action): (&str, Wish),
+        (id, action): (&str, Action),
         effects: &mut Effects<Mail>,
     ) {
         let number = self.transactions.wait(origin);
@@ -172,8 +172,8 @@ impl ShardHost {
 }
 
 /// Returns the error for a producer that requests a timeout of zero or above `timeout_max`.
-fn timeout_error(action: &Wish, timeout_max: Duration) -> Option<Answer> {
-    let &Wish::Init { timeout_ms, .. } = action else { return None };
+fn timeout_error(action: &Action, timeout_max: Duration) -> Option<Answer> {
+    let &Action::Init { timeout_ms, .. } = action else { return None };
     let ms_max = timeout_max.as_millis();
     (!(1..=ms_max).contains(&timeout_ms.into())).then(|| {
         let problem = format!(

@@ -11,7 +11,7 @@ use ringmain_wire::kafka::add_partitions_to_txn::{
     AddPartitionsToTxnTopicResult,
 };
 use ringmain_wire::native::transactions::TransactionTopic;
-use ringmain_wire::peer::TransactionalIdAction as Wish;
+use ringmain_wire::peer::TransactionalIdAction as Action;
 
 use super::respond;
 use super::response_context::SavedRequest;
@@ -55,7 +55,7 @@ pub(super) fn kafka_add_partitions_to_txn(
         id: topic.id,
         partitions: topic.partitions.iter().map(|&index| topic.partition(index).index).collect(),
     };
-    let action = Wish::Enrol {
+    let action = Action::Enrol {
         holder: incarnation(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
         topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
         only_checks: false,

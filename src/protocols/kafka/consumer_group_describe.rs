@@ -15,7 +15,7 @@ use ringmain_wire::kafka::consumer_group_describe::{
 
 use super::client_authorizer::ClientAuthorizer;
 use super::groups::code_of;
-use super::multi_group::Wish;
+use super::multi_group::GroupOperation;
 use super::multi_group::kafka_query_groups;
 use super::{Closing, IncomingRequest};
 
@@ -27,7 +27,7 @@ pub(super) fn kafka_consumer_group_describe(
     let request: ConsumerGroupDescribeRequest<'_> = asked.decode()?;
     let groups = request.group_ids.iter().map(|&group| group.to_owned());
     let operations = request.include_authorized_operations;
-    kafka_query_groups(host, asked, Wish::DescribeConsumers, operations, groups, effects)
+    kafka_query_groups(host, asked, GroupOperation::DescribeConsumers, operations, groups, effects)
 }
 
 /// Returns a group's description unless its members read a topic that is hidden from the client.

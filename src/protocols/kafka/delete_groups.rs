@@ -8,7 +8,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::delete_groups::{DeletableGroupResult, DeleteGroupsRequest};
 
 use super::groups::code;
-use super::multi_group::Wish;
+use super::multi_group::GroupOperation;
 use super::multi_group::kafka_query_groups;
 use super::{Closing, IncomingRequest};
 
@@ -19,7 +19,7 @@ pub(super) fn kafka_delete_groups(
 ) -> Result<Flow, Closing> {
     let request: DeleteGroupsRequest<'_> = asked.decode()?;
     let groups = request.groups_names.iter().map(|&name| name.to_owned());
-    kafka_query_groups(host, asked, Wish::Delete, false, groups, effects)
+    kafka_query_groups(host, asked, GroupOperation::Delete, false, groups, effects)
 }
 
 /// Builds the result for a group.

@@ -9,7 +9,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::describe_groups::{DescribeGroupsRequest, DescribedGroup, DescribedGroupMember};
 
 use super::groups::code_of;
-use super::multi_group::Wish;
+use super::multi_group::GroupOperation;
 use super::multi_group::kafka_query_groups;
 use super::{Closing, IncomingRequest};
 
@@ -23,7 +23,14 @@ pub(super) fn kafka_describe_groups(
 ) -> Result<Flow, Closing> {
     let request: DescribeGroupsRequest<'_> = asked.decode()?;
     let groups = request.groups.iter().map(|&group| group.to_owned());
-    kafka_query_groups(host, asked, Wish::Describe, request.include_authorized_operations, groups, effects)
+    kafka_query_groups(
+        host,
+        asked,
+        GroupOperation::Describe,
+        request.include_authorized_operations,
+        groups,
+        effects,
+    )
 }
 
 /// Builds the response entry for a group, with the client's authorized operations if there is no error.

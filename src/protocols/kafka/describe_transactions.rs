@@ -11,7 +11,7 @@ use ringmain_wire::kafka::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionTopic};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::needs::is_permitted;
 use super::response_context::SavedRequest;
@@ -31,7 +31,7 @@ pub(super) fn kafka_describe_transactions(
     for id in ids {
         kept.push(id.to_owned());
         requests.push(if is_permitted(host.authorizer(), context, Resource::transactional_id(id)) {
-            host.address(ForwardScope::Node, id, Wish::Describe)
+            host.address(ForwardScope::Node, id, Action::Describe)
         } else {
             Err(Answer::Described(Vec::new()))
         });

@@ -6,7 +6,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::transactions::ForwardScope;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::respond;
 use super::response_context::SavedRequest;
@@ -35,7 +35,8 @@ pub(super) fn kafka_end_txn(
     }
     let (holder, raises_epoch) =
         (incarnation(producer_id, producer_epoch), context.header.version >= VERSION_OF_EPOCHS);
-    let routed = host.address(ForwardScope::Node, id, Wish::End { holder, commits: committed, raises_epoch });
+    let routed =
+        host.address(ForwardScope::Node, id, Action::End { holder, commits: committed, raises_epoch });
     Ok(kafka_forward_to_transaction(host, context, SavedRequest::EndTxn, routed))
 }
 

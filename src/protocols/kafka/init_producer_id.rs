@@ -10,7 +10,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::errors::code_of;
 use super::respond;
@@ -47,7 +47,7 @@ pub(super) fn kafka_init_producer_id(
         let held =
             (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
         let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
-        let routed = host.address(ForwardScope::Node, id, Wish::Init { timeout_ms, held });
+        let routed = host.address(ForwardScope::Node, id, Action::Init { timeout_ms, held });
         return Ok(kafka_forward_to_transaction(host, context, SavedRequest::ProducerId, routed));
     }
     if !host.authorizer().permits_producer(context.from, &context.header.api) {

@@ -32,7 +32,7 @@ use super::{
 
 /// The operation requested for each group.
 #[derive(Debug)]
-pub(super) enum Wish {
+pub(super) enum GroupOperation {
     Describe,
     DescribeConsumers,
     Delete,
@@ -43,7 +43,7 @@ pub(super) enum Wish {
 /// A request about several groups.
 #[derive(Debug)]
 pub(super) struct SeveralGroups {
-    wish: Wish,
+    action: GroupOperation,
     /// The client, the API and the ACLs that the API requires.
     from: Requester,
     api: Api,
@@ -70,13 +70,13 @@ struct InFlightGroup {
 pub(super) fn kafka_query_groups(
     host: &mut ShardHost,
     queried: &IncomingRequest<'_>,
-    wish: Wish,
+    action: GroupOperation,
     includes_operations: bool,
     groups: impl Iterator<Item = String>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let groups = SeveralGroups {
-        wish,
+        action,
         from: queried.from.clone(),
         api: queried.header.api,
         needs: queried.needs,
@@ -94,11 +94,11 @@ impl SeveralGroups {
     fn next_request(&mut self) -> Option<Request> {
         loop {
             let (position, group) = self.groups.next()?;
-            let request = match &mut self.wish {
-                Wish::Describe => Request::Describe(group.clone()),
-                Wish::DescribeConsumers => Request::DescribeConsumers(group.clone()),
-                Wish::Delete => Request::Delete(group.clone()),
-                Wish::FetchOffsets(fetches) => {
+            let request = match &mut self.action {
+                GroupOperation::Describe => Request::Describe(group.clone()),
+                GroupOperation::DescribeConsumers => Request::DescribeConsumers(group.clone()),
+                GroupOperation::Delete => Request::Delete(group.clone()),
+                GroupOperation::FetchOffsets(fetches) => {
                     let all = || FetchOffsets { group: group.clone(), ..FetchOffsets::default() };
                     Request::FetchOffsets(fetches.remove(&position).unwrap_or_else(all))
                 }
@@ -181,21 +181,21 @@ impl ResponseContext {
         let SavedRequest::SeveralGroups(groups) = self.take_saved_request() else {
             unreachable!("only those are told of one by one")
         };
-        let SeveralGroups { wish, reported: encoded, .. } = *groups;
-        match wish {
-            Wish::Describe => self.encode_long(&DescribeGroupsResponse {
+        let SeveralGroups { action, reported: encoded, .. } = *groups;
+        match action {
+            GroupOperation::Describe => self.encode_long(&DescribeGroupsResponse {
                 groups: Elements::Written(encoded),
                 ..Default::default()
             }),
-            Wish::DescribeConsumers => self.encode_long(&ConsumerGroupDescribeResponse {
+            GroupOperation::DescribeConsumers => self.encode_long(&ConsumerGroupDescribeResponse {
                 groups: Elements::Written(encoded),
                 ..Default::default()
             }),
-            Wish::Delete => self.encode_long(&DeleteGroupsResponse {
+            GroupOperation::Delete => self.encode_long(&DeleteGroupsResponse {
                 results: Elements::Written(encoded),
                 ..Default::default()
             }),
-            Wish::FetchOffsets(_) => self.encode_long(&OffsetFetchResponse {
+            GroupOperation::FetchOffsets(_) => self.encode_long(&OffsetFetchResponse {
                 groups: Elements::Written(encoded),
                 ..Default::default()
             }),

@@ -17,7 +17,7 @@ use ringmain_wire::kafka::offset_fetch::{
 use super::client_authorizer::ClientAuthorizer;
 use super::groups::kafka_forward_to_group;
 use super::groups::{Named, code_of};
-use super::multi_group::Wish;
+use super::multi_group::GroupOperation;
 use super::multi_group::kafka_query_groups;
 use super::response_context::SavedRequest;
 use super::topics::DENIED;
@@ -63,7 +63,8 @@ pub(super) fn kafka_offset_fetch(
         wants_stable || group.topics.is_some() || group.member_id.is_some()
     };
     let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
-    let action = Wish::FetchOffsets(which.map(|(position, group)| (position, fetch(group))).collect());
+    let action =
+        GroupOperation::FetchOffsets(which.map(|(position, group)| (position, fetch(group))).collect());
     let groups = request.groups.iter().map(|group| group.group_id.to_owned());
     kafka_query_groups(host, context, action, false, groups, effects)
 }

@@ -21,7 +21,7 @@ use ringmain_wire::native::transactions::{
     InitTransactionsRequest, ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
     TransactionDescription, TransactionErrorCode as Code, TransactionResponse,
 };
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
 
 use super::NativeHeader;
 use super::decode;
@@ -45,14 +45,14 @@ fn native_init_transactions(host: &mut ShardHost, from: &Requester, frame: &Fram
     let Some(InitTransactionsRequest { id, timeout_ms }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    native_transaction_action(host, from, frame, &id, Wish::Init { timeout_ms, held: None })
+    native_transaction_action(host, from, frame, &id, Action::Init { timeout_ms, held: None })
 }
 
 fn native_end_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(EndTransactionRequest { id, holder, commits }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    native_transaction_action(host, from, frame, &id, Wish::End { holder, commits, raises_epoch: true })
+    native_transaction_action(host, from, frame, &id, Action::End { holder, commits, raises_epoch: true })
 }
 
 fn native_abort_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
@@ -60,8 +60,8 @@ fn native_abort_transaction(host: &mut ShardHost, from: &Requester, frame: &Fram
         return Flow::Next;
     };
     let action = match AbortTarget::decode(frame.payload) {
-        Some(target) => Wish::AbortOnly(target),
-        None if frame.payload.is_empty() => Wish::Abort,
+        Some(target) => Action::AbortOnly(target),
+        None if frame.payload.is_empty() => Action::Abort,
         None => {
             let problem = "the payload of an abort is a producer id, an epoch and a start time";
             refuse(
@@ -83,7 +83,7 @@ fn native_list_transactions(host: &mut ShardHost, from: &Requester, frame: &Fram
         return Flow::Next;
     };
     match id {
-        Some(id) => native_transaction_action(host, from, frame, &id, Wish::Describe),
+        Some(id) => native_transaction_action(host, from, frame, &id, Action::Describe),
         None => host.send_transaction_requests(
             from,
             response_context(NativeHeader::of(frame)),
@@ -98,9 +98,9 @@ fn native_transaction_action(
     from: &Requester,
     frame: &Frame<'_>,
     id: &str,
-    action: Wish,
+    action: Action,
 ) -> Flow {
-    let operation = if action == Wish::Describe { Operation::Describe } else { Operation::Write };
+    let operation = if action == Action::Describe { Operation::Describe } else { Operation::Write };
     if !may(&mut host.context(), from, frame, operation, Resource::transactional_id(id)) {
         return Flow::Next;
     }

@@ -15,8 +15,8 @@ use ringmain_wire::ids::{
     LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, TopicId,
 };
 
+use super::actions::TIMED_TOPIC;
 use super::records::{Values, slot_of, tag_of};
-use super::wishes::TIMED_TOPIC;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]

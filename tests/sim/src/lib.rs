@@ -4,8 +4,9 @@
 //! A seed determines everything: the actions of clients and operators, the timing, and the faults. The production logic runs unmodified,
 //! with a `World` in place of the event loop. Checkers receive the observations and verify them without knowing the workload. Reading
 //! order: `plan` (what a seed may do), `world` (the loop), `node` (starts and stops), `carrier` (a shard's loop iteration), `network`,
-//! `disk`, `rot`, `client`, `wishes`, `operator`, `checker`.
+//! `disk`, `rot`, `client`, `actions`, `operator`, `checker`.
 
+mod actions;
 mod carrier;
 mod checker;
 mod client;
@@ -29,7 +30,6 @@ mod records;
 mod rot;
 mod stored;
 mod trace;
-mod wishes;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

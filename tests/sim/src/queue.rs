@@ -21,7 +21,7 @@ pub(super) enum SimEvent {
     /// A client processes its pending work.
     Wake { client: usize },
     /// A client starts a new action.
-    Wish { client: usize },
+    Action { client: usize },
     /// The node goes down.
     End { index: usize },
     /// The node starts.

@@ -136,7 +136,7 @@ impl World {
         self.after(0, SimEvent::Boot);
         for client in 0..CLIENTS {
             self.after(0, SimEvent::Wake { client });
-            self.after(0, SimEvent::Wish { client });
+            self.after(0, SimEvent::Action { client });
         }
         for (index, (at, _)) in self.plan.endings.clone().into_iter().enumerate() {
             self.after(at, SimEvent::End { index });
@@ -181,7 +181,7 @@ impl World {
                 Ok(())
             }
             SimEvent::Wake { client } => self.wake(client),
-            SimEvent::Wish { client } => self.wish(client),
+            SimEvent::Action { client } => self.start_action(client),
             SimEvent::End { index } => self.end_wanted(index),
             SimEvent::Boot => self.boot(),
             SimEvent::Full { full } => {

@@ -77,8 +77,8 @@ fn prepare(http: &Http) -> Result<(), InteropError> {
         ("/v1/groups/billing/seek", json!({ "to": "start", "topic": "orders" })),
         ("/v1/groups/unwanted/seek", json!({ "to": "start", "topic": "orders" })),
     ];
-    for (path, wish) in requests {
-        let answer = http.post(path, &wish);
+    for (path, action) in requests {
+        let answer = http.post(path, &action);
         if !(200..300).contains(&answer.status) {
             return Err(InteropError::Wrong(format!("http: {path} is answered with {answer:?}")));
         }

@@ -48,8 +48,9 @@ fn the_console_works_at_three_widths_light_and_dark() {
     let node = Setup::new(options).with_http(address).start().expect("the node starts");
     let http = Http::at(node.http().expect("HTTP was asked for"));
     let address = format!("http://{}/", node.http().expect("HTTP was asked for"));
-    let wish = json!({ "name": "orders", "partitions": 3, "configs": { "retention.ms": "600000" } });
-    assert_eq!(http.post("/v1/topics", &wish).status, 201);
+    let requested_action =
+        json!({ "name": "orders", "partitions": 3, "configs": { "retention.ms": "600000" } });
+    assert_eq!(http.post("/v1/topics", &requested_action).status, 201);
     let record = |number| {
         let value = format!("{{\"number\":{number},\"price\":1.10,\"price\":2,\"note\":\"{MARKUP}\"}}");
         json!({ "key": format!("order_{number}"), "value": value, "headers": { MARKUP: MARKUP } })

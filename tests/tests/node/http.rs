@@ -60,8 +60,8 @@ fn a_rate_limited_client_learns_when_to_retry() {
 fn validate_only_creates_nothing() {
     let directory = directory();
     let (node, http) = start(directory.path());
-    let wish = json!({ "name": "orders", "configs": { "retention.ms": "60000" }, "validate_only": true });
-    let valid = http.post("/v1/topics", &wish);
+    let action = json!({ "name": "orders", "configs": { "retention.ms": "60000" }, "validate_only": true });
+    let valid = http.post("/v1/topics", &action);
     assert_eq!(valid.status, 200, "{valid:?}");
     let reported = valid.json();
     assert_eq!(
@@ -244,10 +244,10 @@ fn whatever_is_sent_comes_back_as_it_was() {
 fn topics_have_the_verbs_and_the_documents_of_the_command_line() {
     let directory = directory();
     let (node, http) = start(directory.path());
-    let wish = json!({ "name": "orders", "partitions": 3, "configs": { "retention.ms": "60000" } });
-    let created = http.post("/v1/topics", &wish);
+    let action = json!({ "name": "orders", "partitions": 3, "configs": { "retention.ms": "60000" } });
+    let created = http.post("/v1/topics", &action);
     assert_eq!((created.status, created.header("location")), (201, Some("/v1/topics/orders")));
-    assert_eq!(http.post("/v1/topics", &wish).status, 409);
+    assert_eq!(http.post("/v1/topics", &action).status, 409);
     let command = |words: &[&str]| -> Value {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_commands"));
         let output = command_line(output, words, &node.native().to_string());

@@ -66,8 +66,8 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
     let ports = LoopbackPorts::reserve(3).expect("free ports");
     let nodes = start_three(directory.path(), &ports);
     let https: Vec<&Http> = nodes.iter().map(|(_, http)| http).collect();
-    let wish = json!({ "name": "orders", "partitions": 3 });
-    wait_for("a topic", || [201, 409].contains(&https[0].post("/v1/topics", &wish).status).then_some(()));
+    let action = json!({ "name": "orders", "partitions": 3 });
+    wait_for("a topic", || [201, 409].contains(&https[0].post("/v1/topics", &action).status).then_some(()));
     let valid = https[0].post("/v1/topics", &json!({ "name": "payments", "validate_only": true }));
     assert_eq!(valid.json()["replication_factor"], 3, "{valid:?}");
     let send = |http: &Http, key: &str| {
@@ -122,8 +122,8 @@ fn a_disconnected_node_directs_its_readers_elsewhere() {
     let mut nodes = start_three(directory.path(), &ports);
     let http = nodes[0].1.clone();
     let path = "/v1/topics/orders/messages";
-    let wish = json!({ "name": "orders" });
-    wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &wish).status).then_some(()));
+    let action = json!({ "name": "orders" });
+    wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &action).status).then_some(()));
     wait_for("a record", || (http.post(path, &json!({ "value": "tea" })).status == 201).then_some(()));
     wait_for("its reader", || (http.get(path).status == 200).then_some(()));
     assert_eq!(http.get("/readyz").status, 200);
@@ -176,8 +176,8 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     let mut nodes = start_three(directory.path(), &ports);
     let http = nodes[0].1.clone();
     let status = |http: &Http, path: &str| http.get(path).status;
-    let wish = json!({ "name": "orders", "partitions": 3 });
-    wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &wish).status).then_some(()));
+    let action = json!({ "name": "orders", "partitions": 3 });
+    wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &action).status).then_some(()));
     let write = || {
         let path = "/v1/topics/orders/messages";
         wait_for("a record", || (http.post(path, &json!({ "value": "tea" })).status == 201).then_some(()));

@@ -99,7 +99,7 @@ fn a_group_resumes_from_a_timestamp() {
     for time in [5, 10, 15] {
         assert_eq!(http.post(MESSAGES, &json!({ "value": 1, "timestamp_ms": time })).status, 201);
     }
-    let seek = |wish: Value| http.post("/v1/groups/billing/seek", &wish);
+    let seek = |action: Value| http.post("/v1/groups/billing/seek", &action);
     let moved = seek(json!({ "time_ms": 10, "topic": "orders" })).json();
     assert_eq!(moved["partitions"][0]["to_offset"], 1, "{moved}");
     assert_eq!(seek(json!({ "time_ms": 10, "to": "start", "topic": "orders" })).status, 400);

@@ -520,8 +520,8 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
 
     // The remaining requests may create or delete resources.
     let action = MetadataRequest { allow_auto_topic_creation: true, ..by_name(actions) };
-    let wished = ask!(broker, false, 9, action, MetadataResponse<'_>);
-    results.push(("Metadata that creates", is_denied(&wished)));
+    let requested = ask!(broker, false, 9, action, MetadataResponse<'_>);
+    results.push(("Metadata that creates", is_denied(&requested)));
     let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 7 }];
     let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: orders, partitions }];
     let delete = offset_delete::OffsetDeleteRequest { group_id: billing, topics };

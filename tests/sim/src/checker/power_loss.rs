@@ -3,7 +3,7 @@
 use ringmain_client::core::RecordTag;
 use ringmain_wire::ids::{Offset, PartitionId};
 
-use super::super::wishes::{RELAXED_RECORDS, RELAXED_TOPIC};
+use super::super::actions::{RELAXED_RECORDS, RELAXED_TOPIC};
 use super::{Checked, Checker, Violation};
 
 impl Checker {

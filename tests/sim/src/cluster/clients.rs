@@ -117,7 +117,7 @@ impl Client {
 // Client actions.
 impl World {
     /// Has a client start a new action. The very first action creates the topic.
-    pub(super) fn wish(&mut self, index: usize) -> Step {
+    pub(super) fn start_action(&mut self, index: usize) -> Step {
         let client = &mut self.clients[index];
         let is_known = matches!(client.core.topic(TOPIC), Ok(Some(_)));
         if !is_known && index == 0 && client.creation.is_none() {
@@ -148,7 +148,10 @@ impl World {
         }
         self.wake_client(index, MICROSECOND);
         let gap = self.random.between(MILLISECOND, self.plan.action_gap_max);
-        self.after(if self.is_active() { gap } else { 200 * MILLISECOND }, SimEvent::Wish { client: index });
+        self.after(
+            if self.is_active() { gap } else { 200 * MILLISECOND },
+            SimEvent::Action { client: index },
+        );
         Ok(())
     }
 

@@ -124,7 +124,7 @@ enum SimEvent {
     /// A client processes its pending work.
     Wake { client: usize },
     /// A client starts a new action.
-    Wish { client: usize },
+    Action { client: usize },
     /// A fault is injected.
     Fault,
     /// A fault is injected into a node in reaction to what it has just done.
@@ -410,7 +410,7 @@ impl World {
             self.after(delay, SimEvent::Boot { node });
         }
         for client in 0..self.clients.len() {
-            self.after(2 * SECOND, SimEvent::Wish { client });
+            self.after(2 * SECOND, SimEvent::Action { client });
         }
         self.begin_transactions();
         self.begin_access();
@@ -472,7 +472,7 @@ impl World {
             SimEvent::DialLate { dial } => self.dial_late(dial),
             SimEvent::Cut { wire } => self.cut(wire),
             SimEvent::Wake { client } => return self.wake(client),
-            SimEvent::Wish { client } => return self.wish(client),
+            SimEvent::Action { client } => return self.start_action(client),
             SimEvent::Fault => self.fault(),
             SimEvent::Aimed { fault, node } => self.hit(fault, node),
             SimEvent::Birth { node } => self.birth(node),

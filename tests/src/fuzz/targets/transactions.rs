@@ -79,8 +79,8 @@ samples! {
 
 impl Sample for AskTransaction {
     fn sample() -> Self {
-        let wish = TransactionalIdAction::Enrol { holder: HOLDER, topics: topics(), only_checks: true };
-        Self { request: 8, partition: PARTITION, question: TransactionOperation::About(id(), wish) }
+        let action = TransactionalIdAction::Enrol { holder: HOLDER, topics: topics(), only_checks: true };
+        Self { request: 8, partition: PARTITION, question: TransactionOperation::About(id(), action) }
     }
 
     fn least() -> Self {

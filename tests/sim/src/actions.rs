@@ -53,7 +53,7 @@ fn configs_of(name: &str) -> Vec<ConfigEntry> {
 // Client actions.
 impl World {
     /// Has a client start a new action.
-    pub(super) fn wish(&mut self, index: usize) -> Step {
+    pub(super) fn start_action(&mut self, index: usize) -> Step {
         if self.phase != Phase::Active {
             return Ok(());
         }
@@ -70,7 +70,7 @@ impl World {
         }
         self.wake_client(index, MICROSECOND);
         let gap = self.random.workload.between(self.plan.action_gap / 4, self.plan.action_gap * 7 / 4);
-        self.after(gap, SimEvent::Wish { client: index });
+        self.after(gap, SimEvent::Action { client: index });
         Ok(())
     }
 
