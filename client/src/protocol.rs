@@ -5,6 +5,10 @@ pub use ringmain_wire::native::cluster::NO_NODE;
 pub use ringmain_wire::native::drain::{DrainPartition, DrainRequest, DrainResponse};
 pub use ringmain_wire::native::errors::Blame;
 pub use ringmain_wire::native::hot::{BusyPartition, FrequentKey, Heat, HotRequest, HotResponse, ShardHeat};
+pub use ringmain_wire::native::impersonation::{
+    CheckPasswordRequest, CheckPasswordResponse, Hidden, ImpersonateRequest as VouchRequest,
+    ImpersonatedCaller as VouchedCaller,
+};
 pub use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutResponse, MoveProgress, NodeLayout, Orphan, PartitionMove, ReassignRequest,
     RecoverRequest, RecoverResponse, Recovery, TopicLayout,
@@ -33,9 +37,6 @@ pub use ringmain_wire::native::status::{
 pub use ringmain_wire::native::trash::DeletedTopic;
 pub use ringmain_wire::native::users::{
     AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
-};
-pub use ringmain_wire::native::vouching::{
-    CheckPasswordRequest, CheckPasswordResponse, Hidden, VouchRequest, VouchedCaller,
 };
 
 pub use crate::compat::Api;

@@ -108,20 +108,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_has_the_secret_vouches() {
-        let voucher = ImpersonationAuth::new([7; 32]);
-        assert_eq!(voucher.check_proof(&voucher.proof(Some(b"stamp"))), Some(&b"stamp"[..]));
+    fn only_who_has_the_secret_impersonates() {
+        let impersonation = ImpersonationAuth::new([7; 32]);
+        assert_eq!(impersonation.check_proof(&impersonation.proof(Some(b"stamp"))), Some(&b"stamp"[..]));
         for presented in [&[7; 31][..], &[], &[8; 32]] {
-            assert_eq!(voucher.check_proof(presented), None, "{presented:?}");
+            assert_eq!(impersonation.check_proof(presented), None, "{presented:?}");
         }
-        assert_eq!(format!("{voucher:?}"), "Voucher");
+        assert_eq!(format!("{impersonation:?}"), "Voucher");
     }
 
     #[test]
     fn a_name_and_a_password_have_a_digest_of_their_own() {
-        let voucher = ImpersonationAuth::new([7; 32]);
+        let impersonation = ImpersonationAuth::new([7; 32]);
         let digest = |user: &str, password: &str| {
-            voucher.digest(&[user.as_bytes(), password.as_bytes()]).as_ref().to_vec()
+            impersonation.digest(&[user.as_bytes(), password.as_bytes()]).as_ref().to_vec()
         };
         assert_eq!(digest("ann", "pencil"), digest("ann", "pencil"));
         assert_ne!(digest("ann", "pencil"), digest("annp", "encil"));

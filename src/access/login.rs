@@ -99,7 +99,7 @@ pub struct Logins {
     /// The time after which Kafka clients must re-authenticate. `None` means never.
     pub lifetime: Option<Duration>,
     /// The impersonation credential of this node's gateway, if there is a gateway.
-    pub voucher: Option<ImpersonationAuth>,
+    pub impersonation: Option<ImpersonationAuth>,
     /// Shared with the other shards and the gateway through the voucher.
     pub throttle: Arc<LoginThrottle>,
     /// Set if clients may authenticate with tokens.
@@ -116,7 +116,7 @@ impl Logins {
             nonces: Nonces::new(secret),
             certificates: None,
             lifetime: None,
-            voucher: None,
+            impersonation: None,
             throttle: Arc::default(),
             tokens: None,
         }
@@ -142,9 +142,9 @@ impl Logins {
         Self { is_bypassed, ..self }
     }
 
-    /// Lets the holder of `voucher` impersonate users.
-    pub fn with_impersonation(self, voucher: ImpersonationAuth) -> Self {
-        Self { throttle: Arc::clone(&voucher.throttle), voucher: Some(voucher), ..self }
+    /// Lets the holder of `impersonation` impersonate users.
+    pub fn with_impersonation(self, impersonation: ImpersonationAuth) -> Self {
+        Self { throttle: Arc::clone(&impersonation.throttle), impersonation: Some(impersonation), ..self }
     }
 }
 

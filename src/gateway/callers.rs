@@ -12,7 +12,7 @@ use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::tokens::{Identity, encode_roles};
 use ringmain_client::{Security, Tls};
 use ringmain_wire::ids::TimestampMs;
-use ringmain_wire::native::vouching::{Hidden, VouchRequest, VouchedCaller};
+use ringmain_wire::native::impersonation::{Hidden, ImpersonateRequest, ImpersonatedCaller};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -78,7 +78,7 @@ pub(super) struct ShardConnector {
     pub(super) native: SocketAddr,
     /// Set if the shards require TLS.
     pub(super) tls: Option<Tls>,
-    pub(super) voucher: ImpersonationAuth,
+    pub(super) impersonation: ImpersonationAuth,
 }
 
 impl ShardConnector {
@@ -88,7 +88,7 @@ impl ShardConnector {
     }
 
     fn open_for(&self, who: &CallerIdentity) -> Caller {
-        let caller = VouchedCaller {
+        let caller = ImpersonatedCaller {
             address: octets(who.address),
             user: who.user.as_deref().map(str::to_owned),
             has_certificate: who.user.is_some() && who.password_stamp.is_none(),
@@ -98,13 +98,13 @@ impl ShardConnector {
 
     fn open(
         &self,
-        caller: Option<VouchedCaller>,
+        caller: Option<ImpersonatedCaller>,
         CallerIdentity { user, password_stamp, token, address }: &CallerIdentity,
     ) -> Caller {
         let is_rejected = watch::Sender::new(false);
         let roles = token.as_ref().map(|token| encode_roles(&token.roles).into_bytes());
         let stamp = password_stamp.as_deref().or(roles.as_deref());
-        let request = VouchRequest { secret: Hidden(self.voucher.proof(stamp)), caller };
+        let request = ImpersonateRequest { secret: Hidden(self.impersonation.proof(stamp)), caller };
         let security = self.tls.clone().map(Security::from).unwrap_or_default();
         let security = security.speaking_for(request, is_rejected.clone());
         Caller {
@@ -230,7 +230,7 @@ mod tests {
 
     fn callers() -> Callers {
         let native = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        Callers::new(ShardConnector { native, tls: None, voucher: ImpersonationAuth::new([7; 32]) })
+        Callers::new(ShardConnector { native, tls: None, impersonation: ImpersonationAuth::new([7; 32]) })
     }
 
     fn who(user: Option<&str>, number: u32) -> CallerIdentity {

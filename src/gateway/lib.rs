@@ -97,7 +97,7 @@ pub struct GatewayOptions {
     /// Maps client certificates to users. `None` if clients are not asked for one.
     pub user_rules: Option<UserRules>,
     /// Proves to the shards that the gateway may impersonate callers.
-    pub voucher: ImpersonationAuth,
+    pub impersonation: ImpersonationAuth,
     /// Set if callers may authenticate with tokens.
     pub provider: Option<Arc<Provider>>,
 }
@@ -145,18 +145,18 @@ impl App {
             connections_max,
             tls,
             user_rules,
-            voucher,
+            impersonation,
             provider,
             ..
         } = options;
         let tls =
             tls.filter(|tls| tls.is_required()).map(|tls| ringmain_client::Tls::from_rustls(tls.itself()));
-        let door = ShardConnector { native: reachable(native), tls, voucher: voucher.clone() };
+        let door = ShardConnector { native: reachable(native), tls, impersonation: impersonation.clone() };
         Self {
             node: door.open_for_node(),
             auth_caller: door.open_for_node(),
             callers: Callers::new(door),
-            logins: Logins::new(user_rules.is_some(), voucher, provider),
+            logins: Logins::new(user_rules.is_some(), impersonation, provider),
             traffic: Traffic::default(),
             scrapes: Scrapes::default(),
             sizes: Sizes::default(),
@@ -271,7 +271,7 @@ mod tests {
             tls: None,
             user_rules: None,
             provider: None,
-            voucher: ImpersonationAuth::new([0; 32]),
+            impersonation: ImpersonationAuth::new([0; 32]),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let error = runtime.block_on(async { Gateway::start(second, options).unwrap_err() });

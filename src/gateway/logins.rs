@@ -37,7 +37,7 @@ const PROVIDER_REQUESTS_PER_SECOND: NonZeroU32 = NonZeroU32::new(10).unwrap();
 #[derive(Debug)]
 pub(super) struct Logins {
     /// Holds the authentication mode, which follows the cluster's.
-    voucher: ImpersonationAuth,
+    impersonation: ImpersonationAuth,
     /// Whether TLS clients must present a certificate that names a user, or log in.
     requests_certificates: bool,
     passwords: Passwords,
@@ -52,15 +52,15 @@ pub(super) struct Logins {
 impl Logins {
     pub(super) fn new(
         requests_certificates: bool,
-        voucher: ImpersonationAuth,
+        impersonation: ImpersonationAuth,
         provider: Option<Arc<Provider>>,
     ) -> Self {
-        let sessions = Sessions::new(&voucher);
+        let sessions = Sessions::new(&impersonation);
         Self {
             requests_certificates,
             sessions,
-            passwords: Passwords::new(voucher.clone()),
-            voucher,
+            passwords: Passwords::new(impersonation.clone()),
+            impersonation,
             provider,
             token_failures: Mutex::default(),
             provider_requests: Mutex::new(Rate::of(PROVIDER_REQUESTS_PER_SECOND)),
@@ -69,7 +69,7 @@ impl Logins {
 
     /// Returns whether authentication is enabled.
     pub(super) fn is_enabled(&self) -> bool {
-        self.voucher.demand() != Demand::Off
+        self.impersonation.demand() != Demand::Off
     }
 
     /// Records a refused token in the audit log, and returns the response.
@@ -197,7 +197,7 @@ async fn identify(
         return Ok(CallerIdentity { user: sender.user.clone(), ..anonymous });
     }
     let is_requested = app.logins.requests_certificates && sender.is_encrypted;
-    if app.logins.voucher.demand() == Demand::Required || is_requested {
+    if app.logins.impersonation.demand() == Demand::Required || is_requested {
         let detail = "this broker serves nobody who has not logged in: send a name and a password";
         return Err(refusal(detail));
     }

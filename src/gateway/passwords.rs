@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::throttle::REJECTION_DELAY;
 use ringmain_client::{Client, ErrorCode};
-use ringmain_wire::native::vouching::{CheckPasswordRequest, CheckPasswordResponse, Hidden};
+use ringmain_wire::native::impersonation::{CheckPasswordRequest, CheckPasswordResponse, Hidden};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 

@@ -42,7 +42,7 @@ impl Stand {
             tls: None,
             user_rules: None,
             provider: None,
-            voucher: node.voucher.clone(),
+            impersonation: node.impersonation.clone(),
         };
         let app = Arc::new(App::new(options, is_closing));
         let caller = app.callers.find(CallerIdentity {

@@ -7,7 +7,7 @@ use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use ringmain_access::tokens::{Identity, TokenError};
 use ringmain_wire::ids::TimestampMs;
-use ringmain_wire::native::vouching::Hidden;
+use ringmain_wire::native::impersonation::Hidden;
 use serde::Serialize;
 use serde_json::Value;
 use url::form_urlencoded::{Serializer, byte_serialize};

@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes, BytesMut};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api, Body, FrameHeader, HEADER_BYTES, PROTOCOL_VERSION};
+use ringmain_wire::native::impersonation::Hidden;
 use ringmain_wire::native::messages::{ErrorBody, HelloRequest, HelloResponse};
 use ringmain_wire::native::users::{LoginRequest, LoginResponse, OAUTHBEARER};
-use ringmain_wire::native::vouching::Hidden;
 
 use super::Purpose;
 use super::greeting::Introduction;
@@ -270,8 +270,8 @@ impl Connection {
                         self.push(frame::encode(Api::Login.number(), false, 0, HELLO_CORRELATION, &body, 0));
                         LoginStep::Token
                     }
-                    Introduction::Vouch(request) => {
-                        let api = Api::Vouch.number();
+                    Introduction::Impersonate(request) => {
+                        let api = Api::Impersonate.number();
                         self.push(frame::encode(api, false, 0, HELLO_CORRELATION, &request, 0));
                         LoginStep::Impersonated
                     }
@@ -377,7 +377,8 @@ impl LoggingIn {
         if header.error != 0 {
             return Err(response_error(header, body));
         }
-        let expected_api = if matches!(self.step, LoginStep::Impersonated) { Api::Vouch } else { Api::Login };
+        let expected_api =
+            if matches!(self.step, LoginStep::Impersonated) { Api::Impersonate } else { Api::Login };
         if header.api != expected_api.number() {
             return Err(ClientError::Protocol { violation: "an unexpected response during authentication" });
         }

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_wire::native::vouching::{Hidden, VouchRequest};
+use ringmain_wire::native::impersonation::{Hidden, ImpersonateRequest};
 
 use super::ClientCore;
 use super::connection::Connection;
@@ -31,7 +31,7 @@ enum AuthIdentity {
     /// A user that authenticates with a password or a token.
     User(Logins),
     /// A caller that the same node's gateway has authenticated.
-    Impersonated(VouchRequest),
+    Impersonated(ImpersonateRequest),
 }
 
 /// The authentication step that a connection sends after the hello.
@@ -42,7 +42,7 @@ pub(super) enum Introduction {
     /// A login with a token: only this message.
     Token(Hidden),
     /// Impersonation, which takes a single request.
-    Vouch(VouchRequest),
+    Impersonate(ImpersonateRequest),
 }
 
 impl Authenticator {
@@ -53,7 +53,7 @@ impl Authenticator {
                 Opening::Scram(login) => Introduction::Login(login),
                 Opening::Token(message) => Introduction::Token(Hidden(message.into_bytes())),
             }),
-            AuthIdentity::Impersonated(request) => Some(Introduction::Vouch(request.clone())),
+            AuthIdentity::Impersonated(request) => Some(Introduction::Impersonate(request.clone())),
         }
     }
 
@@ -89,7 +89,7 @@ impl ClientCore {
     }
 
     /// Makes new connections act on behalf of a caller that the gateway has already authenticated.
-    pub(crate) fn impersonate(&mut self, request: VouchRequest) {
+    pub(crate) fn impersonate(&mut self, request: ImpersonateRequest) {
         self.authenticator.is = AuthIdentity::Impersonated(request);
     }
 

@@ -2,9 +2,9 @@
 
 use ringmain_wire::ids::{PartitionIndex, TopicId};
 use ringmain_wire::native::frame::Api;
+use ringmain_wire::native::impersonation::{CheckPasswordRequest, CheckPasswordResponse};
 use ringmain_wire::native::messages::{ACKS_CHECK_ONLY, ProducePart, ProduceRequest, ProduceResponse};
 use ringmain_wire::native::users::{AlterUserRequest, UserDescription, UsersResponse};
-use ringmain_wire::native::vouching::{CheckPasswordRequest, CheckPasswordResponse};
 
 use super::Client;
 use crate::core::AdminRequest;

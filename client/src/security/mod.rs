@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ringmain_wire::native::errors::ErrorCode;
-use ringmain_wire::native::vouching::VouchRequest;
+use ringmain_wire::native::impersonation::ImpersonateRequest;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::sync::watch;
 
@@ -37,7 +37,7 @@ pub struct Security {
 /// The caller that a node's gateway impersonates.
 #[derive(Clone, Debug)]
 pub(crate) struct ImpersonationAuth {
-    pub(crate) request: VouchRequest,
+    pub(crate) request: ImpersonateRequest,
     /// Set to true when the node refuses or ceases to serve the caller.
     pub(crate) turned_away: watch::Sender<bool>,
 }
@@ -63,7 +63,7 @@ impl Security {
     /// serve that caller. May change with any release.
     #[doc(hidden)]
     #[must_use]
-    pub fn speaking_for(self, request: VouchRequest, turned_away: watch::Sender<bool>) -> Self {
+    pub fn speaking_for(self, request: ImpersonateRequest, turned_away: watch::Sender<bool>) -> Self {
         Self { impersonation: Some(ImpersonationAuth { request, turned_away }), ..self }
     }
 

@@ -6,7 +6,7 @@ use ringmain_client::Tls;
 use ringmain_commands::failure::Failure;
 use ringmain_commands::password;
 use ringmain_oidc::{ConsoleClient, Settings};
-use ringmain_wire::native::vouching::Hidden;
+use ringmain_wire::native::impersonation::Hidden;
 
 use super::checked;
 use super::logins::check_auth_enabled;

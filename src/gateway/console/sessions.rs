@@ -55,9 +55,9 @@ pub(crate) enum Proof {
 }
 
 impl Sessions {
-    pub(crate) fn new(voucher: &ImpersonationAuth) -> Self {
+    pub(crate) fn new(impersonation: &ImpersonationAuth) -> Self {
         let draw = |purpose: &str| {
-            let digest = voucher.digest(&[b"console", purpose.as_bytes()]);
+            let digest = impersonation.digest(&[b"console", purpose.as_bytes()]);
             *digest.as_ref().first_chunk::<32>().expect("a digest of 256 bits")
         };
         let number = u64::from_le_bytes(*draw("cookie").first_chunk().expect("it is longer"));

@@ -123,8 +123,10 @@ impl ShardHost {
         self.state.guard_peer_port(demand, effects);
         let logins = &mut self.access.login_manager.logins;
         let before = core::mem::replace(&mut logins.demand, demand);
-        if let Some(voucher) = logins.voucher.as_ref().filter(|_| self.state.identity.shard == ShardId(0)) {
-            voucher.set_auth_mode(demand);
+        if let Some(impersonation) =
+            logins.impersonation.as_ref().filter(|_| self.state.identity.shard == ShardId(0))
+        {
+            impersonation.set_auth_mode(demand);
         }
         if before == demand {
             return;

@@ -204,8 +204,8 @@ mod tests {
     use ringmain_shard::event::Ends;
     use ringmain_wire::native::errors::ErrorCode;
     use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+    use ringmain_wire::native::impersonation::{Hidden, ImpersonateRequest};
     use ringmain_wire::native::messages::{ErrorBody, HelloRequest, ListTopicsRequest};
-    use ringmain_wire::native::vouching::{Hidden, VouchRequest};
 
     use super::*;
     use crate::host::testing::{TestNode, request};
@@ -328,12 +328,12 @@ mod tests {
     #[test]
     fn gateway_needs_no_permit_and_is_served_on_a_full_node() {
         let mut node = node(1, 1);
-        let vouch = VouchRequest { secret: Hidden(SECRET.to_vec()), caller: None };
+        let impersonate = ImpersonateRequest { secret: Hidden(SECRET.to_vec()), caller: None };
         let early = greet(&mut node, 0, HERE, GATEWAY_NAME).unwrap();
-        ask(&mut node, early, Api::Vouch, &vouch).unwrap();
+        ask(&mut node, early, Api::Impersonate, &impersonate).unwrap();
         greet(&mut node, 0, HERE, "").unwrap();
         let late = greet(&mut node, 1, HERE, GATEWAY_NAME).unwrap();
-        ask(&mut node, late, Api::Vouch, &vouch).unwrap();
+        ask(&mut node, late, Api::Impersonate, &impersonate).unwrap();
         node.pass(OVER_LIMIT_GRACE);
         ask(&mut node, late, Api::ListTopics, &ListTopicsRequest { internal: false }).unwrap();
         assert!(!node.is_closed(late));

@@ -15,8 +15,8 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
+use ringmain_wire::native::impersonation::Hidden;
 use ringmain_wire::native::messages::Counter;
-use ringmain_wire::native::vouching::Hidden;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Connection, Phase, Protocol};
@@ -279,8 +279,8 @@ impl ShardHost {
 
     /// Closes the password-authenticated connections of a user whose password was changed or removed.
     pub(crate) fn disconnect_user(&mut self, name: &str, effects: &mut Effects<Mail>) {
-        if let Some(voucher) = &self.access.login_manager.logins.voucher {
-            voucher.note_password_change();
+        if let Some(impersonation) = &self.access.login_manager.logins.impersonation {
+            impersonation.note_password_change();
         }
         // Certificate authentication does not depend on the stored user record.
         let is_its = |connection: &Connection| {
@@ -515,5 +515,7 @@ pub fn credentials_digest(authorizer: Authorizer<'_>, name: &str) -> Option<Hidd
     let user = authorizer.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
     let keys = user.logins.values().map(|kept| kept.keys().0);
     let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();
-    Some(Hidden(authorizer.access.login_manager.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
+    Some(Hidden(
+        authorizer.access.login_manager.logins.impersonation.as_ref()?.digest(&texts).as_ref().to_vec(),
+    ))
 }

@@ -263,8 +263,8 @@ mod tests {
 
     /// Returns a client of a node that requires authentication and has one user.
     fn client() -> Client {
-        let (mut client, voucher) = (Client::new(1), ImpersonationAuth::new([9; 32]));
-        let logins = || Logins::new(Demand::Required, &[7; 32]).with_impersonation(voucher.clone());
+        let (mut client, impersonation) = (Client::new(1), ImpersonationAuth::new([9; 32]));
+        let logins = || Logins::new(Demand::Required, &[7; 32]).with_impersonation(impersonation.clone());
         client.node = TestNode::new(2, |host| host.with_logins(logins()));
         let mechanism = Mechanism::Sha512;
         let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();

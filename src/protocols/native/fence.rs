@@ -25,7 +25,7 @@ pub(super) fn fence_native(
         || from.is_local();
     match api {
         // A cluster without a majority must be diagnosable and recoverable. The last known users and ACLs decide who may do that.
-        Api::Hello | Api::Vouch | Api::CheckPassword => return false,
+        Api::Hello | Api::Impersonate | Api::CheckPassword => return false,
         Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::ClusterStatus | Api::Layout
             if may_diagnose =>
         {

@@ -6,6 +6,7 @@ mod fetch;
 mod groups;
 mod hello;
 mod hot;
+mod impersonation;
 mod layout;
 mod leaders;
 mod list_acls;
@@ -28,7 +29,6 @@ mod topics;
 mod transactions;
 mod trash;
 mod users;
-mod vouching;
 
 use bytes::Bytes;
 use ringmain_metadata::controller::Refusal;
@@ -104,12 +104,12 @@ fn handle_native_frame(
     }
     let is_unauthenticated = host.clients.is_unauthenticated(from);
     if is_unauthenticated
-        && api != Some(Api::Vouch)
+        && api != Some(Api::Impersonate)
         && reject_over_limit(&mut host.context(), now, from, frame)
     {
         return Flow::Next;
     }
-    if is_unauthenticated && !matches!(api, Some(Api::Hello | Api::Login | Api::Vouch)) {
+    if is_unauthenticated && !matches!(api, Some(Api::Hello | Api::Login | Api::Impersonate)) {
         host.access.log_missing_login(now.mono, from);
         let problem =
             "this broker serves nobody who has not logged in; give a user with --user and --password-file";

@@ -360,7 +360,7 @@ fn each_api_needs_its_permission_and_no_other() {
     let all =
         [about_topics(), about_groups(), about_queues(), about_transactions(), about_the_cluster()].concat();
     // Lists omit what the user may not see, hellos are open to everyone, and the node's gateway proves its own identity.
-    let of_gateway = [Api::Vouch, Api::CheckPassword];
+    let of_gateway = [Api::Impersonate, Api::CheckPassword];
     let of_nobody = [
         &[Api::TopicSizes, Api::HotPartitions, Api::Hello, Api::Login, Api::ListTopics, Api::ListGroups][..],
         &[Api::ListDeletedTopics, Api::AuthorizedOperations],

@@ -76,7 +76,7 @@ const FILES: &[&[Row]] = &[
     super::transactions::APIS,
     super::trash::APIS,
     super::users::APIS,
-    super::vouching::APIS,
+    super::impersonation::APIS,
 ];
 
 /// The rows, by the number of their API.

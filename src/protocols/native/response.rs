@@ -63,7 +63,7 @@ fn encode(host: &ShardHost, key: AnswerKey, header: NativeHeader, response: Resp
             without_hidden_offsets(authorizer, from, groups::native::encode_response(header, response))
         }
         Response::GroupFrame(frame) => without_hidden_offsets(authorizer, from, frame),
-        Response::Password(_, user) => super::vouching::encode_response(
+        Response::Password(_, user) => super::impersonation::encode_response(
             header,
             user.map(|user| credentials_digest(authorizer, &user).unwrap_or_default()),
         ),

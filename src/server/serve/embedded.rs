@@ -20,7 +20,7 @@ pub struct Beside {
     stop: UnboundedSender<StopRequest>,
     /// For a gateway without a port.
     #[doc(hidden)]
-    pub voucher: ringmain_access::gateway_auth::ImpersonationAuth,
+    pub impersonation: ringmain_access::gateway_auth::ImpersonationAuth,
     /// `None` once the thread has been joined.
     thread: Option<JoinHandle<Result<(), ServeError>>>,
 }
@@ -37,12 +37,12 @@ impl Beside {
     pub(super) fn start_setup(setup: Setup) -> Result<Self, ServeError> {
         let (stop, requests) = unbounded_channel();
         let (sender, listening) = mpsc::channel();
-        let voucher = logins::generate_gateway_auth()?;
-        let shared = voucher.clone();
+        let impersonation = logins::generate_gateway_auth()?;
+        let shared = impersonation.clone();
         let serve = move || {
             run(
                 &setup,
-                &voucher,
+                &impersonation,
                 || Ok(StopRequests::Channel(requests)),
                 |addresses, driver| {
                     // The receiver is waiting for this.
@@ -54,7 +54,7 @@ impl Beside {
         let thread = thread.map_err(ServeError::Runtime)?;
         match listening.recv() {
             Ok((addresses, driver)) => {
-                Ok(Self { addresses, driver, stop, voucher: shared, thread: Some(thread) })
+                Ok(Self { addresses, driver, stop, impersonation: shared, thread: Some(thread) })
             }
             Err(mpsc::RecvError) => match thread.join() {
                 Ok(Err(error)) => Err(error),

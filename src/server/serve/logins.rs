@@ -12,9 +12,9 @@ use tracing::warn;
 
 use super::{ServeError, Setup};
 
-/// Returns the authentication state of one shard, with its own secret. The holder of `voucher` may impersonate users.
-pub(super) fn shard_auth(demand: Demand, voucher: &ImpersonationAuth) -> Result<Logins, ServeError> {
-    Ok(Logins::new(demand, &random_bytes()?).with_impersonation(voucher.clone()))
+/// Returns the authentication state of one shard, with its own secret. The holder of `impersonation` may impersonate users.
+pub(super) fn shard_auth(demand: Demand, impersonation: &ImpersonationAuth) -> Result<Logins, ServeError> {
+    Ok(Logins::new(demand, &random_bytes()?).with_impersonation(impersonation.clone()))
 }
 
 /// Returns the rules that map client certificates to users, if clients are asked for certificates.

@@ -154,7 +154,7 @@ pub fn serve(options: &ServeOptions) -> Result<(), ServeError> {
 /// Runs a broker until a stop is requested. Calls `listening` with its addresses as soon as it listens.
 fn run(
     setup: &Setup,
-    voucher: &ImpersonationAuth,
+    impersonation: &ImpersonationAuth,
     stop: impl FnOnce() -> std::io::Result<StopRequests>,
     listening: impl FnOnce(Addresses, &DriverChoice),
 ) -> Result<(), ServeError> {
@@ -167,7 +167,7 @@ fn run(
         // Do this first, so that no signal is missed or kills the process partway through startup.
         let mut stop = stop().map_err(ServeError::Runtime)?;
         let mut node = tokio::select! {
-            started = start_on_thread(setup, voucher) => started?,
+            started = start_on_thread(setup, impersonation) => started?,
             // Recovery is abandoned where it is, as in a crash.
             _ = stop.next() => return Ok(()),
         };
@@ -204,7 +204,7 @@ struct Node {
     http_port: Option<Port>,
     http: Option<Gateway>,
     /// Authenticates the gateway to the shards.
-    voucher: ImpersonationAuth,
+    impersonation: ImpersonationAuth,
     /// Reserved disk space, where reserving it helps.
     reserves: Option<Reserves>,
     /// The disk size and free space reported to Kafka clients.
@@ -221,12 +221,12 @@ struct Node {
 }
 
 /// Starts a node on its own thread, so that a stop request is still received during a long recovery.
-async fn start_on_thread(setup: &Setup, voucher: &ImpersonationAuth) -> Result<Node, ServeError> {
+async fn start_on_thread(setup: &Setup, impersonation: &ImpersonationAuth) -> Result<Node, ServeError> {
     let (sender, started) = oneshot::channel();
-    let (setup, voucher) = (setup.clone(), voucher.clone());
+    let (setup, impersonation) = (setup.clone(), impersonation.clone());
     let starting = move || {
         // The receiver is gone if the process is about to exit.
-        drop(sender.send(start(&setup, voucher)));
+        drop(sender.send(start(&setup, impersonation)));
     };
     let thread = std::thread::Builder::new().name("ringmain-start".to_owned()).spawn(starting);
     let thread = thread.map_err(ServeError::Runtime)?;
@@ -239,7 +239,7 @@ async fn start_on_thread(setup: &Setup, voucher: &ImpersonationAuth) -> Result<N
     }
 }
 
-fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> {
+fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeError> {
     let Setup { options, groups: group_settings, .. } = setup;
     let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, options.node, wall_clock()));
     let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
@@ -383,7 +383,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             history: history.clone(),
             data_directory,
             encryption: encryption.clone(),
-            logins: logins::shard_auth(setup.logins, &voucher)?
+            logins: logins::shard_auth(setup.logins, &impersonation)?
                 .with_certificates(user_rules.clone())
                 .with_tokens(provider.as_ref().map(|provider| Arc::clone(provider.verifier())))
                 .with_bypass(setup.bypasses_auth)
@@ -415,7 +415,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         shards,
         http_port,
         http: None,
-        voucher,
+        impersonation,
         reserves,
         disk,
         tls,
@@ -459,7 +459,7 @@ impl Node {
                 ports: self.addresses.client_ports(),
                 tls: self.tls.clone(),
                 user_rules: logins::user_rules(setup, self.tls.as_deref()),
-                voucher: self.voucher.clone(),
+                impersonation: self.impersonation.clone(),
                 provider: self.provider.clone(),
             };
             let (gateway, address) = Gateway::start(port, options)

@@ -243,7 +243,7 @@ fn optional_auth_rejects_only_wrong_credentials_and_disabled_auth_ignores_them()
 
 #[test]
 fn internal_gateway_requests_are_refused_from_other_clients() {
-    use ringmain_wire::native::vouching::{CheckPasswordRequest, Hidden};
+    use ringmain_wire::native::impersonation::{CheckPasswordRequest, Hidden};
     let directory = directory();
     make_users(directory.path());
     let (node, _) = start(directory.path(), Demand::Optional);

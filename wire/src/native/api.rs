@@ -99,7 +99,7 @@ apis! {
     /// Lists ACLs.
     34 ListAcls "list_acls";
     /// Names the caller on whose behalf the node's own gateway sends requests.
-    35 Vouch "vouch";
+    35 Impersonate "vouch";
     /// Verifies a user's password.
     36 CheckPassword "check_password";
     /// Returns the disk usage of topics on a node.

@@ -47,7 +47,7 @@ impl Connection {
 
     /// Marks the connection as this node's gateway, acting for a client at `address` (with its user, session and roles, if any), or for the node
     /// itself if there is no address.
-    pub fn vouch(
+    pub fn impersonate(
         &mut self,
         address: Option<IpAddr>,
         user: Option<Arc<str>>,

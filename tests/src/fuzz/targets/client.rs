@@ -284,7 +284,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::Reassign
         | Api::Decommission
         | Api::Recover
-        | Api::Vouch
+        | Api::Impersonate
         | Api::CheckPassword
         | Api::TopicSizes
         | Api::HotPartitions

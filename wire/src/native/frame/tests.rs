@@ -8,9 +8,9 @@ use crate::ids::{
     LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
 };
 use crate::native::cluster::*;
+use crate::native::impersonation::*;
 use crate::native::leaders::*;
 use crate::native::messages::*;
-use crate::native::vouching::*;
 
 /// A predicate for whether bytes decode to a particular body.
 type IsReadFrom = dyn Fn(&[u8]) -> bool;
@@ -53,9 +53,9 @@ fn samples() -> Vec<Sample> {
             frame_bytes_max: FRAME_BYTES_MAX_DEFAULT,
             broker_version: "a version with more than eight bytes".into(),
         }),
-        sample(VouchRequest {
+        sample(ImpersonateRequest {
             secret: Hidden(vec![7; 32]),
-            caller: Some(VouchedCaller {
+            caller: Some(ImpersonatedCaller {
                 address: [1; 16],
                 user: Some("a user of some length".into()),
                 has_certificate: true,

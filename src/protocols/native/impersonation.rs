@@ -18,8 +18,8 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Frame};
-use ringmain_wire::native::vouching::{
-    CheckPasswordRequest, CheckPasswordResponse, Hidden, VouchRequest, VouchedCaller,
+use ringmain_wire::native::impersonation::{
+    CheckPasswordRequest, CheckPasswordResponse, Hidden, ImpersonateRequest, ImpersonatedCaller,
 };
 
 use super::NativeHeader;
@@ -31,7 +31,7 @@ use super::reply;
 use super::response::response_context;
 
 apis! {
-    Vouch => Nothing, ReadOnly, |host, call| native_impersonate(&mut host.context(), call.now.mono, call.from, call.frame);
+    Impersonate => Nothing, ReadOnly, |host, call| native_impersonate(&mut host.context(), call.now.mono, call.from, call.frame);
     CheckPassword => Nothing, ReadOnly, |host, call| native_check_password(&mut host.context(), call.now.mono, call.from, call.frame, call.effects);
 }
 
@@ -44,20 +44,20 @@ fn native_impersonate(
     from: &Requester,
     frame: &Frame<'_>,
 ) -> Flow {
-    let Some(VouchRequest { secret, caller }) = decode(context.clients, from, frame) else {
+    let Some(ImpersonateRequest { secret, caller }) = decode(context.clients, from, frame) else {
         return Flow::Next;
     };
     let stamp = context
         .access
         .login_manager
         .logins
-        .voucher
+        .impersonation
         .as_ref()
-        .and_then(|voucher| voucher.check_proof(&secret.0));
+        .and_then(|impersonation| impersonation.check_proof(&secret.0));
     let impersonated = if let Some(stamp) = stamp {
         match caller {
             None => Ok((None, None, None, None)),
-            Some(VouchedCaller { address, user, has_certificate }) => {
+            Some(ImpersonatedCaller { address, user, has_certificate }) => {
                 let user: Option<Arc<str>> = user.map(Arc::from);
                 // Certificate authentication does not depend on the stored user record.
                 let logged_in = user.clone().filter(|_| !has_certificate);
@@ -79,7 +79,7 @@ fn native_impersonate(
     match impersonated {
         Ok((address, user, session, roles)) => {
             let connection = context.clients.connections.entry(from.connection);
-            connection.and_modify(|connection| connection.vouch(address, user, session, roles));
+            connection.and_modify(|connection| connection.impersonate(address, user, session, roles));
             context.access.login_manager.seating.handle_gateway_verified(from.connection);
             reply(context.clients, from, frame, &())
         }
@@ -222,7 +222,7 @@ mod tests {
     }
 
     /// Opens a connection on behalf of a user.
-    fn vouch(
+    fn impersonate(
         node: &mut TestNode,
         secret: [u8; 32],
         caller: Option<Option<&str>>,
@@ -234,20 +234,22 @@ mod tests {
             .and_then(|user| credentials_digest(node.shard(0).authorizer(), user))
             .unwrap_or_default();
         let has_certificate = caller.flatten().is_some_and(|user| user.starts_with("CN="));
-        let caller = caller.map(|user| VouchedCaller {
+        let caller = caller.map(|user| ImpersonatedCaller {
             address: THERE,
             user: user.map(str::to_owned),
             has_certificate,
         });
-        let body =
-            VouchRequest { secret: Hidden(ImpersonationAuth::new(secret).proof(Some(&stamp.0))), caller };
-        ask(node, connection, Api::Vouch, &body).map(|()| connection)
+        let body = ImpersonateRequest {
+            secret: Hidden(ImpersonationAuth::new(secret).proof(Some(&stamp.0))),
+            caller,
+        };
+        ask(node, connection, Api::Impersonate, &body).map(|()| connection)
     }
 
     #[test]
     fn impersonated_client_is_served_with_that_user_and_address() {
         let mut node = node();
-        let connection = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();
+        let connection = impersonate(&mut node, SECRET, Some(Some("ann"))).unwrap();
         let client = node.shard(0).clients.connections[&connection].client().clone();
         assert_eq!(client.user.as_deref(), Some("ann"));
         assert_eq!(client.address(), Some("10.1.2.3".parse().unwrap()));
@@ -261,17 +263,17 @@ mod tests {
     #[test]
     fn only_the_gateway_may_impersonate_and_only_users_with_a_login() {
         let mut node = node();
-        assert_eq!(vouch(&mut node, [8; 32], None), Err(ErrorCode::Unsupported));
-        assert_eq!(vouch(&mut node, SECRET, Some(None)), Err(ErrorCode::InvalidRequest));
-        assert_eq!(vouch(&mut node, SECRET, Some(Some("bob"))), Err(ErrorCode::InvalidRequest));
+        assert_eq!(impersonate(&mut node, [8; 32], None), Err(ErrorCode::Unsupported));
+        assert_eq!(impersonate(&mut node, SECRET, Some(None)), Err(ErrorCode::InvalidRequest));
+        assert_eq!(impersonate(&mut node, SECRET, Some(Some("bob"))), Err(ErrorCode::InvalidRequest));
         let mut without_gateway = TestNode::new(1, |host| host);
-        assert_eq!(vouch(&mut without_gateway, [0; 32], None), Err(ErrorCode::Unsupported));
+        assert_eq!(impersonate(&mut without_gateway, [0; 32], None), Err(ErrorCode::Unsupported));
     }
 
     #[test]
     fn the_node_itself_sees_everything_and_changes_nothing_but_its_own_journal() {
         let mut node = node();
-        let of_node = vouch(&mut node, SECRET, None).unwrap();
+        let of_node = impersonate(&mut node, SECRET, None).unwrap();
         assert_eq!(ask(&mut node, of_node, Api::DescribeCluster, &()), Ok(()));
         let create =
             |name: &str| CreateTopicRequest { validate_only: true, ..CreateTopicRequest::new(name, 1) };
@@ -284,17 +286,19 @@ mod tests {
     #[test]
     fn deleted_user_is_disconnected_and_cannot_be_impersonated() {
         let mut node = node();
-        let (of_ann, of_node) =
-            (vouch(&mut node, SECRET, Some(Some("ann"))).unwrap(), vouch(&mut node, SECRET, None).unwrap());
+        let (of_ann, of_node) = (
+            impersonate(&mut node, SECRET, Some(Some("ann"))).unwrap(),
+            impersonate(&mut node, SECRET, None).unwrap(),
+        );
         set(&mut node, User::default());
         assert!(node.is_closed(of_ann) && !node.is_closed(of_node));
-        assert_eq!(vouch(&mut node, SECRET, Some(Some("ann"))), Err(ErrorCode::InvalidRequest));
+        assert_eq!(impersonate(&mut node, SECRET, Some(Some("ann"))), Err(ErrorCode::InvalidRequest));
     }
 
     #[test]
     fn certificate_user_needs_no_user_record() {
         let mut node = node();
-        let connection = vouch(&mut node, SECRET, Some(Some("CN=eve"))).unwrap();
+        let connection = impersonate(&mut node, SECRET, Some(Some("CN=eve"))).unwrap();
         assert_eq!(node.shard(0).clients.connections[&connection].client().user.as_deref(), Some("CN=eve"));
         let change =
             Record::SetUser { name: "CN=eve".to_owned(), user: User::default(), secret: Secret(vec![7; 32]) };
@@ -311,7 +315,7 @@ mod tests {
             password: Hidden(password.as_bytes().to_vec()),
             stamp: None,
         };
-        let of_node = vouch(&mut node, SECRET, None).unwrap();
+        let of_node = impersonate(&mut node, SECRET, None).unwrap();
         assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &check("pencil")), Ok(()));
         let wrong = Err(ErrorCode::InvalidRequest);
         for password in ["pen", "", "pen\0cil"] {
@@ -322,7 +326,7 @@ mod tests {
         let stamp = credentials_digest(node.shard(0).authorizer(), "ann");
         let known = CheckPasswordRequest { stamp, ..check("") };
         assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), Ok(()));
-        let of_ann = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();
+        let of_ann = impersonate(&mut node, SECRET, Some(Some("ann"))).unwrap();
         let refused = Err(ErrorCode::Unsupported);
         assert_eq!(ask(&mut node, of_ann, Api::CheckPassword, &check("pencil")), refused);
         let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"other".to_vec(), 4_096).unwrap();

@@ -8,14 +8,14 @@ use super::messages::bodies;
 
 bodies! {
     /// Sent after the hello to name the caller on whose behalf the connection acts from then on. The response has no body.
-    pub struct VouchRequest {
+    pub struct ImpersonateRequest {
         /// A secret known only to the gateway of the same node.
         pub secret: Hidden,
         /// The caller to impersonate; `None` for the node itself.
-        pub caller: Option<VouchedCaller>,
+        pub caller: Option<ImpersonatedCaller>,
     }
     /// A client of the gateway.
-    pub struct VouchedCaller {
+    pub struct ImpersonatedCaller {
         /// The caller's address, as an IPv6 address.
         pub address: [u8; 16],
         /// The authenticated user; `None` for an anonymous caller.
@@ -26,7 +26,7 @@ bodies! {
 
     /// Verifies the password that a caller gave for a user. A rejection gives no reason.
     pub struct CheckPasswordRequest {
-        /// As in [`VouchedCaller`].
+        /// As in [`ImpersonatedCaller`].
         pub address: [u8; 16],
         /// The user's name.
         pub user: String,
@@ -59,9 +59,9 @@ mod tests {
 
     #[test]
     fn nothing_that_is_hidden_is_shown() {
-        let vouch = VouchRequest { secret: Hidden(b"seesaw".to_vec()), caller: None };
+        let impersonate = ImpersonateRequest { secret: Hidden(b"seesaw".to_vec()), caller: None };
         let check = CheckPasswordRequest { password: Hidden(b"seesaw".to_vec()), ..Default::default() };
-        let shown = format!("{vouch:?} {check:?}");
+        let shown = format!("{impersonate:?} {check:?}");
         assert!(!shown.contains("seesaw") && !shown.contains("115"), "{shown}");
     }
 }
