@@ -144,8 +144,8 @@ fn replica_reappearing_after_corruption_in_a_recycled_log_is_not_taken_for_new()
         recovery.begin_log(true);
         recovery.handle_log_corruption(&rot(lost), CorruptedLog { log: LogId(0), ..PLACE });
         recovery.apply(place_at(3), &vote, Bytes::new(), 0);
-        let copy = &recovery.finish().partitions[&vote.partition];
-        assert!(copy.is_damaged(), "it may have voted, and held records: {copy:?}");
+        let replica = &recovery.finish().partitions[&vote.partition];
+        assert!(replica.is_damaged(), "it may have voted, and held records: {replica:?}");
     }
 }
 
@@ -397,11 +397,14 @@ fn replica_that_lost_its_first_batch_is_damaged_and_ends_there() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 5, (4, 6), false, 1);
     recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Carried, 0, 4, 2)])), PLACE);
-    let mut copy = recovery.finish().take(id(0), LeaderEpoch(1));
-    copy.replicate();
-    copy.lead(LeaderEpoch(2));
-    assert!(copy.is_damaged());
-    assert_eq!((copy.log_start(), copy.end(), copy.high_watermark()), (Offset(5), Offset(5), Offset(5)));
+    let mut replica = recovery.finish().take(id(0), LeaderEpoch(1));
+    replica.replicate();
+    replica.lead(LeaderEpoch(2));
+    assert!(replica.is_damaged());
+    assert_eq!(
+        (replica.log_start(), replica.end(), replica.high_watermark()),
+        (Offset(5), Offset(5), Offset(5))
+    );
 }
 
 #[test]

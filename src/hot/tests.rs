@@ -212,7 +212,8 @@ fn two_hot_partitions_are_found_and_persistent_queues_blame_disk_or_replicas() {
     let offered = [&[5_000, 5_000][..], &[1; 60]].concat();
     shard.run(4, &offered);
     assert_eq!(shard.hot(), [0, 1]);
-    for (unwritten, uncommitted, limit) in [(8 << 20, 8 << 20, Limit::Disk), (0, 8 << 20, Limit::Copies)] {
+    for (unwritten, uncommitted, limit) in [(8 << 20, 8 << 20, Limit::Disk), (0, 8 << 20, Limit::Replication)]
+    {
         let mut shard = Shard { ahead: [Backlog { unwritten, uncommitted }; 2], ..Shard::new() };
         shard.run(4, &[100]);
         assert_eq!(shard.watch.hot().map(|load| load.heat.unwrap().1).collect::<Vec<_>>(), [limit]);

@@ -51,7 +51,7 @@ pub enum Limit {
     /// Batches wait for the disk.
     Disk,
     /// Batches wait for followers.
-    Copies,
+    Replication,
     /// The processor of a shard that forwards the batches to their leader.
     Forwarding,
 }
@@ -72,7 +72,7 @@ impl Limit {
         match self {
             Self::Processor => "processor",
             Self::Disk => "disk",
-            Self::Copies => "copies",
+            Self::Replication => "copies",
             Self::Forwarding => "forwarding",
         }
     }
@@ -174,7 +174,7 @@ impl Watch {
         let (work, span) = (work_of(batch.bytes), &mut self.span);
         let above =
             |limit: Backlog| (ahead.unwritten > limit.unwritten, ahead.uncommitted > limit.uncommitted);
-        let (disk, copies) = above(BACKLOG);
+        let (disk, replicas) = above(BACKLOG);
         span.work += work;
         // Only a remote leader can tell whether it keeps up: much may be in flight merely because the latency is high.
         if !batch.is_sent_on {
@@ -182,7 +182,7 @@ impl Watch {
             span.ahead.unwritten += ahead.unwritten;
             span.ahead.uncommitted += ahead.uncommitted;
             span.behind_disk += if disk { work } else { 0 };
-            span.behind_replicas += if copies { work } else { 0 };
+            span.behind_replicas += if replicas { work } else { 0 };
         }
         let is_behind = above(UNCONGESTED_BACKLOG) != (false, false);
         span.behind_any += if is_behind { work } else { 0 };
@@ -208,10 +208,10 @@ impl Watch {
         let (work, busy) = (span.work as f64, span.busy.as_secs_f64() / seconds);
         let lacks_time = busy >= BUSY || (busy >= BUSY_IN_QUEUE && span.behind_any * 10 > span.work * 9);
         let waited_for =
-            if span.ahead.uncommitted > 2 * span.ahead.unwritten { Limit::Copies } else { Limit::Disk };
+            if span.ahead.uncommitted > 2 * span.ahead.unwritten { Limit::Replication } else { Limit::Disk };
         let limits = [
             (Limit::Disk, span.behind_disk * 2 > span.led),
-            (Limit::Copies, span.behind_replicas * 2 > span.led),
+            (Limit::Replication, span.behind_replicas * 2 > span.led),
             (Limit::Processor, lacks_time),
             (waited_for, span.lacked_capacity),
         ];

@@ -96,15 +96,15 @@ impl Topic {
     /// has replicas.
     #[doc(hidden)]
     pub fn in_sync_problem(&self) -> Option<String> {
-        let (needed, copies) = (self.min_insync_replicas(), u32::from(self.replication_factor));
+        let (needed, replicas) = (self.min_insync_replicas(), u32::from(self.replication_factor));
         let name = &self.name;
-        (needed > copies).then(|| {
+        (needed > replicas).then(|| {
             format!(
-                "topic {name:?} takes no records with acks=all: its min.insync.replicas is {needed}, and it has {copies} {}; lower it \
+                "topic {name:?} takes no records with acks=all: its min.insync.replicas is {needed}, and it has {replicas} {}; lower it \
                  with `ringmain topic alter {name} --set min.insync.replicas={}`",
-                agreeing(copies, "replica", "replicas"),
+                agreeing(replicas, "replica", "replicas"),
                 // Suggest a majority, which is required in any case.
-                copies / 2 + 1
+                replicas / 2 + 1
             )
         })
     }
@@ -114,10 +114,10 @@ impl Topic {
         self.settings.records.max_message_bytes
     }
 
-    /// See [`Catalog::copies`].
+    /// See [`Catalog::replicas`].
     #[doc(hidden)]
-    pub fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
-        self.places.copies(index)
+    pub fn replicas(&self, index: PartitionIndex) -> Vec<NodeId> {
+        self.places.replicas(index)
     }
 
     fn configure(&mut self, configs: &[ConfigEntry]) {
@@ -388,7 +388,7 @@ mod tests {
         catalog.apply(&create(1, "alone", 1));
         let nodes = [1, 2, 3].map(NodeId);
         let first = |topic: u8| PartitionId::new(TopicId([topic; 16]), PartitionIndex(0));
-        let found = |catalog: &Catalog, topic| nodes.map(|node| catalog.has_copy(node, first(topic)));
+        let found = |catalog: &Catalog, topic| nodes.map(|node| catalog.has_replica(node, first(topic)));
         assert_eq!(found(&catalog, 1), [true; 3]);
         let members = nodes.map(|node| ReplicaId { node, copy: 7 }).to_vec();
         catalog.apply(&Record::Members { cluster: [4; 16], founder: NodeId(2), members });
@@ -399,8 +399,8 @@ mod tests {
 
     #[test]
     fn added_partitions_have_their_replicas_on_the_current_disks() {
-        let members = |copies: [u64; 3]| {
-            let members = [1, 2, 3].map(NodeId).into_iter().zip(copies);
+        let members = |replicas: [u64; 3]| {
+            let members = [1, 2, 3].map(NodeId).into_iter().zip(replicas);
             let members = members.map(|(node, copy)| ReplicaId { node, copy }).collect();
             Record::Members { cluster: [4; 16], founder: NodeId(1), members }
         };
@@ -415,12 +415,16 @@ mod tests {
         // The disks were replaced one after the other.
         catalog.apply(&members([7, 8, 8]));
         catalog.apply(&Record::AddPartitions { id, partitions: 2 });
-        let copies = |index| {
-            let copies = catalog.first_voters(PartitionId::new(id, PartitionIndex(index))).0;
-            copies.iter().map(|copy| copy.copy).collect::<Vec<_>>()
+        let replicas = |index| {
+            let replicas = catalog.first_voters(PartitionId::new(id, PartitionIndex(index))).0;
+            replicas.iter().map(|copy| copy.copy).collect::<Vec<_>>()
         };
-        assert_eq!(copies(0), [7, 7, 7]);
-        assert_eq!(copies(1), [8, 8, 7], "no majority of the disks from before is left to elect its leader");
+        assert_eq!(replicas(0), [7, 7, 7]);
+        assert_eq!(
+            replicas(1),
+            [8, 8, 7],
+            "no majority of the disks from before is left to elect its leader"
+        );
     }
 
     #[test]

@@ -204,7 +204,8 @@ impl Purger {
         if space == DiskSpace::Enough || space == DiskSpace::NearlyFull && now < self.next_round {
             return Vec::new();
         }
-        let is_here = |(_, topic): &(_, &Topic)| topic.partition_ids().any(|id| catalog.has_copy(node, id));
+        let is_here =
+            |(_, topic): &(_, &Topic)| topic.partition_ids().any(|id| catalog.has_replica(node, id));
         let oldest: Vec<_> =
             catalog.trash().into_iter().filter(is_here).take(2_usize.saturating_pow(self.rounds)).collect();
         if !oldest.is_empty() {

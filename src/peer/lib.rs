@@ -44,7 +44,7 @@ use incoming::Incoming;
 pub use incoming::{Arrived, PeerFrame, Sender};
 pub use link::QUEUE_BYTES_MAX;
 use link::{DueAction, Link};
-pub use members::copy_of;
+pub use members::replica_id_of;
 use members::{MembershipState, PeerNode};
 use probes::{Outcome, Probes};
 use problems::{Party, Problems, ReportWhen};

@@ -18,7 +18,7 @@ use super::{LinkEvent, Links, Loss, PeerAddress, Proof, host_of};
 const PEERS_MAX: usize = 256;
 
 /// Returns the ID of the replicas on the data directory with this disk ID.
-pub const fn copy_of(disk: [u8; 16]) -> u64 {
+pub const fn replica_id_of(disk: [u8; 16]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = disk;
     u64::from_le_bytes([a, b, c, d, e, f, g, h])
 }
@@ -127,7 +127,7 @@ impl Links {
             if self
                 .nodes
                 .get(&node)
-                .is_some_and(|known| known.version == 0 || copy_of(known.process.disk) == disk)
+                .is_some_and(|known| known.version == 0 || replica_id_of(known.process.disk) == disk)
             {
                 self.remove_peer_node(node, effects);
             }
@@ -187,7 +187,7 @@ impl Links {
     /// Refuses a node that has left this cluster.
     pub(super) fn check_not_removed(&self, from: &Introduction) -> Result<(), Refusal> {
         let disk = self.roster.removed.as_ref().and_then(|removed| removed.get(&from.node));
-        if disk == Some(&copy_of(from.disk)) {
+        if disk == Some(&replica_id_of(from.disk)) {
             let message = format!("node {} has been decommissioned", from.node);
             return Err(Refusal { reason: Reason::Dismissed.number(), message });
         }

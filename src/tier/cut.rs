@@ -235,7 +235,7 @@ pub(crate) fn combine(
                 votes.count() * 2 > longest.voters.len()
             }
             // The partition is being created.
-            _ => catalog.copies(id).iter().all(|node| responded.contains(node)),
+            _ => catalog.replicas(id).iter().all(|node| responded.contains(node)),
         };
         match longest {
             _ if !has_majority => unknown.push(id),

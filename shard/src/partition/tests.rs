@@ -13,9 +13,9 @@ fn place(sequence: u64) -> LogPosition {
 }
 
 fn stamped(bytes: &Bytes, base_offset: Offset) -> Bytes {
-    let mut copy = bytes.to_vec();
-    ringmain_wire::batch::stamp(&mut copy, base_offset, LeaderEpoch(1));
-    copy.into()
+    let mut replica = bytes.to_vec();
+    ringmain_wire::batch::stamp(&mut replica, base_offset, LeaderEpoch(1));
+    replica.into()
 }
 
 /// Builds a partition with two-record batches from one producer, of which the first `durable` are visible.
@@ -254,38 +254,42 @@ fn only_durably_flushed_batches_are_evicted() {
 
 #[test]
 fn state_of_a_damaged_replica_ends_where_its_records_do() {
-    let mut copy = Partition::new_replica(PartitionId::METADATA);
-    copy.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
-    copy.mark_damaged();
-    copy.replayed_epoch_start(LeaderEpoch(2), Offset(5), Voters::default(), place(1));
-    let state = copy.state();
+    let mut replica = Partition::new_replica(PartitionId::METADATA);
+    replica.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
+    replica.mark_damaged();
+    replica.replayed_epoch_start(LeaderEpoch(2), Offset(5), Voters::default(), place(1));
+    let state = replica.state();
     assert_eq!(state.epochs, [(LeaderEpoch(1), Offset(0))]);
     assert_eq!(PartitionState::decode(&state.encode()), Ok(state));
 }
 
 #[test]
 fn damaged_replica_knows_its_batch_epochs_although_the_log_lost_their_starts() {
-    let mut copy = Partition::new_replica(PartitionId::METADATA);
+    let mut replica = Partition::new_replica(PartitionId::METADATA);
     let bytes = stamped(&batch(7, 0, 0, 2), Offset(0));
-    copy.replayed(&header(7, 0, 0, 2), LeaderEpoch(1), bytes, 100, place(1));
-    copy.mark_damaged();
-    copy.follow();
-    assert_eq!(copy.epochs().at(Offset(0)), Some(LeaderEpoch(1)), "it is put into the log again under that");
-    assert_eq!(copy.durable(), Position { epoch: LeaderEpoch(1), offset: Offset(2) });
+    replica.replayed(&header(7, 0, 0, 2), LeaderEpoch(1), bytes, 100, place(1));
+    replica.mark_damaged();
+    replica.follow();
+    assert_eq!(
+        replica.epochs().at(Offset(0)),
+        Some(LeaderEpoch(1)),
+        "it is put into the log again under that"
+    );
+    assert_eq!(replica.durable(), Position { epoch: LeaderEpoch(1), offset: Offset(2) });
 }
 
 #[test]
 fn rest_of_a_damaged_replica_is_followed_by_the_next_epoch() {
-    let mut copy = Partition::new_replica(PartitionId::METADATA);
-    copy.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
-    copy.mark_damaged();
+    let mut replica = Partition::new_replica(PartitionId::METADATA);
+    replica.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
+    replica.mark_damaged();
     let voters = Voters(vec![ReplicaId { node: NodeId(1), copy: 1 }]);
-    copy.replayed_epoch_start(LeaderEpoch(2), Offset(5), voters.clone(), place(1));
-    assert!(!copy.salvage().is_read_only && !copy.is_damaged());
-    copy.epoch_started(LeaderEpoch(3), voters.clone(), true, place(2));
+    replica.replayed_epoch_start(LeaderEpoch(2), Offset(5), voters.clone(), place(1));
+    assert!(!replica.salvage().is_read_only && !replica.is_damaged());
+    replica.epoch_started(LeaderEpoch(3), voters.clone(), true, place(2));
     let rows = [(LeaderEpoch(1), Offset(0)), (LeaderEpoch(3), Offset(0))];
-    assert_eq!(copy.epochs().rows(), rows);
-    assert_eq!(copy.voters_of(LeaderEpoch(3)), voters, "other copies never hear of the epoch before");
+    assert_eq!(replica.epochs().rows(), rows);
+    assert_eq!(replica.voters_of(LeaderEpoch(3)), voters, "other copies never hear of the epoch before");
 }
 
 #[test]
@@ -293,35 +297,42 @@ fn voters_are_kept_once_however_many_epochs_they_elect() {
     let voters = |nodes: &[u32]| {
         Voters(nodes.iter().map(|&node| ReplicaId { node: NodeId(node), copy: 1 }).collect::<Vec<_>>())
     };
-    let mut copy = Partition::new_replica(PartitionId::METADATA);
+    let mut replica = Partition::new_replica(PartitionId::METADATA);
     for epoch in 1..=500 {
-        copy.epoch_started(LeaderEpoch(epoch), voters(&[1, 2, 3]), false, place(1));
+        replica.epoch_started(LeaderEpoch(epoch), voters(&[1, 2, 3]), false, place(1));
     }
-    let state = copy.state();
+    let state = replica.state();
     assert_eq!(state.replication.as_ref().map(|replication| replication.voters.len()), Some(1));
-    assert!((state.encode().len()..10_000).contains(&copy.state_bytes_max()), "{}", copy.state_bytes_max());
-    copy.epoch_started(LeaderEpoch(501), voters(&[1, 2]), false, place(2));
-    assert_eq!((copy.voters(), copy.voters_of(LeaderEpoch(501))), (Some(&voters(&[1, 2])), voters(&[1, 2])));
-    copy.cut(Position { epoch: LeaderEpoch(500), offset: Offset(0) }, place(3));
+    assert!(
+        (state.encode().len()..10_000).contains(&replica.state_bytes_max()),
+        "{}",
+        replica.state_bytes_max()
+    );
+    replica.epoch_started(LeaderEpoch(501), voters(&[1, 2]), false, place(2));
     assert_eq!(
-        (copy.voters(), copy.voters_of(LeaderEpoch(500))),
+        (replica.voters(), replica.voters_of(LeaderEpoch(501))),
+        (Some(&voters(&[1, 2])), voters(&[1, 2]))
+    );
+    replica.cut(Position { epoch: LeaderEpoch(500), offset: Offset(0) }, place(3));
+    assert_eq!(
+        (replica.voters(), replica.voters_of(LeaderEpoch(500))),
         (Some(&voters(&[1, 2, 3])), Voters::default())
     );
 }
 
 #[test]
 fn replica_forgets_the_epochs_of_deleted_records() {
-    let mut copy = Partition::new_replica(PartitionId::METADATA);
+    let mut replica = Partition::new_replica(PartitionId::METADATA);
     for number in 0..4 {
-        let (epoch, base_offset) = (LeaderEpoch(number + 1), copy.end());
-        copy.replayed_epoch_start(epoch, base_offset, Voters::default(), place(1));
+        let (epoch, base_offset) = (LeaderEpoch(number + 1), replica.end());
+        replica.replayed_epoch_start(epoch, base_offset, Voters::default(), place(1));
         let bytes = stamped(&batch(7, 0, 2 * number, 2), base_offset);
-        copy.replayed(&header(7, 0, 2 * number, 2), epoch, bytes, 100, place(1));
+        replica.replayed(&header(7, 0, 2 * number, 2), epoch, bytes, 100, place(1));
     }
-    copy.move_log_start(Offset(5), place(2));
-    assert_eq!(copy.epochs().rows(), [(LeaderEpoch(3), Offset(4)), (LeaderEpoch(4), Offset(6))]);
-    assert_eq!(copy.shape().start, Position { epoch: LeaderEpoch(3), offset: Offset(5) });
-    assert_eq!(copy.shape().end_position(), Position { epoch: LeaderEpoch(4), offset: Offset(8) });
+    replica.move_log_start(Offset(5), place(2));
+    assert_eq!(replica.epochs().rows(), [(LeaderEpoch(3), Offset(4)), (LeaderEpoch(4), Offset(6))]);
+    assert_eq!(replica.shape().start, Position { epoch: LeaderEpoch(3), offset: Offset(5) });
+    assert_eq!(replica.shape().end_position(), Position { epoch: LeaderEpoch(4), offset: Offset(8) });
 }
 
 #[test]

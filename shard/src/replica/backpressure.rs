@@ -83,7 +83,7 @@ mod tests {
     use crate::replica::message::Entry;
     use crate::replica::position::Position;
     use crate::replica::replica_state::{FollowerState, LocalReplica};
-    use crate::replica::testing::{ID, copy_on, follower, store};
+    use crate::replica::testing::{ID, follower, replica_on, store};
     use crate::time::Mono;
 
     /// The size of a batch that never fits: more than the log holds.
@@ -107,7 +107,7 @@ mod tests {
         (node, epoch): (u32, i32),
         body: Body,
     ) -> Option<Body> {
-        let message = Message { partition: ID, epoch: LeaderEpoch(epoch), from: copy_on(node), body };
+        let message = Message { partition: ID, epoch: LeaderEpoch(epoch), from: replica_on(node), body };
         let peer = Peer { node: NodeId(node), shard: ShardId(0) };
         replicas.handle_message::<()>(Mono(1), peer, message, store, &mut Vec::new());
         replicas.poll_message(store).map(|(_, message)| message.body)
@@ -115,7 +115,7 @@ mod tests {
 
     /// Creates a replica on node 1 that has 9 records from node 2 and no capacity for the next.
     fn awaiting_capacity() -> (Store, Replicas) {
-        let mut replica = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
+        let mut replica = follower(Mono(1), &Voters([1, 2, 3].map(replica_on).to_vec()), 9);
         assert_eq!(replica.1.poll_message(&replica.0), None, "nothing is durable");
         replica.1.note_capacity(ID, Some(TOO_MANY_BYTES));
         replica
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn full_replica_responds_once_per_round() {
-        let mut replica = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
+        let mut replica = follower(Mono(1), &Voters([1, 2, 3].map(replica_on).to_vec()), 9);
         replica.1.note_capacity(ID, Some(TOO_MANY_BYTES));
         let Role::Follower(following) = &mut replica.1.local_replicas.get_mut(&ID).unwrap().role else {
             panic!("it follows")

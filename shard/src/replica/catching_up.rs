@@ -344,7 +344,7 @@ mod tests {
     use crate::replica::leading::LeaderState;
     use crate::replica::moves::VoterChangePolicy;
     use crate::replica::replica_state::LocalReplica;
-    use crate::replica::testing::{ID, copy_on, follower};
+    use crate::replica::testing::{ID, follower, replica_on};
 
     #[test]
     fn a_copy_that_begins_anew_does_so_whatever_was_being_read_for_it() {
@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn copies_of_what_others_lead_are_no_new_records() {
-        let (store, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), copy_on(2)]), 9);
+        let (store, mut replicas) = follower(Mono(1), &Voters(vec![replica_on(1), replica_on(2)]), 9);
         assert_eq!(store.counters().batches, 1, "it is appended");
         replicas.update_live_rate(Duration::from_secs(1), &store);
         assert_eq!(replicas.catching_up.live_rate, 0);
@@ -406,7 +406,7 @@ mod tests {
 
     #[test]
     fn a_higher_rate_ends_the_pause_of_the_lower_one() {
-        let (_, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), copy_on(2)]), 9);
+        let (_, mut replicas) = follower(Mono(1), &Voters(vec![replica_on(1), replica_on(2)]), 9);
         replicas.set_catch_up_rate(1);
         replicas.catching_up.handle_read_started(Mono(1), 1);
         for (rate, is_free) in [(1, false), (CATCH_UP_RATE_DEFAULT, true)] {
@@ -430,7 +430,7 @@ mod tests {
 
     #[test]
     fn a_replaced_disk_is_read_for_before_a_move_that_lacks_less() {
-        let [me, replaced, leaving, arriving] = [1, 2, 3, 4].map(copy_on);
+        let [me, replaced, leaving, arriving] = [1, 2, 3, 4].map(replica_on);
         let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![me, leaving]), 9);
         let replica = replicas.local_replicas.get_mut(&ID).unwrap();
         replica.wanted = Voters(vec![me, replaced, arriving]);

@@ -378,12 +378,12 @@ mod tests {
     use ringmain_wire::ids::{NodeId, Offset, ShardId, TimestampMs};
 
     use super::*;
-    use crate::replica::testing::{ID, copy_on, follower, store};
+    use crate::replica::testing::{ID, follower, replica_on, store};
     use crate::store::ProduceOutcome;
 
     #[test]
     fn replica_exposes_the_leaders_committed_records_as_far_as_it_has_them() {
-        let voters = Voters([1, 2, 3].map(copy_on).to_vec());
+        let voters = Voters([1, 2, 3].map(replica_on).to_vec());
         let (mut store, replicas) = follower(Mono(1), &voters, 3);
         let shown = [2, 1].map(|epoch| {
             replicas.handle_committed(ID, LeaderEpoch(epoch), Offset(9), &mut store);

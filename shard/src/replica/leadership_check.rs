@@ -127,7 +127,7 @@ mod tests {
     use crate::replica::follower::ANSWERED_WITHIN;
     use crate::replica::leading::LeaderState;
     use crate::replica::message::{Body, Message};
-    use crate::replica::testing::{ID, copy_on, follower};
+    use crate::replica::testing::{ID, follower, replica_on};
     use crate::time::Mono;
 
     const EPOCH: LeaderEpoch = LeaderEpoch(2);
@@ -137,13 +137,13 @@ mod tests {
 
     impl Leader {
         fn new() -> Self {
-            let voters = Voters([1, 2, 3].map(copy_on).to_vec());
+            let voters = Voters([1, 2, 3].map(replica_on).to_vec());
             let (mut store, mut replicas) = follower(Mono(1), &voters, 9);
             store.begin_epoch(ID, EPOCH, voters, true).unwrap();
             let end = store.partition(ID).unwrap().shape().end_position();
             let replica = replicas.local_replicas.get_mut(&ID).unwrap();
             replica.epoch = EPOCH;
-            replica.role = Role::Leader(LeaderState::new([2, 3].map(copy_on).into_iter(), end, Mono(1)));
+            replica.role = Role::Leader(LeaderState::new([2, 3].map(replica_on).into_iter(), end, Mono(1)));
             replicas.handle_peer_activity(Mono(1), Peer { node: NodeId(2), shard: ShardId(0) });
             let mut leader = Self(store, replicas);
             let round = leader.asks(Mono(1)).unwrap();
@@ -164,7 +164,7 @@ mod tests {
             let message = Message {
                 partition: ID,
                 epoch,
-                from: copy_on(2),
+                from: replica_on(2),
                 body: Body::Appended { round, answer: response },
             };
             let peer = Peer { node: NodeId(2), shard: ShardId(0) };

@@ -7,7 +7,7 @@ use super::*;
 use crate::replica::follower::*;
 use crate::replica::message::*;
 use crate::replica::replica_state::LocalReplica;
-use crate::replica::testing::{ID, copy_on, follower, store};
+use crate::replica::testing::{ID, follower, replica_on, store};
 
 #[test]
 fn reads_for_a_replica_on_a_slow_disk_do_not_outpace_its_writes() {
@@ -83,15 +83,15 @@ fn follower_missing_sent_data_gets_an_immediate_resend_and_an_early_probe() {
 
 #[test]
 fn known_lag_of_a_catching_up_replica_shrinks() {
-    let other = copy_on(2);
-    let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), other]), 9);
+    let other = replica_on(2);
+    let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![replica_on(1), other]), 9);
     // This replica has since become leader, and the other one has lost all its data.
     let newer = LeaderEpoch(2);
     let replica = replicas.local_replicas.get_mut(&ID).unwrap();
     replica.epoch = newer;
     replica.role = Role::Leader(LeaderState::new([other].into_iter(), Position::default(), Mono(1)));
     let reported = |replicas: &Replicas, store: &Store| {
-        let local_replicas = replicas.copies_of(store.partition(ID).unwrap());
+        let local_replicas = replicas.replica_statuses(store.partition(ID).unwrap());
         let replica = local_replicas.iter().find(|replica| replica.node == other.node).unwrap();
         (replica.lag, replica.lacks)
     };
@@ -105,7 +105,7 @@ fn known_lag_of_a_catching_up_replica_shrinks() {
 
 #[test]
 fn replica_removed_by_an_epoch_is_notified_only_after_that_is_committed() {
-    let (now, [me, other]) = (Mono(1), [1, 2].map(copy_on));
+    let (now, [me, other]) = (Mono(1), [1, 2].map(replica_on));
     let (mut store, mut replicas) = follower(now, &Voters(vec![me, other]), 9);
     let (before, epoch) = (store.partition(ID).unwrap().shape().end_position(), LeaderEpoch(2));
     store.begin_epoch(ID, epoch, Voters(vec![me]), true).unwrap();

@@ -189,12 +189,12 @@ mod tests {
 
     use super::*;
     use crate::replica::leading::LeaderState;
-    use crate::replica::testing::{ID, copy_on, follower};
+    use crate::replica::testing::{ID, follower, replica_on};
 
     #[test]
     fn a_leader_steps_down_when_most_of_its_voters_are_given_up() {
         let now = Mono(0) + Duration::from_secs(60);
-        let local_replicas = [1, 2, 3].map(copy_on);
+        let local_replicas = [1, 2, 3].map(replica_on);
         for (lost, leads_on) in [(&local_replicas[2..], true), (&local_replicas[1..], false)] {
             let (mut store, mut replicas) = follower(now, &Voters(local_replicas.to_vec()), 1);
             let leading = LeaderState::new(local_replicas[1..].iter().copied(), Position::default(), now);

@@ -115,7 +115,7 @@ impl Replicas {
         if replica.has_desired_voters(voters) || self.transfers.contains_key(&id) {
             return None;
         }
-        let view = LeaderView { replicas: self, copy: replica, leading, partition, voters: &voters.0 };
+        let view = LeaderView { replicas: self, replica, leading, partition, voters: &voters.0 };
         let is_wanted_node =
             |voter: &ReplicaId| replica.wanted.0.iter().any(|wanted| wanted.node == voter.node);
         if replica.mandate == VoterChangePolicy::SameNodes && !voters.0.iter().all(is_wanted_node) {
@@ -133,7 +133,7 @@ impl Replicas {
 /// The replicas of a partition as its leader sees them.
 struct LeaderView<'a> {
     replicas: &'a Replicas,
-    copy: &'a LocalReplica,
+    replica: &'a LocalReplica,
     leading: &'a LeaderState,
     partition: &'a Partition,
     voters: &'a [ReplicaId],
@@ -141,11 +141,11 @@ struct LeaderView<'a> {
 
 impl LeaderView<'_> {
     fn joining(&self) -> impl Iterator<Item = ReplicaId> {
-        self.copy.wanted.0.iter().copied().filter(|wanted| !self.voters.contains(wanted))
+        self.replica.wanted.0.iter().copied().filter(|wanted| !self.voters.contains(wanted))
     }
 
     fn unwanted(&self) -> impl Iterator<Item = ReplicaId> {
-        self.voters.iter().copied().filter(|voter| !self.copy.wanted.0.contains(voter))
+        self.voters.iter().copied().filter(|voter| !self.replica.wanted.0.contains(voter))
     }
 
     fn without(&self, gone: ReplicaId) -> MembershipChange {
@@ -155,10 +155,10 @@ impl LeaderView<'_> {
     /// Returns whether a replica is reachable and lacks nothing but what is in flight.
     fn is_whole(&self, id: ReplicaId) -> bool {
         let (now, end) = (self.replicas.checked_at, self.partition.end());
-        id == self.copy.me
+        id == self.replica.me
             || self.replicas.is_heard(id.node)
                 && self.leading.is_whole(id, now, end)
-                && !self.copy.knows_damaged(now, id)
+                && !self.replica.knows_damaged(now, id)
     }
 
     /// Returns whether a replica's lag is so small that waiting for it is unnoticeable.
@@ -171,8 +171,8 @@ impl LeaderView<'_> {
     fn add(&self) -> Option<MembershipChange> {
         let end = self.partition.end();
         let is_repair = |id: &ReplicaId| {
-            !matches!(self.copy.mandate, VoterChangePolicy::Learners(_))
-                && !self.copy.is_move_target(*id, self.voters)
+            !matches!(self.replica.mandate, VoterChangePolicy::Learners(_))
+                && !self.replica.is_move_target(*id, self.voters)
         };
         let is_ready = |id: &ReplicaId| {
             if !is_repair(id) {
@@ -193,8 +193,8 @@ impl LeaderView<'_> {
 
     /// Removes one unwanted voter, once all desired replicas are voters.
     fn remove(&self) -> Option<MembershipChange> {
-        let Voters(wanted) = &self.copy.wanted;
-        if !wanted.contains(&self.copy.me) {
+        let Voters(wanted) = &self.replica.wanted;
+        if !wanted.contains(&self.replica.me) {
             return wanted.iter().copied().find(|next| self.keeps_up(*next)).map(MembershipChange::Leader);
         }
         if let Some(gone) = self.unwanted().find(|voter| !self.replicas.is_heard(voter.node)) {
@@ -213,12 +213,12 @@ mod tests {
     use super::*;
 
     use crate::replica::position::Position;
-    use crate::replica::testing::{ID, copy_on, follower};
+    use crate::replica::testing::{ID, follower, replica_on};
 
     #[test]
     fn a_learner_that_keeps_up_becomes_a_voter_however_much_is_always_under_way() {
         let now = Mono(0) + Duration::from_secs(60);
-        let local_replicas = [1, 2, 3].map(copy_on);
+        let local_replicas = [1, 2, 3].map(replica_on);
         let [me, other, learner] = local_replicas;
         let (store, mut replicas) = follower(now, &Voters(vec![me, other]), 9_000);
 

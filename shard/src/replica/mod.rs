@@ -215,22 +215,22 @@ impl Replicas {
 
     /// Returns whether this node leads the partition and can serve it, which requires knowing what was committed before.
     pub fn leads(&self, id: PartitionId) -> bool {
-        matches!(self.local_replicas.get(&id).map(|copy| &copy.role), Some(Role::Leader(leading)) if leading.is_confirmed)
+        matches!(self.local_replicas.get(&id).map(|replica| &replica.role), Some(Role::Leader(leading)) if leading.is_confirmed)
     }
 
     /// Returns the newest known epoch of a partition.
     pub fn epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
-        self.local_replicas.get(&id).map(|copy| copy.epoch)
+        self.local_replicas.get(&id).map(|replica| replica.epoch)
     }
 
     /// Returns an offset that covers everything committed when this replica last heard from the leader, or `None` if that is not known yet.
     pub fn committed_by_leader(&self, id: PartitionId, store: &Store) -> Option<Offset> {
-        let (copy, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
-        match &copy.role {
+        let (replica, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
+        match &replica.role {
             Role::Leader(leading) => leading.is_confirmed.then(|| partition.high_watermark()),
             Role::Follower(following) => {
                 // A newly elected leader may not know the commit offset, but everything committed precedes its epoch.
-                let begun = partition.shape().start_of(copy.epoch)?;
+                let begun = partition.shape().start_of(replica.epoch)?;
                 following.committed.map(|committed| committed.max(begun))
             }
             Role::PreCandidate { .. } | Role::Candidate { .. } => None,
@@ -240,8 +240,9 @@ impl Replicas {
     /// Handles a notice from the leader of `epoch`, separate from its appends, that records below `offset` are committed.
     pub fn handle_committed(&self, id: PartitionId, epoch: LeaderEpoch, offset: Offset, store: &mut Store) {
         let is_sound = store.partition(id).is_some_and(|partition| !partition.is_damaged());
-        if let Some(copy) = self.local_replicas.get(&id).filter(|copy| is_sound && copy.epoch == epoch)
-            && let Role::Follower(following) = &copy.role
+        if let Some(replica) =
+            self.local_replicas.get(&id).filter(|replica| is_sound && replica.epoch == epoch)
+            && let Role::Follower(following) = &replica.role
         {
             store.commit(id, offset.min(following.proven.offset));
         }
@@ -298,8 +299,8 @@ impl Replicas {
 
     /// Handles a new connection to a peer. Messages in flight on a previous one may be lost.
     pub fn handle_connected(&mut self, peer: Peer) {
-        for (&id, copy) in &mut self.local_replicas {
-            if let Role::Leader(leading) = &mut copy.role
+        for (&id, replica) in &mut self.local_replicas {
+            if let Role::Leader(leading) = &mut replica.role
                 && leading.begin_anew(peer.node)
             {
                 self.due.insert(id);
@@ -313,7 +314,7 @@ impl Replicas {
         let orphans: Vec<PartitionId> = self
             .local_replicas
             .iter()
-            .filter(|(_, copy)| copy.leader() == Some(peer))
+            .filter(|(_, replica)| replica.leader() == Some(peer))
             .map(|(&id, _)| id)
             .collect();
         for id in orphans {
@@ -362,7 +363,7 @@ impl Replicas {
     /// Reacts to progress in the store, such as a higher durable position or submitted batches. Call this after every change to the store.
     pub fn handle_store(&mut self, now: Mono, store: &mut Store) {
         while let Some(id) = store.poll_advanced() {
-            match self.local_replicas.get(&id).map(|copy| &copy.role) {
+            match self.local_replicas.get(&id).map(|replica| &replica.role) {
                 Some(Role::Leader(_)) => self.commit(id, store),
                 Some(_) => {
                     self.acknowledge(id, false, store);
@@ -404,7 +405,8 @@ impl Replicas {
     /// Starts pre-votes for the replicas whose election timers have expired.
     fn handle_timers(&mut self, now: Mono, store: &mut Store) {
         // Nothing else can be decided without the metadata, so its election does not wait for others.
-        let metadata = self.local_replicas.get(&PartitionId::METADATA).and_then(|copy| copy.election_at);
+        let metadata =
+            self.local_replicas.get(&PartitionId::METADATA).and_then(|replica| replica.election_at);
         if metadata.is_some_and(|due| due <= now) {
             self.disarm(PartitionId::METADATA);
             self.start_pre_vote(now, PartitionId::METADATA, store);
@@ -505,18 +507,18 @@ impl Replicas {
 
     /// Returns the effective voters of a replica.
     fn voters(&self, id: PartitionId, store: &Store) -> Voters {
-        if let Some(heirs) = self.local_replicas.get(&id).and_then(|copy| copy.heirs.clone()) {
+        if let Some(heirs) = self.local_replicas.get(&id).and_then(|replica| replica.heirs.clone()) {
             return heirs;
         }
         let Voters(mut voters) = self.configured_voters(id, store);
         // Disks that were declared lost may be found and vote again.
         if !self.lost.is_empty()
-            && let Some(copy) = self.local_replicas.get(&id).filter(|copy| !copy.elected_since_loss)
+            && let Some(replica) = self.local_replicas.get(&id).filter(|replica| !replica.elected_since_loss)
         {
             voters.retain(|voter| !self.lost.contains(voter));
             if voters.is_empty() {
                 // This replica was not a voter yet, and is the only one left.
-                voters.push(copy.me);
+                voters.push(replica.me);
             }
         }
         Voters(voters)
@@ -525,7 +527,9 @@ impl Replicas {
     /// Returns the configured voters, including lost ones.
     fn configured_voters(&self, id: PartitionId, store: &Store) -> Voters {
         let named = store.partition(id).and_then(|partition| partition.voters().cloned());
-        named.or_else(|| self.local_replicas.get(&id).map(|copy| copy.initial.clone())).unwrap_or_default()
+        named
+            .or_else(|| self.local_replicas.get(&id).map(|replica| replica.initial.clone()))
+            .unwrap_or_default()
     }
 
     /// Returns this replica's rank among the successors of the leader `lost`.
@@ -546,7 +550,8 @@ impl Replicas {
     /// Steps down in every partition whose majority is unreachable. Another replica may lead, and requests must not wait here.
     fn check_leader_quorums(&mut self, now: Mono, store: &mut Store) {
         let nodes: SortedSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
-        let leading = self.local_replicas.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
+        let leading =
+            self.local_replicas.iter().filter(|(_, replica)| matches!(replica.role, Role::Leader(_)));
         let alone: Vec<PartitionId> = leading
             .map(|(&id, _)| id)
             .filter(|&id| {
@@ -563,8 +568,8 @@ impl Replicas {
 
     fn arm(&mut self, id: PartitionId, due: Mono) {
         self.disarm(id);
-        if let Some(copy) = self.local_replicas.get_mut(&id) {
-            copy.election_at = Some(due);
+        if let Some(replica) = self.local_replicas.get_mut(&id) {
+            replica.election_at = Some(due);
             self.timers.insert((due, id));
         }
     }
@@ -577,22 +582,26 @@ impl Replicas {
         self.random ^= self.random << 17;
         let more_ns = self.random % u64::try_from(ELECTION_RETRY_DELAY.as_nanos()).unwrap_or(1);
         // Back off, because votes may take longer than that to become durable on a slow disk.
-        let elections_started = |copy: &LocalReplica| {
-            copy.elections_started.saturating_sub(1).max(copy.pre_votes_started.saturating_sub(2)).min(5)
+        let elections_started = |replica: &LocalReplica| {
+            replica
+                .elections_started
+                .saturating_sub(1)
+                .max(replica.pre_votes_started.saturating_sub(2))
+                .min(5)
         };
         let elections_started = self.local_replicas.get(&id).map_or(0, elections_started);
         self.arm(id, now + ELECTION_RETRY_DELAY * (1 << elections_started) + Duration::from_nanos(more_ns));
     }
 
     fn disarm(&mut self, id: PartitionId) {
-        if let Some(due) = self.local_replicas.get_mut(&id).and_then(|copy| copy.election_at.take()) {
+        if let Some(due) = self.local_replicas.get_mut(&id).and_then(|replica| replica.election_at.take()) {
             self.timers.remove(&(due, id));
         }
     }
 
     fn note_change(&mut self, id: PartitionId, leader: Option<NodeId>) {
-        if let Some(copy) = self.local_replicas.get(&id) {
-            self.changes.push_back(LeaderChange { partition: id, epoch: copy.epoch, leader });
+        if let Some(replica) = self.local_replicas.get(&id) {
+            self.changes.push_back(LeaderChange { partition: id, epoch: replica.epoch, leader });
         }
     }
 }

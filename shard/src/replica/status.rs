@@ -96,7 +96,7 @@ impl ReportedProgress {
 
 impl Replicas {
     /// Returns the status of all replicas of a partition led here, including this one. Empty if it is not led here.
-    pub fn copies_of(&self, partition: &Partition) -> Vec<ReplicaSyncStatus> {
+    pub fn replica_statuses(&self, partition: &Partition) -> Vec<ReplicaSyncStatus> {
         let id = partition.id();
         let Some(replica) = self.local_replicas.get(&id) else { return Vec::new() };
         let Role::Leader(leading) = &replica.role else { return Vec::new() };

@@ -20,7 +20,7 @@ use super::position::Position;
 pub(super) const ID: PartitionId = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
 
 /// Returns the id of the test partition's replica on `node`.
-pub(super) const fn copy_on(node: u32) -> ReplicaId {
+pub(super) const fn replica_on(node: u32) -> ReplicaId {
     ReplicaId { node: NodeId(node), copy: 1 }
 }
 
@@ -28,7 +28,7 @@ pub(super) const fn copy_on(node: u32) -> ReplicaId {
 pub(super) fn follower(now: Mono, voters: &Voters, records: i64) -> (Store, Replicas) {
     let (mut store, mut replicas) = (store(1 << 20), Replicas::new(NodeId(1), 1));
     store.create_replica(ID);
-    replicas.add(now, &store, ID, copy_on(1), voters.clone());
+    replicas.add(now, &store, ID, replica_on(1), voters.clone());
     let epoch = LeaderEpoch(1);
     let batch = Bytes::copy_from_slice(&blank(Offset(0), Offset(records), epoch));
     let append = Append {
@@ -39,7 +39,7 @@ pub(super) fn follower(now: Mono, voters: &Voters, records: i64) -> (Store, Repl
         log_start: Offset(0),
         forgotten_upto: Offset(0),
     };
-    let message = Message { partition: ID, epoch, from: copy_on(2), body: Body::Append(append) };
+    let message = Message { partition: ID, epoch, from: replica_on(2), body: Body::Append(append) };
     let peer = Peer { node: NodeId(2), shard: ShardId(0) };
     replicas.handle_message::<()>(now, peer, message, &mut store, &mut Vec::new());
     (store, replicas)

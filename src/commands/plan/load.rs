@@ -124,11 +124,11 @@ impl LoadArguments {
 
     fn load(&self, measured: Option<&Measured>) -> Result<Load, Failure> {
         let nodes = self.nodes.or(measured.map(|found| found.nodes)).unwrap_or(3);
-        if let Some(copies) = self.replication_factor.filter(|&copies| copies > nodes) {
-            let words = format!("{copies} replicas do not fit on {}", counted(nodes, "node"));
+        if let Some(replicas) = self.replication_factor.filter(|&replicas| replicas > nodes) {
+            let words = format!("{replicas} replicas do not fit on {}", counted(nodes, "node"));
             return Err(Failure::usage(words).hint("raise --nodes, or lower --replication-factor"));
         }
-        let copies =
+        let replicas =
             self.replication_factor.map(f64::from).or(measured.and_then(|found| found.replication_factor));
         // Measured bytes are already compressed, at the measured ratio or else the one from the flag.
         let compression = measured.and_then(|found| found.compression).or(self.compression).unwrap_or(1.0);
@@ -138,7 +138,7 @@ impl LoadArguments {
             write: self.write.unwrap_or(written),
             compression: self.compression.unwrap_or(compression),
             retention_seconds: retention.unwrap_or(RETENTION_DEFAULT_SECONDS),
-            replication_factor: copies.unwrap_or(3.0).min(f64::from(nodes)),
+            replication_factor: replicas.unwrap_or(3.0).min(f64::from(nodes)),
             nodes,
             groups: self.groups.or(measured.and_then(|found| found.groups)).unwrap_or(1),
             partition_throughput: self.partition_throughput.unwrap_or(1e7),

@@ -339,7 +339,7 @@ mod tests {
             ),
             "{text}"
         );
-        let copy = |node, in_sync, lag| ReplicaStatus { node: NodeId(node), in_sync, lag };
+        let replica = |node, in_sync, lag| ReplicaStatus { node: NodeId(node), in_sync, lag };
         let partition = |index, leader, replicas| PartitionReplicas {
             index: PartitionIndex(index),
             leader,
@@ -349,8 +349,12 @@ mod tests {
         let replicas = TopicReplicas {
             id: topic.id,
             partitions: vec![
-                partition(0, NodeId(2), vec![copy(1, false, 30), copy(2, true, 0), copy(3, true, 2)]),
-                partition(1, NO_NODE, vec![copy(1, false, -1), copy(2, false, -1)]),
+                partition(
+                    0,
+                    NodeId(2),
+                    vec![replica(1, false, 30), replica(2, true, 0), replica(3, true, 2)],
+                ),
+                partition(1, NO_NODE, vec![replica(1, false, -1), replica(2, false, -1)]),
             ],
         };
         let text = render_text(&document.with_replicas(&replicas));

@@ -72,22 +72,27 @@ impl Catalog {
             pub fn voters(&self) -> impl Iterator<Item = ReplicaId>;
             /// Returns the nodes that have a replica of a partition: the preferred leader first, and the nodes it is moving away from last. Empty
             /// outside a cluster.
+            #[call(replicas)]
             pub fn copies(&self, id: PartitionId) -> Vec<NodeId>;
             /// Returns the nodes that should have a replica of a partition, which excludes those it is moving away from.
             pub fn target(&self, id: PartitionId) -> Vec<NodeId>;
             /// Returns the nodes that had a partition before its ongoing move, or its current nodes if it is not moving.
             pub fn settled(&self, id: PartitionId) -> Vec<NodeId>;
             /// Returns whether a node has a replica of an existing partition. A node that has never had a peer has all partitions.
+            #[call(has_replica)]
             pub fn has_copy(&self, node: NodeId, id: PartitionId) -> bool;
             /// Returns whether a partition's replicas elect its leader, which is the case if it has or ever had several.
             pub fn is_replicated(&self, id: PartitionId) -> bool;
             /// Returns a partition's initial voters, which apply until its log names others.
             pub fn first_voters(&self, id: PartitionId) -> Voters;
             /// Returns the id of a partition's replica on the node whose disk id is `disk`.
+            #[call(replica_on)]
             pub fn copy_on(&self, disk: ReplicaId, id: PartitionId) -> ReplicaId;
             /// Returns the replicas that should now be the voters of a partition.
+            #[call(wanted_replicas)]
             pub fn wanted_copies(&self, id: PartitionId) -> Vec<ReplicaId>;
             /// Returns all current replicas of a partition, including those it is moving away from.
+            #[call(present_replicas)]
             pub fn present_copies(&self, id: PartitionId) -> Vec<ReplicaId>;
             /// Returns which changes to the voters a partition's leader may make.
             pub fn mandate(&self, id: PartitionId) -> VoterChangePolicy;

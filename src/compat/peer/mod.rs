@@ -9,7 +9,7 @@ use delegate::delegate;
 use ref_cast::{RefCastCustom, ref_cast_custom};
 pub use ringmain_peer::{
     Applicant, Introduction, LinkEvent, Loss, Peer, PeerAddress, PeerStatus, Proof, QUEUE_BYTES_MAX, Sender,
-    Unsent, copy_of, host_of,
+    Unsent, host_of, replica_id_of as copy_of,
 };
 use ringmain_shard::effect::{DialToken, Effects};
 use ringmain_shard::event::{ConnectionId, DialError, Ends, Received};

@@ -10,9 +10,9 @@ use super::spread::{self, Avoided, NodeRack};
 use super::{LayoutChange, Move, Placed, Step, planning};
 use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT};
 
-/// Returns the current replica id of the node of `copy`.
-fn current(members: &[ReplicaId], copy: ReplicaId) -> ReplicaId {
-    members.iter().copied().find(|member| member.node == copy.node).unwrap_or(copy)
+/// Returns the current replica id of the node of `replica`.
+fn current(members: &[ReplicaId], replica: ReplicaId) -> ReplicaId {
+    members.iter().copied().find(|member| member.node == replica.node).unwrap_or(replica)
 }
 
 impl Catalog {
@@ -39,7 +39,7 @@ impl Catalog {
         } else if first == 0 {
             ReplicaLists::round(&self.members, width)
         } else {
-            topic.places.initial_placement(|copy| current(&self.members, copy))
+            topic.places.initial_placement(|replica| current(&self.members, replica))
         };
         self.layout.placed += u64::from(added);
         self.topics.entry(id).and_modify(|topic| topic.places.begin(first, rows));
@@ -158,7 +158,8 @@ impl Catalog {
             .get_mut(&id.topic)
             .filter(|topic| is_possible && id.index.get() < topic.partitions)?;
         topic.wants_replicas &= !has_chosen;
-        if topic.places.send(id.index, &nodes, self.layout.edition, |copy| current(&self.members, copy)) {
+        if topic.places.send(id.index, &nodes, self.layout.edition, |replica| current(&self.members, replica))
+        {
             self.layout.moving.insert(*id);
         } else {
             self.layout.moving.remove(id);
@@ -193,12 +194,12 @@ impl Catalog {
         let topics: SortedSet<TopicId> = affected.iter().map(|id| id.topic).collect();
         for id in topics {
             let Some(topic) = self.topics.get_mut(&id) else { continue };
-            let copies = |index| topic.places.settled(PartitionIndex(index)).len();
-            let (first, last) = (copies(0), copies(topic.partitions - 1));
+            let replicas = |index| topic.places.settled(PartitionIndex(index)).len();
+            let (first, last) = (replicas(0), replicas(topic.partitions - 1));
             // Partitions get their replicas in order, so checking the last one usually suffices.
             let lacks = |count: usize| count < usize::from(REPLICATION_FACTOR_DEFAULT);
             topic.wants_replicas =
-                topic.wants_replicas && (lacks(last) || (0..topic.partitions).map(copies).any(lacks));
+                topic.wants_replicas && (lacks(last) || (0..topic.partitions).map(replicas).any(lacks));
             topic.replication_factor = u16::try_from(first).unwrap_or(u16::MAX);
         }
     }

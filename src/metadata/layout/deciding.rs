@@ -56,7 +56,7 @@ impl MoveError {
 /// Checks that a partition can be moved to these nodes.
 pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), MoveError> {
     let topic = catalog.topic_of(id).ok_or(MoveError::Unknown)?;
-    let (copies, mut named) = (topic.copies(id.index), SortedSet::new());
+    let (replicas, mut named) = (topic.replicas(id.index), SortedSet::new());
     for &node in nodes {
         if !named.insert(node) {
             return Err(MoveError::Twice(node));
@@ -64,7 +64,7 @@ pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Resul
         if !catalog.is_member(node) {
             return Err(MoveError::NotMember(node));
         }
-        if catalog.layout.leaving.contains(&node) && !copies.contains(&node) {
+        if catalog.layout.leaving.contains(&node) && !replicas.contains(&node) {
             return Err(MoveError::Leaving(node));
         }
     }
@@ -136,7 +136,7 @@ pub(crate) fn decide(
             (leave(catalog, node, is_leaving)? || throttle.is_some()).then_some(requested)
         }
         LayoutChange::Forget(node) => {
-            let is_empty = || !catalog.partitions().any(|id| catalog.has_copy(node, id));
+            let is_empty = || !catalog.partitions().any(|id| catalog.has_replica(node, id));
             (catalog.layout.leaving.contains(&node) && is_empty()).then_some(requested)
         }
         LayoutChange::Move { moves, throttle, is_planned } => {

@@ -159,8 +159,8 @@ impl Catalog {
 
     /// Returns the nodes that have a replica of a partition: the preferred leader first, and the nodes it is moving away from last. Empty
     /// outside a cluster.
-    pub fn copies(&self, id: PartitionId) -> Vec<NodeId> {
-        self.topic_of(id).map(|topic| topic.copies(id.index)).unwrap_or_default()
+    pub fn replicas(&self, id: PartitionId) -> Vec<NodeId> {
+        self.topic_of(id).map(|topic| topic.replicas(id.index)).unwrap_or_default()
     }
 
     /// Returns the nodes that should have a replica of a partition, which excludes those it is moving away from.
@@ -174,9 +174,9 @@ impl Catalog {
     }
 
     /// Returns whether a node has a replica of an existing partition. A node that has never had a peer has all partitions.
-    pub fn has_copy(&self, node: NodeId, id: PartitionId) -> bool {
-        let copies = self.copies(id);
-        copies.is_empty() || copies.contains(&node)
+    pub fn has_replica(&self, node: NodeId, id: PartitionId) -> bool {
+        let replicas = self.replicas(id);
+        replicas.is_empty() || replicas.contains(&node)
     }
 
     /// Returns the move state of a partition, if it has ever moved.
@@ -196,12 +196,12 @@ impl Catalog {
     }
 
     /// Returns the id of a partition's replica on the node whose disk id is `disk`.
-    pub fn copy_on(&self, disk: ReplicaId, id: PartitionId) -> ReplicaId {
-        self.placed(id).map_or(disk, |placed| placed.copy_on(disk))
+    pub fn replica_on(&self, disk: ReplicaId, id: PartitionId) -> ReplicaId {
+        self.placed(id).map_or(disk, |placed| placed.replica_on(disk))
     }
 
     /// Returns the replicas that should now be the voters of a partition.
-    pub fn wanted_copies(&self, id: PartitionId) -> Vec<ReplicaId> {
+    pub fn wanted_replicas(&self, id: PartitionId) -> Vec<ReplicaId> {
         if id == PartitionId::METADATA {
             return self.voters().collect();
         }
@@ -209,12 +209,16 @@ impl Catalog {
     }
 
     /// Returns all current replicas of a partition, including those it is moving away from.
-    pub fn present_copies(&self, id: PartitionId) -> Vec<ReplicaId> {
-        self.replicas_on(self.copies(id), id)
+    pub fn present_replicas(&self, id: PartitionId) -> Vec<ReplicaId> {
+        self.replicas_on(self.replicas(id), id)
     }
 
     fn replicas_on(&self, nodes: Vec<NodeId>, id: PartitionId) -> Vec<ReplicaId> {
-        nodes.into_iter().filter_map(|node| self.disk_of(node)).map(|disk| self.copy_on(disk, id)).collect()
+        nodes
+            .into_iter()
+            .filter_map(|node| self.disk_of(node))
+            .map(|disk| self.replica_on(disk, id))
+            .collect()
     }
 
     /// Returns which changes to the voters a partition's leader may make.

@@ -19,7 +19,7 @@ pub struct Places {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReplicaLists {
     width: usize,
-    copies: Vec<ReplicaId>,
+    replicas: Vec<ReplicaId>,
 }
 
 /// A partition that has moved, or is moving.
@@ -66,7 +66,7 @@ impl ReplicaLists {
         let mut all = Self::default();
         for row in rows {
             all.width = row.len();
-            all.copies.extend(row);
+            all.replicas.extend(row);
         }
         all
     }
@@ -78,9 +78,9 @@ impl ReplicaLists {
     }
 
     fn row(&self, index: u32) -> &[ReplicaId] {
-        let Some(rows) = self.copies.len().checked_div(self.width) else { return &[] };
+        let Some(rows) = self.replicas.len().checked_div(self.width) else { return &[] };
         let begin = index as usize % rows * self.width;
-        &self.copies[begin..begin + self.width]
+        &self.replicas[begin..begin + self.width]
     }
 }
 
@@ -92,17 +92,17 @@ impl Places {
 
     /// Sets the initial placement of the partitions from index `first` on.
     pub(super) fn begin(&mut self, first: u32, rows: ReplicaLists) {
-        if !rows.copies.is_empty() && self.first.last().is_none_or(|(_, last)| *last != rows) {
+        if !rows.replicas.is_empty() && self.first.last().is_none_or(|(_, last)| *last != rows) {
             self.first.push((first, rows));
         }
     }
 
     /// Returns the initial placement of the first partitions, with their nodes' current disks.
     pub(super) fn initial_placement(&self, current: impl Fn(ReplicaId) -> ReplicaId) -> ReplicaLists {
-        let Some((_, ReplicaLists { width, copies })) = self.first.first() else {
+        let Some((_, ReplicaLists { width, replicas })) = self.first.first() else {
             return ReplicaLists::default();
         };
-        ReplicaLists { width: *width, copies: copies.iter().copied().map(current).collect() }
+        ReplicaLists { width: *width, replicas: replicas.iter().copied().map(current).collect() }
     }
 
     fn row(&self, index: PartitionIndex) -> &[ReplicaId] {
@@ -111,7 +111,7 @@ impl Places {
     }
 
     fn initial_nodes(&self, index: PartitionIndex) -> Vec<NodeId> {
-        self.row(index).iter().map(|copy| copy.node).collect()
+        self.row(index).iter().map(|replica| replica.node).collect()
     }
 
     pub(super) fn placed(&self, index: PartitionIndex) -> Option<&Placed> {
@@ -123,7 +123,7 @@ impl Places {
     }
 
     /// Returns a partition's target nodes, followed by the other nodes that have a replica.
-    pub(crate) fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
+    pub(crate) fn replicas(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.placed(index).map_or_else(|| self.initial_nodes(index), |placed| nodes_of(placed.assignments()))
     }
 
@@ -154,7 +154,7 @@ impl Places {
     ) -> bool {
         let first = self.row(index).to_vec();
         let placed = self.moved.entry(index).or_insert_with(|| Placed {
-            settled: first.iter().map(|copy| ReplicaAssignment { node: copy.node, since: 0 }).collect(),
+            settled: first.iter().map(|replica| ReplicaAssignment { node: replica.node, since: 0 }).collect(),
             moving: None,
             // A sole replica has started afresh with each new disk of its node.
             sole_replica: if let [sole_replica] = first[..] { Some(current(sole_replica)) } else { None },
@@ -192,7 +192,7 @@ impl Placed {
         self.target().iter().chain(others.filter(|slot| !self.target().contains(slot)))
     }
 
-    pub(super) fn copy_on(&self, disk: ReplicaId) -> ReplicaId {
+    pub(super) fn replica_on(&self, disk: ReplicaId) -> ReplicaId {
         let since = self.assignments().find(|slot| slot.node == disk.node).map_or(0, |slot| slot.since);
         ReplicaId { copy: disk.copy.wrapping_add(since), ..disk }
     }

@@ -13,18 +13,18 @@ const REPLICAS_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
 /// The number of replicas and leaderships per node, including planned ones.
 #[derive(Debug, Default)]
 struct Counts {
-    copies: SortedMap<NodeId, usize>,
+    replicas: SortedMap<NodeId, usize>,
     leaderships: SortedMap<NodeId, usize>,
 }
 
 impl Counts {
     fn add(&mut self, nodes: &[NodeId]) {
-        nodes.iter().for_each(|node| *self.copies.entry(*node).or_default() += 1);
+        nodes.iter().for_each(|node| *self.replicas.entry(*node).or_default() += 1);
         nodes.iter().take(1).for_each(|node| *self.leaderships.entry(*node).or_default() += 1);
     }
 
     fn remove(&mut self, nodes: &[NodeId]) {
-        nodes.iter().for_each(|node| *self.copies.entry(*node).or_default() -= 1);
+        nodes.iter().for_each(|node| *self.replicas.entry(*node).or_default() -= 1);
         nodes.iter().take(1).for_each(|node| *self.leaderships.entry(*node).or_default() -= 1);
     }
 }
@@ -98,7 +98,7 @@ fn choose(
     let count = |counts: &SortedMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
     while chosen.len() < wanted {
         let others = free.iter().copied().filter(|other| !chosen.contains(other));
-        let best = others.min_by_key(|&other| (sharing(other, &chosen), count(&counts.copies, other.0)))?;
+        let best = others.min_by_key(|&other| (sharing(other, &chosen), count(&counts.replicas, other.0)))?;
         let mut unchosen = staying.iter().filter(|other| !chosen.contains(other));
         if unchosen.any(|&other| sharing(other, &chosen) < sharing(best, &chosen)) {
             return None;

@@ -89,16 +89,16 @@ fn settle(catalog: &mut Catalog) {
 #[test]
 fn departing_replica_stays_until_the_move_ends_and_returns_as_a_new_replica() {
     let mut catalog = cluster(4);
-    let before = catalog.wanted_copies(FIRST);
+    let before = catalog.wanted_replicas(FIRST);
     assert_eq!(send(&mut catalog, Some(&[4, 1, 2])), Ok(true));
-    assert_eq!((catalog.copies(FIRST), catalog.settled(FIRST)), (nodes(&[4, 1, 2, 3]), nodes(&[1, 2, 3])));
+    assert_eq!((catalog.replicas(FIRST), catalog.settled(FIRST)), (nodes(&[4, 1, 2, 3]), nodes(&[1, 2, 3])));
     assert_eq!(send(&mut catalog, Some(&[4, 1, 2])), Ok(false), "asked twice");
     let done = step(&catalog, FIRST, 3);
     assert!(finish(&mut catalog, done));
-    assert_eq!(catalog.copies(FIRST), nodes(&[4, 1, 2]));
+    assert_eq!(catalog.replicas(FIRST), nodes(&[4, 1, 2]));
 
     send(&mut catalog, Some(&[1, 2, 3])).unwrap();
-    let after = catalog.wanted_copies(FIRST);
+    let after = catalog.wanted_replicas(FIRST);
     assert_eq!(after[..2], before[..2]);
     assert_ne!(after[2], before[2], "it has forgotten its votes");
     assert_eq!(catalog.first_voters(FIRST).0, before);
@@ -109,18 +109,18 @@ fn move_is_cancelled_immediately_if_no_leader_was_permitted_a_step() {
     let mut catalog = cluster(4);
     send(&mut catalog, Some(&[1, 2, 4])).unwrap();
     assert_eq!(send(&mut catalog, None), Ok(true));
-    assert_eq!((catalog.copies(FIRST), catalog.layout.moving.len()), (nodes(&[1, 2, 3]), 0));
+    assert_eq!((catalog.replicas(FIRST), catalog.layout.moving.len()), (nodes(&[1, 2, 3]), 0));
 
     send(&mut catalog, Some(&[1, 2, 4])).unwrap();
     let permitted = step(&catalog, FIRST, 5);
     assert!(permit(&mut catalog, permitted));
     send(&mut catalog, None).unwrap();
-    assert_eq!(catalog.copies(FIRST), nodes(&[1, 2, 3, 4]), "node 4 may vote");
+    assert_eq!(catalog.replicas(FIRST), nodes(&[1, 2, 3, 4]), "node 4 may vote");
     assert!(!finish(&mut catalog, Step { epoch: LeaderEpoch(6), ..permitted }), "that is of the move before");
     let deposed = step(&catalog, FIRST, 4);
     assert!(!finish(&mut catalog, deposed), "it does not know what the leader of epoch 5 has done");
     assert!(finish(&mut catalog, Step { epoch: LeaderEpoch(7), ..deposed }));
-    assert_eq!(catalog.copies(FIRST), nodes(&[1, 2, 3]));
+    assert_eq!(catalog.replicas(FIRST), nodes(&[1, 2, 3]));
 }
 
 #[test]

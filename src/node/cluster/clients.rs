@@ -155,7 +155,7 @@ impl ShardState {
 
     /// Returns a partition's leader and epoch for clients that connect to leaders; no leader if it is not known for certain.
     pub fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
-        self.known_leader_among(id, &self.catalog.copies(id))
+        self.known_leader_among(id, &self.catalog.replicas(id))
     }
 
     /// Like `known_leader`, for a partition whose replicas are already known.
@@ -181,7 +181,7 @@ impl ShardState {
         let is_news = |id| {
             // A replica that is being added or removed may not hear from its leader.
             id != PartitionId::METADATA
-                && (self.catalog.placed(id).is_some() || !self.catalog.copies(id).contains(&peer.node))
+                && (self.catalog.placed(id).is_some() || !self.catalog.replicas(id).contains(&peer.node))
         };
         let news: Vec<_> = led.iter().copied().filter(|&(id, _)| is_news(id)).collect();
         let Some(links) = &mut self.links else { return };

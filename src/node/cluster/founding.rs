@@ -65,7 +65,7 @@ impl Founding {
     }
 
     /// Returns a node's replica ID, as it last reported it.
-    pub(super) fn copy(&self, node: NodeId) -> Option<ReplicaId> {
+    pub(super) fn replica_id(&self, node: NodeId) -> Option<ReplicaId> {
         if node == self.me.node {
             return Some(self.me);
         }
@@ -116,22 +116,23 @@ impl Founding {
         if founder != Some(self.me.node) {
             return FoundingDecision::Wait;
         }
-        FoundingDecision::Found(self.nodes.iter().filter_map(|&node| self.copy(node)).collect())
+        FoundingDecision::Found(self.nodes.iter().filter_map(|&node| self.replica_id(node)).collect())
     }
 
     /// Returns the new member list if it differs from `known`: initially all nodes, later the same nodes with their current disks.
     fn members(&self, known: &[ReplicaId]) -> Option<Vec<ReplicaId>> {
-        let is_replaced = |member: &ReplicaId| self.copy(member.node).is_some_and(|copy| copy != *member);
+        let is_replaced =
+            |member: &ReplicaId| self.replica_id(member.node).is_some_and(|replica| replica != *member);
         if !known.is_empty() && !known.iter().any(is_replaced) {
             // This runs in every iteration of the controller's shard, so return early.
             return None;
         }
         let mut members: Vec<ReplicaId> = if known.is_empty() {
             // A founder that restarts before the members are written must hear from all of them again.
-            self.nodes.iter().map(|&node| self.copy(node)).collect::<Option<_>>()?
+            self.nodes.iter().map(|&node| self.replica_id(node)).collect::<Option<_>>()?
         } else {
             // A member that has not been heard from keeps its entry.
-            known.iter().map(|&member| self.copy(member.node).unwrap_or(member)).collect()
+            known.iter().map(|&member| self.replica_id(member.node).unwrap_or(member)).collect()
         };
         members.sort_unstable();
         (members != known).then_some(members)
@@ -162,7 +163,7 @@ impl ShardHost {
         {
             return Some(format!("no cluster is founded: {problem}"));
         }
-        let unheard = founding.nodes.iter().filter(|node| founding.copy(**node).is_none());
+        let unheard = founding.nodes.iter().filter(|node| founding.replica_id(**node).is_none());
         let unheard = list(unheard);
         let members = founding.heard.iter().filter(|(_, standing)| standing.cluster.is_some());
         let members = list(members.map(|(node, _)| node));

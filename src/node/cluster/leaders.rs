@@ -114,7 +114,7 @@ impl ShardHost {
 impl ShardState {
     /// Returns a partition's leader and leader epoch, if known.
     pub(crate) fn leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
-        self.leader_among(id, &self.catalog.copies(id))
+        self.leader_among(id, &self.catalog.replicas(id))
     }
 
     /// Like `leader`, for a partition whose replicas are already known.
@@ -133,7 +133,7 @@ impl ShardState {
                 }
             }
             replicas => {
-                let has_copy = replicas.contains(&self.identity.node);
+                let has_replica = replicas.contains(&self.identity.node);
                 let is_up = |node: NodeId| {
                     let peer = self.counterpart(node, id);
                     peer.is_some_and(|peer| {
@@ -141,8 +141,8 @@ impl ShardState {
                     })
                 };
                 match cluster.leaders.known.get(&id) {
-                    Some(&(epoch, leader)) if has_copy || leader.is_some_and(is_up) => (leader, epoch),
-                    _ if has_copy => (None, LeaderEpoch(-1)),
+                    Some(&(epoch, leader)) if has_replica || leader.is_some_and(is_up) => (leader, epoch),
+                    _ if has_replica => (None, LeaderEpoch(-1)),
                     // A node without a replica learns of a new leader later than the replicas do, so use one of those: it forwards.
                     _ => (replicas.iter().copied().find(|&node| is_up(node)), LeaderEpoch(-1)),
                 }

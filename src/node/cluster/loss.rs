@@ -80,7 +80,8 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         let Some((accepted, founding)) = cluster.accepts_loss.zip(cluster.founding.as_ref()) else { return };
         let (given, remedy) = (accepted.words(), accepted.remedy());
-        let is_replaced = |voter: &ReplicaId| founding.copy(voter.node).is_some_and(|copy| copy != *voter);
+        let is_replaced =
+            |voter: &ReplicaId| founding.replica_id(voter.node).is_some_and(|replica| replica != *voter);
         cluster.replicas.resign_without(
             cluster.now,
             PartitionId::METADATA,
@@ -139,7 +140,7 @@ impl ShardHost {
         let is_orphan = |id: PartitionId| {
             leaders.of(id).is_none()
                 && self.state.catalog.is_replicated(id)
-                && self.state.catalog.has_copy(here, id)
+                && self.state.catalog.has_replica(here, id)
         };
         let lacks_leader = self.state.catalog.partitions().any(is_orphan);
         if !lacks_leader && accepted == Acceptance::Command {
@@ -167,7 +168,7 @@ impl ShardState {
         let Some(founding) = founding else { return Vec::new() };
         let is_replaced = |member: &&ReplicaId| {
             member.node != self.identity.node
-                && founding.copy(member.node).is_some_and(|copy| copy != **member)
+                && founding.replica_id(member.node).is_some_and(|replica| replica != **member)
         };
         self.catalog.members().iter().filter(is_replaced).map(|member| member.node).collect()
     }
@@ -183,7 +184,7 @@ impl ShardState {
             let Some(topic) = self.catalog.topic_of(id).filter(|_| cluster.leaders.of(id).is_none()) else {
                 continue;
             };
-            let surviving_replicas = self.catalog.present_copies(id);
+            let surviving_replicas = self.catalog.present_replicas(id);
             cluster.replicas.resign_without(
                 cluster.now,
                 id,
@@ -244,7 +245,7 @@ impl ShardState {
         let own =
             self.store.partitions().filter_map(|partition| cluster.replicas.local_replica_id(partition.id()));
         let own: SortedSet<ReplicaId> = own.chain([me]).collect();
-        let lost = known.filter(|copy| !own.contains(copy)).collect();
+        let lost = known.filter(|replica| !own.contains(replica)).collect();
         cluster.replicas.remove_lost_voters(cluster.now, lost, &mut self.store);
     }
 }
@@ -263,13 +264,13 @@ mod tests {
     use crate::host::mail::Mail;
     use crate::host::testing::{TestNode, config};
 
-    fn copy(node: u32, copy: u64) -> ReplicaId {
+    fn replica_id(node: u32, copy: u64) -> ReplicaId {
         ReplicaId { node: NodeId(node), copy }
     }
 
     /// Returns the members as recorded in the cluster metadata.
     fn members() -> Vec<ReplicaId> {
-        vec![copy(1, 0), copy(2, 5), copy(3, 5)]
+        vec![replica_id(1, 0), replica_id(2, 5), replica_id(3, 5)]
     }
 
     fn founded() -> Record {
@@ -316,7 +317,7 @@ mod tests {
             }
         }
         node.pass(Duration::from_secs(10));
-        node.shard(0).catalog().members().contains(&copy(2, 7))
+        node.shard(0).catalog().members().contains(&replica_id(2, 7))
     }
 
     #[test]
@@ -338,7 +339,7 @@ mod tests {
         let members = |disk| Record::Members {
             cluster: [1; 16],
             founder: NodeId(1),
-            members: vec![copy(1, 0), copy(2, disk)],
+            members: vec![replica_id(1, 0), replica_id(2, disk)],
         };
         node.apply(&members(5));
         let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
@@ -367,7 +368,7 @@ mod tests {
             let known = replicas.epoch(id).unwrap();
             for (epoch, is_real) in [(LeaderEpoch(known.get() + 1), false), (known, true)] {
                 let body = Body::Voted { granted: true, is_real };
-                let message = Message { partition: id, epoch, from: copy(2, 7), body };
+                let message = Message { partition: id, epoch, from: replica_id(2, 7), body };
                 replicas.handle_message::<Mail>(now, peer, message, &mut host.state.store, &mut Vec::new());
             }
             node.pass(Duration::from_millis(100));
@@ -403,7 +404,7 @@ mod tests {
             "{outcomes}"
         );
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(this(), vec![peer(2)]));
-        let members = vec![copy(1, 0), copy(2, 5)];
+        let members = vec![replica_id(1, 0), replica_id(2, 5)];
         host.state.catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         let outcomes = problems(&host);
         assert!(outcomes.contains(" until node 2 can be reached again"), "{outcomes}");

@@ -78,7 +78,7 @@ impl ShardHost {
         if self.state.catalog.placed(id).is_some() {
             return self.set_up_moved_partition(id);
         }
-        let replicas = self.state.catalog.copies(id);
+        let replicas = self.state.catalog.replicas(id);
         let is_here = replicas.contains(&self.state.identity.node);
         let is_new = self.state.store.partition(id).is_none();
         if replicas.is_empty() || is_here && replicas.len() == 1 {
@@ -182,7 +182,7 @@ impl ShardState {
     pub(crate) fn remove_founder_partitions(&mut self, effects: &mut Effects<Mail>) {
         let ids = self.store.partitions().map(Partition::id);
         let ids = ids.filter(|&id| {
-            !self.catalog.has_copy(self.identity.node, id) && self.catalog.placed(id).is_none()
+            !self.catalog.has_replica(self.identity.node, id) && self.catalog.placed(id).is_none()
         });
         for id in ids.collect::<Vec<_>>() {
             self.store.remove(id, effects);
@@ -201,7 +201,7 @@ impl ShardState {
     /// Sets the desired replicas of one of this shard's partitions.
     pub(super) fn set_desired_replicas(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
-            let (wanted, mandate) = (Voters(self.catalog.wanted_copies(id)), self.catalog.mandate(id));
+            let (wanted, mandate) = (Voters(self.catalog.wanted_replicas(id)), self.catalog.mandate(id));
             cluster.replicas.set_desired_voters(cluster.now, id, wanted, mandate, &self.store);
         }
     }

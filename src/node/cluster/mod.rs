@@ -52,7 +52,7 @@ mod watermarks;
 
 use bytes::Bytes;
 use ringmain_metadata::placement;
-use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
+use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, encode, replica_id_of};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::replica::drain::{handle_drained, is_drained};
@@ -141,7 +141,7 @@ pub struct Cluster {
 impl Cluster {
     /// Creates the state for the shard described by `this`, among `peers`.
     pub(crate) fn new(this: &Introduction, peers: impl Iterator<Item = NodeId>, seed: u64) -> Self {
-        let me = ReplicaId { node: this.node, copy: copy_of(this.disk) };
+        let me = ReplicaId { node: this.node, copy: replica_id_of(this.disk) };
         // A node that was admitted knows its cluster from the start.
         let founding =
             (this.shard == ShardId(0)).then(|| Founding::new(me, peers).admitted(this.cluster.is_some()));
@@ -215,7 +215,7 @@ impl ShardHost {
             cluster.echoes.handle_response(from);
         }
         match frame.kind {
-            Kind::Copies => self.handle_replication_frame(now.mono, from, frame, effects),
+            Kind::Replication => self.handle_replication_frame(now.mono, from, frame, effects),
             Kind::Standing => self.state.handle_cluster_status(from, frame),
             Kind::Produce => self.handle_forwarded_produce(now, from, frame, effects),
             Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),

@@ -254,7 +254,7 @@ impl ShardHost {
             return;
         };
         // A replica that requests no bytes only wants the high watermark.
-        let is_from_replica = bytes_max == 0 && self.state.catalog.has_copy(from.node, partition);
+        let is_from_replica = bytes_max == 0 && self.state.catalog.has_replica(from.node, partition);
         let isolation = if is_from_replica { Isolation::Uncommitted } else { Isolation::Committed };
         let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
         let wait = Duration::from_millis(u64::from(wait_ms)).min(WAIT_MAX);
@@ -318,7 +318,9 @@ impl ShardState {
         self.cluster.is_some()
             && match self.store.partition(id) {
                 Some(replica) => !replica.is_led_here() && self.catalog.layout().moving().contains(&id),
-                None => !self.catalog.has_copy(self.identity.node, id) || self.catalog.placed(id).is_some(),
+                None => {
+                    !self.catalog.has_replica(self.identity.node, id) || self.catalog.placed(id).is_some()
+                }
             }
     }
 

@@ -68,12 +68,12 @@ impl ShardState {
         let mut replicas = vec![ReplicaSyncStatus { node, is_in_sync: true, lag: Some(0), lacks: Some(0) }];
         if partition.is_replicated() {
             let cluster = self.cluster.as_ref().filter(|cluster| cluster.replicas.leads(id))?;
-            replicas = cluster.replicas.copies_of(partition);
+            replicas = cluster.replicas.replica_statuses(partition);
         }
-        let status = |copy: ReplicaSyncStatus| ReplicaStatus {
-            node: copy.node,
-            in_sync: copy.is_in_sync,
-            lag: copy.lacks.map_or(-1, u64::cast_signed),
+        let status = |replica: ReplicaSyncStatus| ReplicaStatus {
+            node: replica.node,
+            in_sync: replica.is_in_sync,
+            lag: replica.lacks.map_or(-1, u64::cast_signed),
         };
         Some(PartitionReplicas {
             index: id.index,
@@ -127,6 +127,6 @@ impl ShardState {
         if id == PartitionId::METADATA {
             return self.catalog.members().iter().map(|member| member.node).collect();
         }
-        self.catalog.copies(id)
+        self.catalog.replicas(id)
     }
 }

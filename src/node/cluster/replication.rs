@@ -11,7 +11,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::peer::{Copies, LogPosition, ReplicationEntry, ReplicationMessage, ReplicationPart};
+use ringmain_wire::peer::{LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart};
 use tracing::warn;
 
 use crate::host::ShardHost;
@@ -41,7 +41,7 @@ impl ShardHost {
         frame: &PeerFrame<'_>,
         effects: &mut Effects<Mail>,
     ) {
-        let replicas = match frame::decode::<Copies>(frame.body) {
+        let replicas = match frame::decode::<Replication>(frame.body) {
             Ok(replicas) => replicas,
             Err(error) => {
                 return warn!(
@@ -121,7 +121,7 @@ impl ShardState {
                 let (parts, payload) =
                     take_frame(messages, links.room(peer).saturating_sub(RESERVED_QUEUE_BYTES));
                 if parts.is_empty()
-                    || links.send(peer, encode(Kind::Copies, &Copies { parts }, payload)).is_err()
+                    || links.send(peer, encode(Kind::Replication, &Replication { parts }, payload)).is_err()
                 {
                     break;
                 }

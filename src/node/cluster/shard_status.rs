@@ -38,7 +38,7 @@ pub(crate) fn local(host: &ShardHost) -> ShardStatus {
             return None;
         }
         let in_sync = replicas.zip(lacking.get(&id)).map(|(replicas, lacking)| {
-            let all = replicas.copies_of(partition).into_iter();
+            let all = replicas.replica_statuses(partition).into_iter();
             all.filter(|replica| replica.is_in_sync && !lacking.contains(&replica.node))
                 .map(|replica| replica.node)
                 .collect()

@@ -36,13 +36,13 @@ impl ShardState {
         };
         let led = self.store.partitions().filter(|partition| cluster.replicas.leads(partition.id()));
         let held = led.filter(|partition| is_compacted(partition.id())).map(|partition| {
-            let replicas = cluster.replicas.copies_of(partition);
+            let replicas = cluster.replicas.replica_statuses(partition);
             (partition.id(), min_replica_end(partition.end(), &replicas))
         });
         let held: Vec<(PartitionId, Offset)> = held.collect();
         let mut news: SortedMap<Peer, Vec<(PartitionId, Offset)>> = SortedMap::new();
         for &(id, offset) in &held {
-            let others = self.catalog.copies(id).into_iter();
+            let others = self.catalog.replicas(id).into_iter();
             for node in others.filter(|&node| node != self.identity.node) {
                 let peer = self.counterpart(node, id);
                 peer.into_iter().for_each(|peer| news.entry(peer).or_default().push((id, offset)));
@@ -71,7 +71,7 @@ impl ShardState {
 
 /// Returns the end offset of the replica that lags most, or zero while any replica's position is unknown.
 fn min_replica_end(end: Offset, replicas: &[ReplicaSyncStatus]) -> Offset {
-    let lags = replicas.iter().map(|copy| copy.lag);
+    let lags = replicas.iter().map(|replica| replica.lag);
     let most = lags.collect::<Option<Vec<u64>>>().and_then(|lags| lags.into_iter().max());
     most.map_or(Offset::ZERO, |most| Offset((end.get() - most.cast_signed()).max(0)))
 }
@@ -84,13 +84,13 @@ mod tests {
 
     #[test]
     fn one_copy_that_lacks_something_or_is_not_heard_of_holds_the_others_back() {
-        let copies = |lags: &[Option<u64>]| -> Vec<ReplicaSyncStatus> {
-            let copy =
+        let replicas = |lags: &[Option<u64>]| -> Vec<ReplicaSyncStatus> {
+            let replica =
                 |(node, &lag)| ReplicaSyncStatus { node: NodeId(node), is_in_sync: true, lag, lacks: lag };
-            (1..).zip(lags).map(copy).collect()
+            (1..).zip(lags).map(replica).collect()
         };
-        assert_eq!(min_replica_end(Offset(90), &copies(&[Some(0), Some(2), Some(40)])), Offset(50));
-        assert_eq!(min_replica_end(Offset(90), &copies(&[Some(0), None, Some(40)])), Offset::ZERO);
+        assert_eq!(min_replica_end(Offset(90), &replicas(&[Some(0), Some(2), Some(40)])), Offset(50));
+        assert_eq!(min_replica_end(Offset(90), &replicas(&[Some(0), None, Some(40)])), Offset::ZERO);
         assert_eq!(min_replica_end(Offset(90), &[]), Offset::ZERO);
     }
 }

@@ -60,9 +60,9 @@ impl ShardState {
     pub(crate) fn query_watermarks(&mut self, places: &[(PartitionId, Offset)]) {
         for &(partition, _) in places {
             let Some(cluster) = &self.cluster else { return };
-            let copy = self.store.partition(partition).filter(|copy| !copy.is_led_here());
-            let Some((copy, epoch)) = copy.zip(cluster.replicas.epoch(partition)) else { continue };
-            let offset = copy.high_watermark();
+            let replica = self.store.partition(partition).filter(|replica| !replica.is_led_here());
+            let Some((replica, epoch)) = replica.zip(cluster.replicas.epoch(partition)) else { continue };
+            let offset = replica.high_watermark();
             let question = WatermarkQuery { epoch, offset, requested_at: cluster.now };
             if cluster.watermarks.has_requested(partition, &question) {
                 continue;

@@ -207,7 +207,7 @@ impl ShardHost {
                 Ok(None) => {}
                 // Without a leader, the local replica's result is better than none.
                 Err(_) if is_of_time && !self.state.is_read_remotely(partition) => {}
-                Ok(Some(_)) if self.state.has_copy(requester, partition) => {
+                Ok(Some(_)) if self.state.has_replica(requester, partition) => {
                     return Some(Err(Reason::NotLeader));
                 }
                 Ok(Some(peer)) => {
@@ -422,9 +422,9 @@ pub(crate) fn handle_tier_time(
 
 impl ShardState {
     /// Whether the requester is another node with a replica. It knows the leader, or soon will, so its request is not forwarded again.
-    fn has_copy(&self, requester: RequestSender, partition: PartitionId) -> bool {
+    fn has_replica(&self, requester: RequestSender, partition: PartitionId) -> bool {
         let RequestSender::Peer(peer, _) = requester else { return false };
-        self.catalog.copies(partition).contains(&peer.node)
+        self.catalog.replicas(partition).contains(&peer.node)
     }
 
     /// Builds the result of a search by timestamp. A record that is not yet visible to the reader counts as not found.

@@ -235,7 +235,7 @@ impl ShardHost {
             return Err(self.state.unknown_topic_error());
         }
         let is_for_any_replica = task == PartitionTask::ListActiveProducers
-            && self.state.catalog.has_copy(self.state.identity.node, id);
+            && self.state.catalog.has_replica(self.state.identity.node, id);
         if !is_for_any_replica && self.state.remote_leader(id)?.is_some() {
             return Err(Reason::NotLeader);
         }

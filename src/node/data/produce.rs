@@ -244,8 +244,8 @@ impl ShardHost {
         batch: &[u8],
     ) {
         let number = self.requests.next_number();
-        let has_copy = self.state.catalog.copies(partition).contains(&peer.node);
-        let is_led_here = !has_copy || matches!(self.state.remote_leader(partition), Ok(None));
+        let has_replica = self.state.catalog.replicas(partition).contains(&peer.node);
+        let is_led_here = !has_replica || matches!(self.state.remote_leader(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
             throttle_peer(self, now.mono, peer, partition);
             self.trace_received(now.mono);

@@ -32,7 +32,7 @@ pub(super) fn kafka_alter_replica_log_dirs(
             .map(|topic| PartitionId::new(topic.id, PartitionIndex(index.cast_unsigned())));
         let is_here = |id| {
             context.state.catalog.topic_of(id).is_some()
-                && context.state.catalog.has_copy(context.state.identity.node, id)
+                && context.state.catalog.has_replica(context.state.identity.node, id)
         };
         if path != context.kafka.data_dir {
             KafkaError::LogDirNotFound

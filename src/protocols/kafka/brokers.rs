@@ -154,14 +154,14 @@ pub(super) fn controller_id(state: &ShardState, brokers: &Brokers) -> i32 {
 
 /// Returns the leader and replicas of a partition.
 pub(super) fn placement_of(state: &ShardState, topic: &Topic, id: PartitionId, brokers: &Brokers) -> Place {
-    let copies = topic.copies(id.index);
-    let (leader, epoch) = state.known_leader_among(id, &copies);
+    let replica_list = topic.replicas(id.index);
+    let (leader, epoch) = state.known_leader_among(id, &replica_list);
     // Tools consider a move complete once the new replicas are in sync.
     let settled = state.catalog.layout().moving().contains(&id).then(|| topic.places.settled(id.index));
     // Without a cluster, all partitions are on this node.
-    let nodes = copies.iter().copied().chain(copies.is_empty().then_some(state.identity.node));
+    let nodes = replica_list.iter().copied().chain(replica_list.is_empty().then_some(state.identity.node));
     let (mut replicas, mut live, mut offline) =
-        (Vec::with_capacity(copies.len().max(1)), Vec::new(), Vec::new());
+        (Vec::with_capacity(replica_list.len().max(1)), Vec::new(), Vec::new());
     for node in nodes {
         replicas.push(broker_id(node));
         if brokers.of(node).is_none() {

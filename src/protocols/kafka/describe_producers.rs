@@ -35,7 +35,7 @@ pub(super) fn kafka_describe_producers(
     }));
     // `kafka-transactions find-hanging --broker-id` queries all replicas on a node, including followers.
     refuse_led_elsewhere_unless(&host.state, &host.kafka, context.from, &mut topics, |id| {
-        host.state.catalog.has_copy(host.state.identity.node, id)
+        host.state.catalog.has_replica(host.state.identity.node, id)
     });
     let partitions =
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));

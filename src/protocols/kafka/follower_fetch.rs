@@ -24,7 +24,7 @@ pub(super) enum ServingReplica {
 pub(super) fn serves_rack(state: &ShardState, id: PartitionId, rack: &str) -> bool {
     let here = state.identity.node;
     state.rack_of(here) == Some(rack)
-        && state.catalog.has_copy(here, id)
+        && state.catalog.has_replica(here, id)
         && !state.catalog.layout().moving().contains(&id)
 }
 

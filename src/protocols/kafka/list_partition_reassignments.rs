@@ -43,9 +43,9 @@ pub(super) fn kafka_list_partition_reassignments(
         if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&(name, partition_index))) {
             continue;
         }
-        let copies = topic.copies(id.index);
+        let replicas = topic.replicas(id.index);
         let but = |nodes: &[NodeId]| {
-            copies.iter().filter(|node| !nodes.contains(node)).copied().map(broker_id).collect()
+            replicas.iter().filter(|node| !nodes.contains(node)).copied().map(broker_id).collect()
         };
         topics.entry(name).or_default().push(OngoingPartitionReassignment {
             partition_index,

@@ -75,7 +75,7 @@ pub(super) fn merge(
         let mut bytes = Vec::new();
         response.partitions += u64::from(topic.partitions);
         for id in topic.partition_ids() {
-            let mut replicas = topic.copies(id.index);
+            let mut replicas = topic.replicas(id.index);
             if replicas.is_empty() {
                 replicas.push(state.identity.node);
             }

@@ -308,7 +308,7 @@ fn description(authorizer: Authorizer<'_>, from: &Requester, topic: &Topic) -> T
 
 /// Fills in the actual leader, which operators want to see; clients only need a node that accepts their requests.
 fn with_leader(state: &ShardState, topic: &Topic, part: PartitionMetadata) -> PartitionMetadata {
-    match state.leader_among(PartitionId::new(topic.id, part.index), &topic.copies(part.index)) {
+    match state.leader_among(PartitionId::new(topic.id, part.index), &topic.replicas(part.index)) {
         (Some(leader), leader_epoch) => PartitionMetadata { leader, leader_epoch, ..part },
         (None, _) => PartitionMetadata { leader: NO_LEADER, leader_epoch: LeaderEpoch(-1), ..part },
     }
@@ -316,13 +316,13 @@ fn with_leader(state: &ShardState, topic: &Topic, part: PartitionMetadata) -> Pa
 
 fn partition_metadata(state: &ShardState, topic: &Topic) -> Vec<PartitionMetadata> {
     let partition = |id: PartitionId| {
-        let copies = topic.copies(id.index);
+        let replicas = topic.replicas(id.index);
         PartitionMetadata {
             index: id.index,
             leader: state.identity.node,
             shard: state.owner(id),
             // The epoch of this node's shard, which forwards requests for partitions that another node leads.
-            leader_epoch: match copies.as_slice() {
+            leader_epoch: match replicas.as_slice() {
                 [] => state.leader_epoch,
                 [only] if *only == state.identity.node && !topic.places.is_replicated(id.index) => {
                     state.leader_epoch
@@ -330,7 +330,7 @@ fn partition_metadata(state: &ShardState, topic: &Topic) -> Vec<PartitionMetadat
                 _ => LeaderEpoch(-1),
             },
             // With several replicas, the leader's is intact and the others are repaired from it.
-            damaged: copies.len() <= 1 && state.damaged.contains(&id),
+            damaged: replicas.len() <= 1 && state.damaged.contains(&id),
         }
     };
     topic.partition_ids().map(partition).collect()

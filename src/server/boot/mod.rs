@@ -337,7 +337,7 @@ fn distribute(
 ) -> Vec<Vec<Partition>> {
     let mut partitions: Vec<Vec<Partition>> = (0..shards).map(|_| Vec::new()).collect();
     let ids = catalog.partitions();
-    for id in ids.filter(|&id| catalog.has_copy(node, id)) {
+    for id in ids.filter(|&id| catalog.has_replica(node, id)) {
         let mut partition = recovered.take(id, created.get(&id).copied().unwrap_or_default());
         // A sole replica gains other replicas as it would while serving: after the epochs of its own runs.
         let began_alone = matches!(catalog.first_voters(id).0[..], [only] if only.node == node);

@@ -1,7 +1,7 @@
 //! Determines a starting node's role: single node, founder of a cluster, member, or about to join.
 
 use ringmain_node::host::{ShardHost, StartHistory};
-use ringmain_peer::{Links, PeerAddress, copy_of};
+use ringmain_peer::{Links, PeerAddress, replica_id_of};
 use ringmain_tls::Tls;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
@@ -173,7 +173,7 @@ impl Membership {
         }
         let others: Vec<NodeId> =
             catalog.members().iter().map(|member| member.node).filter(|other| *other != node).collect();
-        let knows_the_way = catalog.shows_the_way(ReplicaId { node, copy: copy_of(disk) });
+        let knows_the_way = catalog.shows_the_way(ReplicaId { node, copy: replica_id_of(disk) });
         let stored = boot::load_seeds(directory).map_err(failed)?;
         let seeds = match cluster {
             Some(cluster) if !cluster.join.is_empty() => cluster.join.clone(),

@@ -6,8 +6,8 @@ use ringmain_wire::native::queues::*;
 use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::queues::{ShareRequest, ShareResponse};
 use ringmain_wire::peer::{
-    AskTransaction, Copies, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, ProduceOn, ProducedOn,
-    ReadOn, RecordsOn, Refusal, Standing, TransactionAnswered, Welcome,
+    AskTransaction, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, ProduceOn, ProducedOn, ReadOn,
+    RecordsOn, Refusal, Replication, Standing, TransactionAnswered, Welcome,
 };
 
 use super::targets::{
@@ -47,7 +47,7 @@ pub const TARGETS: &[Target] = &[
     body::<Hello>("body-peer-hello"),
     body::<Welcome>("body-peer-welcome"),
     body::<Refusal>("body-peer-refusal"),
-    body::<Copies>("body-peer-copies"),
+    body::<Replication>("body-peer-copies"),
     body::<Standing>("body-peer-standing"),
     body::<ProduceOn>("body-peer-produce"),
     body::<ProducedOn>("body-peer-produced"),

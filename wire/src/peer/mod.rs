@@ -53,7 +53,7 @@ pub use self::inquiry::{
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
 pub use self::replication::{
-    Copies, Held, LogPosition, ReplicationEntry, ReplicationMessage, ReplicationPart,
+    Held, LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
 };
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
@@ -141,8 +141,8 @@ pub enum Kind {
     Refusal = KINDS_FROM + 2,
     /// A keepalive; its body is `()`.
     Alive = KINDS_FROM + 3,
-    /// Replication messages between replicas: [`Copies`].
-    Copies = KINDS_FROM + 4,
+    /// Replication messages between replicas: [`Replication`].
+    Replication = KINDS_FROM + 4,
     /// The sender's cluster membership state: [`Standing`].
     Standing = KINDS_FROM + 5,
     /// A batch for a partition that the receiver leads: [`ProduceOn`].
@@ -254,7 +254,7 @@ impl Kind {
         Self::Welcome,
         Self::Refusal,
         Self::Alive,
-        Self::Copies,
+        Self::Replication,
         Self::Standing,
         Self::Produce,
         Self::Produced,

@@ -5,9 +5,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 
-/// Body of [`Kind::Copies`](super::Kind::Copies).
+/// Body of [`Kind::Replication`](super::Kind::Copies).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct Copies {
+pub struct Replication {
     /// The messages, in the order in which they were sent.
     pub parts: Vec<ReplicationPart>,
 }

@@ -86,7 +86,7 @@ fn value_of(batch: &[u8]) -> u64 {
 impl Cluster {
     /// Creates a cluster with `founders` initial voters. The other replicas start as learners.
     fn new(seed: u64, founders: usize) -> Self {
-        let copies = (0..NODES).map(|node| ReplicaId { node: NodeId(node as u32), copy: 1 });
+        let replicas = (0..NODES).map(|node| ReplicaId { node: NodeId(node as u32), copy: 1 });
         let mut cluster = Self {
             members: Vec::new(),
             now: Now { mono: Mono(1), wall: TimestampMs(36_000_000) },
@@ -100,9 +100,9 @@ impl Cluster {
             not_deleted: Vec::new(),
             beaten: Mono(0),
             leaders_elected: 0,
-            initial: Voters(copies.clone().take(founders).collect()),
+            initial: Voters(replicas.clone().take(founders).collect()),
         };
-        for (node, copy) in copies.enumerate() {
+        for (node, copy) in replicas.enumerate() {
             let generation = Generation(1);
             cluster.members.push(Member {
                 copy,

@@ -250,11 +250,11 @@ fn replication_is_accepted_when_producers_are_refused() {
     node.store.create_replica(WAITS);
     let (header, batch) = batch_of(1_000);
     assert_eq!(node.store.append_as_follower(WAITS, &header, &batch), Ok(()));
-    let copies = (1..100).take_while(|&offset| {
+    let replicas = (1..100).take_while(|&offset| {
         let header = BatchHeader { base_offset: Offset(offset), ..header };
         node.store.append_as_follower(WAITS, &header, &batch).is_ok()
     });
-    assert!(copies.count() < 99, "there is an end to that too");
+    assert!(replicas.count() < 99, "there is an end to that too");
 }
 
 #[test]

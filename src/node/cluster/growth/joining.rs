@@ -6,7 +6,7 @@ use core::time::Duration;
 use ringmain_metadata::controller::{Command, Controller, Decision};
 use ringmain_metadata::layout::LayoutChange;
 use ringmain_metadata::layout::deciding::check_site;
-use ringmain_peer::{Applicant, Links, copy_of, ip_of};
+use ringmain_peer::{Applicant, Links, ip_of, replica_id_of};
 use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
@@ -76,7 +76,7 @@ impl ShardHost {
     /// On shard 0: responds to join requests, or passes them to the controller.
     pub(super) fn poll_join_requests(&mut self, now: Now, effects: &mut Effects<Mail>) {
         while let Some(applicant) = self.state.links.as_mut().and_then(|links| links.poll_applicant()) {
-            let (connection, disk) = (applicant.connection, copy_of(applicant.application.disk));
+            let (connection, disk) = (applicant.connection, replica_id_of(applicant.application.disk));
             // Nodes on other hosts would interpret a loopback address as their own.
             let is_loopback = ip_of(&self.state.growth.site.host).is_some_and(|host| host.is_loopback());
             if self.state.growth.site.host.is_empty() || is_loopback {
@@ -123,7 +123,7 @@ impl ShardHost {
                 self.founding_problem().unwrap_or_else(|| "the node that was asked is busy".to_owned());
             return Err((Reason::NotYet, words));
         }
-        let disk = copy_of(applicant.application.disk);
+        let disk = replica_id_of(applicant.application.disk);
         let members = self.state.catalog.members();
         if let Some(member) = members.iter().find(|member| member.copy == disk) {
             return Ok(JoinOutcome::Member(member.node));

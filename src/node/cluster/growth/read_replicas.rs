@@ -42,7 +42,7 @@ impl ShardState {
             .filter(|_| !self.catalog.layout().moving().contains(&id));
         let is_in_sync = move |node: &NodeId| lagging.is_some_and(|lagging| !lagging.contains(&(id, *node)));
         self.catalog
-            .copies(id)
+            .replicas(id)
             .into_iter()
             .filter(move |node| self.rack_of(*node) == Some(rack))
             .filter(is_in_sync)

@@ -188,7 +188,7 @@ impl ShardState {
         let voters = self.store.partition(PartitionId::METADATA).filter(|_| plans)?.voters()?;
         let is_needed = |node: NodeId| {
             voters.0.iter().any(|voter| voter.node == node)
-                || self.catalog.partitions().any(|id| self.catalog.has_copy(node, id))
+                || self.catalog.partitions().any(|id| self.catalog.has_replica(node, id))
         };
         self.catalog
             .layout()

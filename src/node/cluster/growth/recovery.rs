@@ -54,7 +54,7 @@ impl ShardState {
         let is_first = self.identity.shard == ShardId(0);
         let is_orphan = |&id: &PartitionId| {
             let (is_replicated, leader) = (self.catalog.is_replicated(id), self.known_leader(id).0);
-            if self.catalog.has_copy(self.identity.node, id) {
+            if self.catalog.has_replica(self.identity.node, id) {
                 self.owner(id) == self.identity.shard && is_replicated && leader.is_none()
             } else if is_replicated {
                 // The loss of a leader together with all its followers is never announced.
@@ -63,7 +63,7 @@ impl ShardState {
                 is_first
                     && self
                         .catalog
-                        .copies(id)
+                        .replicas(id)
                         .iter()
                         .any(|only| emptied.contains(only) || away.contains(only))
             }
@@ -73,7 +73,7 @@ impl ShardState {
             Some(Orphan {
                 topic: self.catalog.topic_of(id)?.name.clone(),
                 index: id.index,
-                nodes: self.catalog.copies(id),
+                nodes: self.catalog.replicas(id),
                 end: self.store.partition(id).map(Partition::end),
             })
         };
@@ -107,7 +107,7 @@ impl ShardState {
         };
         for &ReplicaId { node, .. } in members.iter().filter(is_replaced) {
             let is_lost =
-                |&id: &PartitionId| !self.catalog.is_replicated(id) && self.catalog.has_copy(node, id);
+                |&id: &PartitionId| !self.catalog.is_replicated(id) && self.catalog.has_replica(node, id);
             let lost: Vec<PartitionId> = self.catalog.partitions().filter(is_lost).collect();
             if !lost.is_empty() {
                 warn!(

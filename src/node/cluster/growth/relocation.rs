@@ -143,7 +143,7 @@ impl ShardState {
     /// Returns the ID of a partition's replica on this node, if the node is to have one.
     fn desired_local_replica(&self, id: PartitionId) -> Option<ReplicaId> {
         let disk = self.cluster.as_ref()?.me;
-        self.catalog.has_copy(disk.node, id).then(|| self.catalog.copy_on(disk, id))
+        self.catalog.has_replica(disk.node, id).then(|| self.catalog.replica_on(disk, id))
     }
 
     /// Whether the store has data of a partition that is not the desired replica.

@@ -80,7 +80,7 @@ impl ShardState {
     fn under_way(&self, planned: &[PartitionId]) -> Vec<String> {
         let layout = self.catalog.layout();
         let leaving = layout.leaving().iter().map(|&node| {
-            match self.catalog.partitions().filter(|&id| self.catalog.has_copy(node, id)).count() {
+            match self.catalog.partitions().filter(|&id| self.catalog.has_replica(node, id)).count() {
                 0 => format!("node {node} is being decommissioned, and gives up its part in the metadata"),
                 count => format!(
                     "node {node} is being decommissioned, and still has {}",

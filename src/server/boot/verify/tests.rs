@@ -378,8 +378,8 @@ fn the_epochs_of_a_cluster_do_not_make_lost_partitions_look_new() {
 fn replica_that_has_never_voted_knows_no_epoch() {
     let mut memory = sample_of_cluster(2);
     let booted = boot(&mut memory, BootOptions { shards: 2, ..OPTIONS }, &mut |_| ()).unwrap();
-    let copies = booted.partitions.iter().flatten().filter(|copy| copy.id() != PartitionId::METADATA);
-    let votes: Vec<_> = copies.map(|copy| (copy.is_replicated(), copy.vote())).collect();
+    let replicas = booted.partitions.iter().flatten().filter(|replica| replica.id() != PartitionId::METADATA);
+    let votes: Vec<_> = replicas.map(|replica| (replica.is_replicated(), replica.vote())).collect();
     assert_eq!(votes, [(true, Vote::default()); 2]);
 }
 

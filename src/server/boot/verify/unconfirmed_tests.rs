@@ -31,6 +31,6 @@ fn replica_of_an_unconfirmed_topic_keeps_its_records() {
     }
     let booted = boot(&mut memory, BootOptions { shards: 2, ..OPTIONS }, &mut |_| ()).unwrap();
     assert!(booted.catalog.by_id(TOPIC).is_none(), "the others may not know of it");
-    let copy = booted.partitions.iter().flatten().find(|copy| copy.id() == partition(0));
-    assert_eq!(copy.map(Partition::end), Some(Offset(1)), "they may, and count on this copy");
+    let replica = booted.partitions.iter().flatten().find(|replica| replica.id() == partition(0));
+    assert_eq!(replica.map(Partition::end), Some(Offset(1)), "they may, and count on this copy");
 }

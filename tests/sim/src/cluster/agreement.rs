@@ -155,8 +155,8 @@ impl Agreement {
             self.voters.watch(node, replica, met)?;
         }
         let is_watched = |partition: &&Partition| partition.is_replicated() && !partition.is_damaged();
-        let mut copies = store.partitions().filter(is_watched);
-        copies.try_for_each(|replica| self.watch_replica(node, replica, met))
+        let mut replicas = store.partitions().filter(is_watched);
+        replicas.try_for_each(|replica| self.watch_replica(node, replica, met))
     }
 
     fn watch_replica(&mut self, node: usize, replica: &Partition, met: &mut Vec<Met>) -> Step {

@@ -122,8 +122,8 @@ impl World {
         let is_known = matches!(client.core.topic(TOPIC), Ok(Some(_)));
         if !is_known && index == 0 && client.creation.is_none() {
             let entry = |key: &str, value: u64| ConfigEntry { key: key.to_owned(), value: value.to_string() };
-            let in_sync_min = Some(self.plan.in_sync_min).filter(|&copies| copies > 1);
-            let in_sync_min = in_sync_min.map(|copies| entry("min.insync.replicas", copies));
+            let in_sync_min = Some(self.plan.in_sync_min).filter(|&replicas| replicas > 1);
+            let in_sync_min = in_sync_min.map(|replicas| entry("min.insync.replicas", replicas));
             let request = CreateTopicRequest {
                 configs: self.retention_configs().into_iter().chain(in_sync_min).collect(),
                 ..CreateTopicRequest::new(TOPIC, self.plan.partitions)
@@ -267,7 +267,8 @@ impl World {
         let ids = judge::partitions(&self.nodes)?;
         let others = self.live_topic_partitions().filter(|_| !self.is_following());
         for (partition, id) in (0..).zip(ids).chain(others) {
-            let ends = judge::copies_of(&self.nodes, id).map(|(_, copy)| copy.high_watermark().get());
+            let ends =
+                judge::replica_statuses(&self.nodes, id).map(|(_, replica)| replica.high_watermark().get());
             let end = ends.max().unwrap_or_default();
             let next = self.history.next_of(reader, partition);
             if next.is_none_or(|next| next < end) {

@@ -80,7 +80,7 @@ impl World {
     pub(super) fn strand_pair(&mut self) {
         assert!(self.clients[OPERATOR].is_drained(), "the first load is acknowledged");
         let replicas: Vec<usize> =
-            judge::copies_of(&self.nodes, self.pair().1).map(|(node, _)| node).collect();
+            judge::replica_statuses(&self.nodes, self.pair().1).map(|(node, _)| node).collect();
         let first = self.random.below(2) as usize;
         self.plan.settle = SegmentFlushConfig::within(MEMORY_BYTES, SMALL_LOG_BYTES);
         self.strike(Fault::FullLog, replicas[first], replicas[1 - first], 3_600 * SECOND);
@@ -89,7 +89,8 @@ impl World {
 
     /// Checks that the restarted node has accepted the second load, although the first one still fills its log.
     pub(super) fn check_beside_pair(&mut self) {
-        let (node, replica) = judge::copies_of(&self.nodes, self.pair().1).next().expect("one replica runs");
+        let (node, replica) =
+            judge::replica_statuses(&self.nodes, self.pair().1).next().expect("one replica runs");
         let uncommitted = replica.tail().from(replica.high_watermark());
         let stranded_bytes: usize = uncommitted.map(|batch| batch.bytes.len()).sum();
         assert!(stranded_bytes as u64 > SMALL_LOG_BYTES, "{stranded_bytes} bytes do not fill the log");

@@ -67,7 +67,7 @@ impl Changes {
     pub(super) fn check_start_after_removal(&self, node: usize, catalog: &Catalog) -> Step {
         let known = catalog.layout().edition();
         for (&(of, id), &edition) in &self.removed {
-            if of == node && known <= edition && catalog.copies(id).contains(&id_of(node)) {
+            if of == node && known <= edition && catalog.replicas(id).contains(&id_of(node)) {
                 let what = format!(
                     "node {} has removed its copy of {id} at edition {edition}, and starts at {known}, by which it has one",
                     node + 1
@@ -138,9 +138,10 @@ impl World {
             2 => self.reassign(None),
             _ => {
                 let mut nodes: Vec<NodeId> = (0..growth.nodes).map(id_of).collect();
-                let copies = self.random.between(if growth.keeps_three { 3 } else { 1 }, growth.nodes as u64);
+                let replicas =
+                    self.random.between(if growth.keeps_three { 3 } else { 1 }, growth.nodes as u64);
                 let mut draw = |_| nodes.swap_remove(self.random.below(nodes.len() as u64) as usize);
-                let target = (0..copies).map(&mut draw).collect();
+                let target = (0..replicas).map(&mut draw).collect();
                 self.reassign(Some(target));
             }
         }
@@ -183,7 +184,7 @@ impl World {
         // Its records no longer count, and must not mask the progress of other replicas.
         self.copied.most = 0;
         let catalog = self.nodes[node].shards[shard].host.inner().catalog();
-        if catalog.is_replicated(id) && !catalog.has_copy(id_of(node), id) {
+        if catalog.is_replicated(id) && !catalog.has_replica(id_of(node), id) {
             self.changes.removed.insert((node, id), catalog.layout().edition());
         }
         if self.takes_aim() {
@@ -223,8 +224,9 @@ impl World {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != node);
         let mut members = others.filter(|(_, other)| !matches!(other.standing, Standing::Unborn));
         let has_enough = |other: &Node| {
-            let mut copies = other.shards.iter().flat_map(|shard| shard.host.inner().store().partitions());
-            !other.is_down() && copies.all(|copy| copy.voters().is_some_and(|voters| voters.0.len() >= NODES))
+            let mut replicas = other.shards.iter().flat_map(|shard| shard.host.inner().store().partitions());
+            !other.is_down()
+                && replicas.all(|replica| replica.voters().is_some_and(|voters| voters.0.len() >= NODES))
         };
         judge::partitions(&self.nodes).is_some() && members.all(|(_, other)| has_enough(other))
     }
@@ -264,15 +266,16 @@ impl World {
         for id in catalog.partitions().chain([PartitionId::METADATA]) {
             let members = || catalog.members().iter().map(|member| member.node).collect();
             let mut wanted: Vec<NodeId> =
-                if id == PartitionId::METADATA { members() } else { catalog.copies(id) };
+                if id == PartitionId::METADATA { members() } else { catalog.replicas(id) };
             wanted.sort_unstable();
-            let found: Vec<NodeId> = judge::copies_of(&self.nodes, id).map(|(node, _)| id_of(node)).collect();
+            let found: Vec<NodeId> =
+                judge::replica_statuses(&self.nodes, id).map(|(node, _)| id_of(node)).collect();
             let is_wanted = |Voters(voters): &Voters| {
-                let wanted = catalog.wanted_copies(id);
-                voters.len() == wanted.len() && wanted.iter().all(|copy| voters.contains(copy))
+                let wanted = catalog.wanted_replicas(id);
+                voters.len() == wanted.len() && wanted.iter().all(|replica| voters.contains(replica))
             };
-            let is_wrong =
-                judge::copies_of(&self.nodes, id).any(|(_, copy)| !copy.voters().is_none_or(is_wanted));
+            let is_wrong = judge::replica_statuses(&self.nodes, id)
+                .any(|(_, replica)| !replica.voters().is_none_or(is_wanted));
             if found != wanted || is_wrong {
                 return Some(format!(
                     "{id} is to be on {wanted:?}, and is on {found:?}; {}",
@@ -290,14 +293,14 @@ impl World {
             .iter()
             .zip(1..)
             .flat_map(|(node, number)| node.shards.iter().map(move |shard| (shard, number)));
-        let copies = shards.flat_map(|(shard, number)| {
+        let replicas = shards.flat_map(|(shard, number)| {
             let edition = shard.host.inner().catalog().layout().edition();
-            shard.host.inner().store().partitions().map(move |copy| {
-                let voters: Vec<u32> = copy.voters().iter().flat_map(|all| &all.0).map(|voter| voter.node.get()).collect();
-                let (id, end, epoch, leads) = (copy.id(), copy.end(), copy.vote().epoch, copy.is_leading());
+            shard.host.inner().store().partitions().map(move |replica| {
+                let voters: Vec<u32> = replica.voters().iter().flat_map(|all| &all.0).map(|voter| voter.node.get()).collect();
+                let (id, end, epoch, leads) = (replica.id(), replica.end(), replica.vote().epoch, replica.is_leading());
                 format!("\n  node {number} at edition {edition}: {id} ends at {end} in {epoch}, voters {voters:?}, leads: {leads}")
             })
         });
-        copies.collect()
+        replicas.collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use ringmain_client::core::ConnectionId;
-use ringmain_peer::copy_of;
+use ringmain_peer::replica_id_of;
 use ringmain_server::boot::{Booted, name_disk, owner};
 use ringmain_shard::effect::DialToken;
 use ringmain_wal::state::ReplicaId;
@@ -70,7 +70,8 @@ impl World {
 
     /// Returns whether the node went down before it learned the other nodes' addresses.
     pub(super) fn must_request_join_again(&mut self, node: usize, booted: &Booted) -> bool {
-        let disk = ReplicaId { node: booted.superblock.node_id, copy: copy_of(booted.superblock.disk_id) };
+        let disk =
+            ReplicaId { node: booted.superblock.node_id, copy: replica_id_of(booted.superblock.disk_id) };
         let asks =
             !booted.catalog.shows_the_way(disk) && matches!(self.nodes[node].standing, Standing::Joiner);
         if asks {

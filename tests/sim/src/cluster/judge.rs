@@ -19,16 +19,16 @@ use crate::stored;
 pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
     let Some(all) = partitions_of_all(nodes) else { return Err(stuck("there is no topic".to_owned())) };
     for id in all {
-        let copies: Vec<(usize, &Partition)> = copies_of(nodes, id).collect();
-        compare_epochs(id, &copies)?;
+        let replicas: Vec<(usize, &Partition)> = replica_statuses(nodes, id).collect();
+        compare_epochs(id, &replicas)?;
         if compacted.contains(&id.topic) {
             continue;
         }
-        let start = copies.iter().map(|(_, copy)| copy.log_start()).max().unwrap_or_default();
+        let start = replicas.iter().map(|(_, replica)| replica.log_start()).max().unwrap_or_default();
         let mut first: Option<(usize, BTreeMap<Offset, Bytes>)> = None;
-        for (node, copy) in copies {
+        for (node, replica) in replicas {
             let mut found = BTreeMap::new();
-            for batch in stored::batches(&nodes[node].disk, copy, copy.high_watermark())? {
+            for batch in stored::batches(&nodes[node].disk, replica, replica.high_watermark())? {
                 if let Ok(header) = BatchHeader::parse(&batch)
                     && header.next_offset() > start
                 {
@@ -43,7 +43,9 @@ pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
                     "the copies of {id} on nodes {} and {} differ from {first:?} on: {}",
                     *other + 1,
                     node + 1,
-                    copies_of(nodes, id).map(|(node, copy)| describe(node, copy)).collect::<String>(),
+                    replica_statuses(nodes, id)
+                        .map(|(node, replica)| describe(node, replica))
+                        .collect::<String>(),
                 );
                 return Err(Violation { invariant: "I4", what });
             }
@@ -53,12 +55,12 @@ pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
 }
 
 /// Checks that replicas which end in the same epoch have the same epoch history.
-fn compare_epochs(id: PartitionId, copies: &[(usize, &Partition)]) -> Step {
-    let begins = copies.iter().map(|(_, copy)| copy.shape().start.epoch).max().unwrap_or_default();
-    let epochs: Vec<(usize, Vec<(LeaderEpoch, Offset)>)> = copies
+fn compare_epochs(id: PartitionId, replicas: &[(usize, &Partition)]) -> Step {
+    let begins = replicas.iter().map(|(_, replica)| replica.shape().start.epoch).max().unwrap_or_default();
+    let epochs: Vec<(usize, Vec<(LeaderEpoch, Offset)>)> = replicas
         .iter()
-        .map(|(node, copy)| {
-            let rows = copy.epochs().rows().iter().copied();
+        .map(|(node, replica)| {
+            let rows = replica.epochs().rows().iter().copied();
             (node + 1, rows.filter(|&(epoch, _)| epoch > begins).collect())
         })
         .collect();
@@ -70,17 +72,17 @@ fn compare_epochs(id: PartitionId, copies: &[(usize, &Partition)]) -> Step {
 }
 
 /// Describes where a replica stores its records.
-fn describe(node: usize, copy: &Partition) -> String {
+fn describe(node: usize, replica: &Partition) -> String {
     let extents: Vec<(Offset, Offset)> =
-        copy.segments().extents().iter().map(|extent| (extent.base, extent.end)).collect();
+        replica.segments().extents().iter().map(|extent| (extent.base, extent.end)).collect();
     let tail: Vec<(Offset, Offset)> =
-        copy.tail().from(Offset::ZERO).map(|batch| (batch.base_offset, batch.next_offset)).collect();
+        replica.tail().from(Offset::ZERO).map(|batch| (batch.base_offset, batch.next_offset)).collect();
     format!(
         "\n  node {}: from {} to {}, settled to {}, segments {extents:?}, in memory {tail:?}",
         node + 1,
-        copy.log_start(),
-        copy.end(),
-        copy.flushed_end()
+        replica.log_start(),
+        replica.end(),
+        replica.flushed_end()
     )
 }
 
@@ -100,38 +102,40 @@ fn partitions_of_all(nodes: &[Node]) -> Option<Vec<PartitionId>> {
 }
 
 /// Returns the usable replicas of a partition, with their nodes.
-pub(super) fn copies_of(nodes: &[Node], id: PartitionId) -> impl Iterator<Item = (usize, &Partition)> {
+pub(super) fn replica_statuses(nodes: &[Node], id: PartitionId) -> impl Iterator<Item = (usize, &Partition)> {
     nodes.iter().enumerate().filter_map(move |(number, node)| {
-        let copy = node.shards.iter().find_map(|shard| shard.host.inner().store().partition(id))?;
-        (!copy.is_damaged()).then_some((number, copy))
+        let replica = node.shards.iter().find_map(|shard| shard.host.inner().store().partition(id))?;
+        (!replica.is_damaged()).then_some((number, replica))
     })
 }
 
 /// Returns the committed records plus the flushed records, summed over all replicas of the main topic.
 pub(super) fn records_on_replicas(nodes: &[Node]) -> u64 {
     let ids = partitions(nodes).unwrap_or_default();
-    let copies = ids.into_iter().flat_map(|id| copies_of(nodes, id));
-    copies.map(|(_, copy)| (copy.high_watermark().get() + copy.flushed_end().get()).cast_unsigned()).sum()
+    let replicas = ids.into_iter().flat_map(|id| replica_statuses(nodes, id));
+    replicas
+        .map(|(_, replica)| (replica.high_watermark().get() + replica.flushed_end().get()).cast_unsigned())
+        .sum()
 }
 
-/// Describes why the replicas of all topics have not converged, if they have not. Each partition needs at least `copies` replicas, or its
+/// Describes why the replicas of all topics have not converged, if they have not. Each partition needs at least `replicas` replicas, or its
 /// replication factor.
-pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
+pub(super) fn difference(nodes: &[Node], replicas: usize) -> Option<String> {
     let Some(all) = partitions_of_all(nodes) else { return Some("no node knows the topic".to_owned()) };
 
     for id in all.into_iter().chain([PartitionId::METADATA]) {
-        let marks: Vec<(Offset, Position)> = copies_of(nodes, id)
-            .map(|(_, copy)| (copy.high_watermark(), copy.shape().end_position()))
+        let marks: Vec<(Offset, Position)> = replica_statuses(nodes, id)
+            .map(|(_, replica)| (replica.high_watermark(), replica.shape().end_position()))
             .collect();
         // Records accepted in an iteration are not readable until they are submitted to the log.
-        let is_at_rest = copies_of(nodes, id).all(|(_, copy)| !copy.has_unsubmitted());
+        let is_at_rest = replica_statuses(nodes, id).all(|(_, replica)| !replica.has_unsubmitted());
         let is_equal = is_at_rest && marks.iter().all(|mark| *mark == marks[0] && mark.0 == mark.1.offset);
         let topic = nodes.iter().find_map(|node| node.shards.first()?.host.inner().catalog().by_id(id.topic));
-        let copies = topic.map_or(copies, |topic| copies.min(topic.replication_factor.into()));
-        if marks.len() < copies || !is_equal {
+        let replicas = topic.map_or(replicas, |topic| replicas.min(topic.replication_factor.into()));
+        if marks.len() < replicas || !is_equal {
             return Some(format!("the copies of {id} have high watermark and end at {marks:?}"));
         }
-        let voters: Vec<_> = copies_of(nodes, id).map(|(_, copy)| copy.voters()).collect();
+        let voters: Vec<_> = replica_statuses(nodes, id).map(|(_, replica)| replica.voters()).collect();
         if voters.windows(2).any(|pair| pair[0] != pair[1]) {
             return Some(format!("the copies of {id} name different voters: {voters:?}"));
         }
@@ -139,16 +143,16 @@ pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
     None
 }
 
-/// Describes why the metadata and the main topic do not each have a leader and `copies` replicas that agree on the voters, if they do not.
-pub(super) fn difference_of_voters(nodes: &[Node], copies: usize) -> Option<String> {
+/// Describes why the metadata and the main topic do not each have a leader and `replicas` replicas that agree on the voters, if they do not.
+pub(super) fn difference_of_voters(nodes: &[Node], replicas: usize) -> Option<String> {
     let Some(topic) = partitions(nodes) else { return Some("no node knows the topic".to_owned()) };
     topic.into_iter().chain([PartitionId::METADATA]).find_map(|id| {
-        let voters: Vec<_> = copies_of(nodes, id).map(|(_, copy)| copy.voters()).collect();
-        let is_whole = voters.len() == copies
+        let voters: Vec<_> = replica_statuses(nodes, id).map(|(_, replica)| replica.voters()).collect();
+        let is_whole = voters.len() == replicas
             && voters
                 .iter()
-                .all(|named| *named == voters[0] && named.is_some_and(|all| all.0.len() == copies))
-            && copies_of(nodes, id).any(|(_, copy)| copy.is_leading());
+                .all(|named| *named == voters[0] && named.is_some_and(|all| all.0.len() == replicas))
+            && replica_statuses(nodes, id).any(|(_, replica)| replica.is_leading());
         (!is_whole).then(|| format!("the copies of {id} have no leader, or name these voters: {voters:?}"))
     })
 }

@@ -208,10 +208,10 @@ impl Node {
 
     /// Returns whether the node has replicas of the main topic and each of them has `voters` voters.
     pub(super) fn has_voters(&self, voters: usize) -> bool {
-        let mut copies =
+        let mut replicas =
             self.shards.iter().flat_map(|shard| shard.host.inner().store().partitions()).peekable();
-        let has_all = |copy: &Partition| copy.voters().is_some_and(|named| named.0.len() == voters);
-        copies.peek().is_some() && copies.all(has_all)
+        let has_all = |replica: &Partition| replica.voters().is_some_and(|named| named.0.len() == voters);
+        replicas.peek().is_some() && replicas.all(has_all)
     }
 }
 
@@ -437,7 +437,7 @@ impl World {
     }
 
     fn watch(&mut self, node: usize, shard_index: usize) -> Step {
-        self.watch_copies(node, shard_index)?;
+        self.watch_replicas(node, shard_index)?;
         if self.recovery.is_given_up(node) || node >= self.cluster_size() {
             return Ok(());
         }

@@ -150,14 +150,14 @@ impl World {
 
 fn check_placement(catalog: &Catalog, down: usize) -> Step {
     let mut partitions = catalog.by_name(TOPIC).into_iter().flat_map(|topic| topic.partition_ids());
-    match partitions.find(|&id| catalog.has_copy(id_of(down), id)) {
+    match partitions.find(|&id| catalog.has_replica(id_of(down), id)) {
         None => Ok(()),
         Some(id) => Err(Violation {
             invariant: "placement",
             what: format!(
                 "{} is on {:?}, and node {} is down",
                 catalog.name_of(id),
-                catalog.copies(id),
+                catalog.replicas(id),
                 down + 1
             ),
         }),

@@ -71,8 +71,8 @@ impl World {
         let survivor = self.recovery.survivor;
         let topic = judge::partitions(&self.nodes).unwrap_or_default();
         for id in topic.into_iter().chain([PartitionId::METADATA]) {
-            let copy = judge::copies_of(&self.nodes, id).find(|(node, _)| *node == survivor);
-            let end = copy.map(|(_, copy)| copy.high_watermark()).unwrap_or_default();
+            let replica = judge::replica_statuses(&self.nodes, id).find(|(node, _)| *node == survivor);
+            let end = replica.map(|(_, replica)| replica.high_watermark()).unwrap_or_default();
             if self.agreement.write_off(id, end) {
                 self.report("committed records lost", [end.get().cast_unsigned(), 0, 0]);
             }
@@ -110,8 +110,8 @@ impl World {
             return Err(stuck(format!("a minute after the loss was accepted: {differs}")));
         }
         let survivor = self.nodes[self.recovery.survivor].shards.first().map(|shard| shard.host.inner());
-        let has_controller = judge::copies_of(&self.nodes, PartitionId::METADATA)
-            .any(|(_, copy)| copy.is_replicated() && copy.is_leading());
+        let has_controller = judge::replica_statuses(&self.nodes, PartitionId::METADATA)
+            .any(|(_, replica)| replica.is_replicated() && replica.is_leading());
         if let Some((operator, host)) = self.recovery.operator.zip(survivor).filter(|_| !has_controller) {
             let request = RecoverRequest { cluster_id: host.catalog().cluster() };
             let now = Duration::from_nanos(self.now);

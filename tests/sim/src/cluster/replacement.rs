@@ -59,12 +59,12 @@ impl World {
     pub(super) fn replace_while_moving(&mut self, node: usize, time: u64) {
         let Some(catalog) = newest(&self.nodes).filter(|_| self.may_lose(node)) else { return };
         let fits = |id: &PartitionId| {
-            catalog.copies(*id).len() == NODES && catalog.settled(*id).contains(&id_of(node))
+            catalog.replicas(*id).len() == NODES && catalog.settled(*id).contains(&id_of(node))
         };
         let Some(partition) = judge::partitions(&self.nodes).into_iter().flatten().find(fits) else { return };
-        let mut nodes = catalog.copies(partition);
+        let mut nodes = catalog.replicas(partition);
         let Some(spare) = catalog.staying().find(|spare| !nodes.contains(spare)) else { return };
-        let replicas = judge::copies_of(&self.nodes, partition);
+        let replicas = judge::replica_statuses(&self.nodes, partition);
         let committed = replicas.map(|(_, replica)| replica.high_watermark()).max().unwrap_or_default();
         nodes[self.random.below(NODES as u64) as usize] = spare;
         let moves =
@@ -117,7 +117,7 @@ impl World {
         catalog: &Catalog,
         Replacement { node, partition, committed, .. }: Replacement,
     ) -> bool {
-        let replicas = judge::copies_of(&self.nodes, partition);
+        let replicas = judge::replica_statuses(&self.nodes, partition);
         let mut complete = replicas.filter(|(_, replica)| replica.end() >= committed).map(|(node, _)| node);
         let stays = [catalog.settled(partition), catalog.target(partition)]
             .iter()

@@ -70,7 +70,8 @@ impl Rush {
 
     fn led_by(&self, node: usize) -> Vec<Partition> {
         let nodes = &self.world.nodes;
-        let leads = |id| judge::copies_of(nodes, id).any(|(at, copy)| at == node && copy.is_leading());
+        let leads =
+            |id| judge::replica_statuses(nodes, id).any(|(at, replica)| at == node && replica.is_leading());
         let partitions = (0..).zip(judge::partitions(nodes).unwrap_or_default());
         partitions.filter(|&(_, id)| leads(id)).map(|(partition, _)| partition).collect()
     }

@@ -185,8 +185,8 @@ impl World {
     /// Assigns the roles. The leader of the first partition gets the main one.
     fn choose_cast(&mut self) -> Cast {
         let first = judge::partitions(&self.nodes).and_then(|partitions| partitions.first().copied());
-        let mut copies = first.into_iter().flat_map(|id| judge::copies_of(&self.nodes, id));
-        let leader = copies.find(|(_, copy)| copy.is_leading()).map_or(0, |(node, _)| node);
+        let mut replicas = first.into_iter().flat_map(|id| judge::replica_statuses(&self.nodes, id));
+        let leader = replicas.find(|(_, replica)| replica.is_leading()).map_or(0, |(node, _)| node);
         let step = self.random.between(1, NODES as u64 - 1) as usize;
         Cast { leader, one: (leader + step) % NODES, other: (leader + NODES - step) % NODES }
     }

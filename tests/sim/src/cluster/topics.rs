@@ -161,7 +161,8 @@ impl World {
                     Fate::There(id) => catalog.visible(id).is_none(),
                     Fate::Gone(id) if catalog.trashed_at(id).is_some() => false,
                     Fate::Gone(id) => {
-                        catalog.by_id(id).is_some() || store.partitions().any(|copy| copy.id().topic == id)
+                        catalog.by_id(id).is_some()
+                            || store.partitions().any(|replica| replica.id().topic == id)
                     }
                     Fate::Asked(_) | Fate::Unknown => false,
                 };

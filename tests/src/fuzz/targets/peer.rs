@@ -4,15 +4,15 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionInde
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::{
-    Copies, Decide, DecidedOn, FindOn, FoundOn, LogPosition, Outcome, ProduceOn, ProducedOn, Question,
-    ReadOn, RecordsOn, ReplicationEntry, ReplicationMessage, ReplicationPart, Sought, Standing,
+    Decide, DecidedOn, FindOn, FoundOn, LogPosition, Outcome, ProduceOn, ProducedOn, Question, ReadOn,
+    RecordsOn, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart, Sought, Standing,
 };
 
 use super::bodies::Sample;
 
 const PARTITION: PartitionId = PartitionId { topic: TopicId([1; 16]), index: PartitionIndex(3) };
 
-impl Sample for Copies {
+impl Sample for Replication {
     fn sample() -> Self {
         let position = LogPosition { epoch: LeaderEpoch(4), offset: Offset(1_000) };
         let voters = (1..=3).map(|node| (NodeId(node), u64::from(node) << 40)).collect();

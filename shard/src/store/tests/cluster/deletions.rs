@@ -27,13 +27,13 @@ fn replica_that_may_have_missed_a_tombstone_is_reset() {
     cluster.settle();
     assert!(cluster.members[1].replicas.leads(ID));
     cluster.under_way.clear();
-    let copy = cluster.members[2].store.partition(ID).unwrap();
-    let (end, truncations) = (copy.end(), copy.truncations());
+    let replica = cluster.members[2].store.partition(ID).unwrap();
+    let (end, truncations) = (replica.end(), replica.truncations());
     assert_eq!(end, Offset(3));
     cluster.heal();
-    let copy = cluster.members[2].store.partition(ID).unwrap();
-    assert!(copy.truncations() > truncations, "it has kept what was deleted");
-    assert_eq!((copy.end(), copy.high_watermark()), (Offset(6), Offset(6)));
+    let replica = cluster.members[2].store.partition(ID).unwrap();
+    assert!(replica.truncations() > truncations, "it has kept what was deleted");
+    assert_eq!((replica.end(), replica.high_watermark()), (Offset(6), Offset(6)));
     assert_eq!(forgotten_upto(&cluster, 0), Offset::ZERO, "who had it all stays as it is");
     assert_eq!(forgotten_upto(&cluster, 2), Offset(5), "it lacks the same");
     cluster.crash(2, true);

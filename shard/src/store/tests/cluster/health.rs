@@ -66,9 +66,10 @@ fn replaced_disk_is_reported_until_its_replica_votes_and_has_caught_up() {
     cluster.want_members();
     for _ in 0..20_000 {
         if cluster.members[0].replicas.leads(ID) && reported(&cluster) == [0, 0] {
-            let [leader, copy] = [0, 2].map(|node: usize| cluster.members[node].store.partition(ID).unwrap());
+            let [leader, replica] =
+                [0, 2].map(|node: usize| cluster.members[node].store.partition(ID).unwrap());
             assert!(leader.voters().unwrap().0.contains(&cluster.members[2].copy));
-            assert_eq!(copy.end(), leader.end());
+            assert_eq!(replica.end(), leader.end());
             return;
         }
         for node in 0..NODES {

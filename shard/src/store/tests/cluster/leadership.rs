@@ -333,9 +333,9 @@ fn replicas_stay_in_sync_while_their_leader_is_reelected_after_a_pause() {
     }
 }
 
-fn want_in_sync(cluster: &mut Cluster, node: usize, copies: u32) {
+fn want_in_sync(cluster: &mut Cluster, node: usize, replicas: u32) {
     let member = &mut cluster.members[node];
-    member.replicas.set_in_sync_min(ID, copies, &mut member.store);
+    member.replicas.set_in_sync_min(ID, replicas, &mut member.store);
 }
 
 #[test]

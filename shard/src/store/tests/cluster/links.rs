@@ -52,8 +52,8 @@ fn replica_starting_inside_a_batch_gets_the_rest_although_its_responses_were_los
     cluster.members[0].store.move_log_start(ID, Offset(1), None).unwrap();
     cluster.turn(0);
     cluster.settle();
-    let copy = cluster.members[2].store.partition(ID).unwrap();
-    assert_eq!((copy.log_start(), copy.end()), (Offset(1), Offset(3)));
+    let replica = cluster.members[2].store.partition(ID).unwrap();
+    assert_eq!((replica.log_start(), replica.end()), (Offset(1), Offset(3)));
     // The leader resumes from this replica's last known position, which is before that batch.
     cluster.heal();
     cluster.produce(0);

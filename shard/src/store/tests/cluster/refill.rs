@@ -56,8 +56,8 @@ fn damaged_replica_is_refilled_while_the_others_are_enough() {
     cluster.heal();
     assert!(refilled(&mut cluster, 1));
     assert_eq!(cluster.members[1].replicas.poll_refilled(), Some(ID));
-    let copy = cluster.members[1].store.partition(ID).unwrap();
-    assert_eq!((copy.end(), copy.high_watermark()), (Offset(3), Offset(3)));
+    let replica = cluster.members[1].store.partition(ID).unwrap();
+    assert_eq!((replica.end(), replica.high_watermark()), (Offset(3), Offset(3)));
     cluster.check_acknowledged();
 }
 
@@ -216,9 +216,10 @@ fn replica_with_part_of_a_compacted_range_gets_the_rest_and_truncates_nothing() 
     };
     let before = cluster.members[follower].store.partition(ID).unwrap().truncations();
     report(&mut cluster, leader, follower, Body::Append(append));
-    let copy = cluster.members[follower].store.partition(ID).unwrap();
-    assert_eq!(copy.truncations(), before);
-    let batches: Vec<_> = copy.tail().batches().map(|batch| (batch.base_offset, batch.next_offset)).collect();
+    let replica = cluster.members[follower].store.partition(ID).unwrap();
+    assert_eq!(replica.truncations(), before);
+    let batches: Vec<_> =
+        replica.tail().batches().map(|batch| (batch.base_offset, batch.next_offset)).collect();
     assert_eq!(batches, [(Offset(0), Offset(1)), (Offset(1), Offset(2)), (Offset(2), Offset(5))]);
 }
 
@@ -239,10 +240,10 @@ fn goes_on(
     };
     let message =
         Message { partition: ID, epoch, from: cluster.members[node].copy, body: Body::Append(append) };
-    let (now, copy) = (cluster.now.mono, &mut cluster.members[2]);
+    let (now, replica) = (cluster.now.mono, &mut cluster.members[2]);
     let mut effects: Effects<()> = Vec::new();
-    copy.replicas.handle_message(now, peer(node), message, &mut copy.store, &mut effects);
-    let mut responses = core::iter::from_fn(|| copy.replicas.poll_message(&copy.store));
+    replica.replicas.handle_message(now, peer(node), message, &mut replica.store, &mut effects);
+    let mut responses = core::iter::from_fn(|| replica.replicas.poll_message(&replica.store));
     !responses.any(|(_, message)| matches!(message.body, Body::Appended { answer: Answer::Damaged, .. }))
 }
 
@@ -319,8 +320,8 @@ fn late_reset_message_takes_nothing_from_a_replica_that_has_more() {
         cluster.settle();
     }
     let held = |cluster: &Cluster| {
-        let copy = cluster.members[follower].store.partition(ID).unwrap();
-        (copy.log_start(), copy.end(), copy.truncations())
+        let replica = cluster.members[follower].store.partition(ID).unwrap();
+        (replica.log_start(), replica.end(), replica.truncations())
     };
     let before = held(&cluster);
     assert_eq!((before.0, before.1), (Offset(2), Offset(4)));
@@ -373,14 +374,14 @@ fn replica_that_may_have_lost_a_vote_casts_no_other_after_a_reset_for_a_missing_
     let next = LeaderEpoch(epoch.get() + 1);
     let candidate = NODES - leader - follower;
     report_in(&mut cluster, next, candidate, follower, Body::RequestVote { position, is_real: true });
-    let copy = |cluster: &Cluster| {
-        let copy = cluster.members[follower].store.partition(ID).unwrap();
-        (copy.is_damaged(), copy.vote().candidate)
+    let replica = |cluster: &Cluster| {
+        let replica = cluster.members[follower].store.partition(ID).unwrap();
+        (replica.is_damaged(), replica.vote().candidate)
     };
-    assert_eq!(copy(&cluster), (true, None), "it may have voted for the other one in that epoch");
+    assert_eq!(replica(&cluster), (true, None), "it may have voted for the other one in that epoch");
     restart.replaces = true;
     report(&mut cluster, leader, follower, Body::Restart(restart));
-    assert_eq!(copy(&cluster), (false, None));
+    assert_eq!(replica(&cluster), (false, None));
     assert!(!is_whole(&cluster, follower), "it votes when it has everything");
 }
 
@@ -502,8 +503,8 @@ fn replica_that_starts_beyond_its_leaders_log_is_refilled() {
     let leader = cluster.members.iter().position(|member| member.replicas.leads(ID)).unwrap();
     cluster.produce(leader);
     cluster.heal();
-    let copy = cluster.members[2].store.partition(ID).unwrap();
-    assert_eq!((copy.log_start(), copy.end()), (Offset(0), Offset(3)));
+    let replica = cluster.members[2].store.partition(ID).unwrap();
+    assert_eq!((replica.log_start(), replica.end()), (Offset(0), Offset(3)));
 }
 
 #[test]

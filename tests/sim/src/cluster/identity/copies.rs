@@ -78,7 +78,7 @@ impl World {
     }
 
     /// Checks a shard after its iteration.
-    pub(in crate::cluster) fn watch_copies(&mut self, host: usize, shard: usize) -> Step {
+    pub(in crate::cluster) fn watch_replicas(&mut self, host: usize, shard: usize) -> Step {
         if self.identity.copies.is_none() {
             return Ok(());
         }

@@ -166,8 +166,9 @@ impl World {
             return;
         };
         let (is_native, is_first) = (*protocol == Protocol::Native, connection.epoch == 0);
-        let is_led =
-            |id| judge::copies_of(&self.nodes, id).any(|(at, replica)| at == *node && replica.is_led_here());
+        let is_led = |id| {
+            judge::replica_statuses(&self.nodes, id).any(|(at, replica)| at == *node && replica.is_led_here())
+        };
         let mut named: BTreeMap<PartitionId, Vec<Acknowledgement>> =
             partitions.iter().filter(|&&id| is_native || is_led(id)).map(|&id| (id, Vec::new())).collect();
         if named.is_empty() && (is_first || random.chance(500)) {

@@ -282,7 +282,8 @@ impl World {
     /// Returns whether all replicas have deleted an offset, so that readers get it from the tier.
     pub(super) fn is_in_tier(&self, id: PartitionId, offset: Offset) -> bool {
         self.tier.is_some()
-            && super::judge::copies_of(&self.nodes, id).all(|(_, copy)| offset < copy.log_start())
+            && super::judge::replica_statuses(&self.nodes, id)
+                .all(|(_, replica)| offset < replica.log_start())
     }
 
     /// Checks a shard's replicas after its iteration.

@@ -122,7 +122,7 @@ impl World {
             return;
         }
         let id = *self.random.pick(&tiered);
-        let leader = judge::copies_of(&self.nodes, id).find(|(_, replica)| replica.is_led_here());
+        let leader = judge::replica_statuses(&self.nodes, id).find(|(_, replica)| replica.is_led_here());
         let Some(((node, replica), topic)) = leader.zip(checks.logs.catalog.topic_of(id)) else { return };
         let offset = self.random.between(0, replica.high_watermark().get() as u64) as i64;
         let deletable = checks.deletable.entry(id).or_default();

@@ -230,10 +230,10 @@ impl World {
         if call.dialect == Dialect::Native {
             return (any, CLIENT_PORT);
         }
-        let copies =
-            self.partition_for(&call.ask).into_iter().flat_map(|id| judge::copies_of(&self.nodes, id));
+        let replicas =
+            self.partition_for(&call.ask).into_iter().flat_map(|id| judge::replica_statuses(&self.nodes, id));
         let leaders: Vec<usize> =
-            copies.filter(|(_, copy)| copy.is_led_here()).map(|(node, _)| node).collect();
+            replicas.filter(|(_, replica)| replica.is_led_here()).map(|(node, _)| node).collect();
         let is_known = !leaders.is_empty() && self.random.chance(900);
         (if is_known { *self.random.pick(&leaders) } else { any }, KAFKA_PORT)
     }

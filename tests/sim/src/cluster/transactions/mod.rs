@@ -3,16 +3,16 @@
 //!
 //! Reading order: this file (how a run begins and ends), `producers`, `readers`, `operator`, `calls` (how a request reaches a node,
 //! possibly late or twice), `native` and `kafka` (its encoding). `ledger` tracks each transaction's outcome and checks all observations
-//! against it. `copies` reports the partitions' commits to the ledger and checks their last stable offsets.
+//! against it. `replica_states` reports the partitions' commits to the ledger and checks their last stable offsets.
 
 mod calls;
-mod copies;
 pub(super) mod kafka;
 mod ledger;
 pub(super) mod native;
 mod operator;
 mod producers;
 mod readers;
+mod replica_states;
 
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
@@ -22,10 +22,10 @@ use ringmain_node::host::mail::Mail;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 
 use calls::{Ask, Call, Caller, Calls, Dialect, Holder};
-use copies::Copies;
 use ledger::Ledger;
 use producers::Producer;
 use readers::Readers;
+use replica_states::ReplicaStates;
 
 pub(super) use calls::{KAFKA_PORT, is_call};
 
@@ -94,7 +94,7 @@ pub(super) struct Transactions {
     ids: usize,
     readers: Readers,
     ledger: Ledger,
-    copies: Copies,
+    replica_states: ReplicaStates,
 }
 
 impl Plan {

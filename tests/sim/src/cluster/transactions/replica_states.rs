@@ -14,7 +14,7 @@ use super::{TOPIC, Transactions, broken};
 
 /// The last observed state of each replica, by node.
 #[derive(Debug, Default)]
-pub(super) struct Copies(BTreeMap<(usize, PartitionId), Seen>);
+pub(super) struct ReplicaStates(BTreeMap<(usize, PartitionId), Seen>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seen {
@@ -27,7 +27,8 @@ struct Seen {
 impl World {
     /// Checks a shard's replicas after its iteration, before its effects are executed.
     pub(in super::super) fn watch_transactions(&mut self, node: usize, shard_index: usize) -> Step {
-        let Transactions { topic: Some(topic), ledger, copies: Copies(copies), .. } = &mut self.transactions
+        let Transactions { topic: Some(topic), ledger, replica_states: ReplicaStates(replicas), .. } =
+            &mut self.transactions
         else {
             return Ok(());
         };
@@ -35,12 +36,12 @@ impl World {
         for replica in self.nodes[node].shards[shard_index].host.inner().store().partitions() {
             let id = replica.id();
             if replica.is_damaged() {
-                copies.remove(&(node, id));
+                replicas.remove(&(node, id));
                 continue;
             }
             let seen =
                 Seen { start, high_watermark: replica.high_watermark(), stable_end: replica.stable_end() };
-            let before = copies.insert((node, id), seen);
+            let before = replicas.insert((node, id), seen);
             if before == Some(seen) {
                 continue;
             }
@@ -73,8 +74,9 @@ impl World {
 
     /// Describes a replica whose last stable offset holds readers back, if there is one.
     pub(super) fn describe_unstable_replica(&self) -> Option<String> {
-        let mut copies = self.partitions_with_transactions().flat_map(|id| judge::copies_of(&self.nodes, id));
-        let (node, replica) = copies.find(|(_, replica)| replica.stable_end() < replica.end())?;
+        let mut replicas =
+            self.partitions_with_transactions().flat_map(|id| judge::replica_statuses(&self.nodes, id));
+        let (node, replica) = replicas.find(|(_, replica)| replica.stable_end() < replica.end())?;
         let open: Vec<_> = replica.transactions().open().collect();
         Some(format!(
             "{} on node {} is stable to {} of {}, with {open:?}",
@@ -90,11 +92,11 @@ impl World {
     pub(in super::super) fn compare_transactions(&mut self) -> Step {
         let Some(topic) = self.transactions.topic else { return Ok(()) };
         for id in self.partitions_with_transactions() {
-            let copies = || judge::copies_of(&self.nodes, id);
-            let start = copies().map(|(_, replica)| replica.log_start()).max().unwrap_or_default();
+            let replicas = || judge::replica_statuses(&self.nodes, id);
+            let start = replicas().map(|(_, replica)| replica.log_start()).max().unwrap_or_default();
             let mut expected =
                 (id.topic == topic).then(|| self.transactions.ledger.aborted_from(id.index.get(), start));
-            for (node, replica) in copies() {
+            for (node, replica) in replicas() {
                 let open: Vec<_> = replica.transactions().open().collect();
                 let aborted: Vec<_> = replica.transactions().aborted_within(start..replica.end()).collect();
                 let expected = expected.get_or_insert_with(|| aborted.clone());
