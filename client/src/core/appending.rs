@@ -13,12 +13,12 @@ impl ClientCore {
         self.breaker.set(breaker);
     }
 
-    /// Reports that a caller is about to wait up to `patience` for [`ClientCore::append`] to accept a record. Call once per record.
+    /// Reports that a caller is about to wait up to `timeout` for [`ClientCore::append`] to accept a record. Call once per record.
     ///
     /// # Errors
     /// Returns an error if the circuit breaker is open, unless its pause is over and no other trial record is in flight.
-    pub fn begin_waiting(&mut self, now: Duration, patience: Duration) -> Result<(), ClientError> {
-        self.breaker.admit_waiting(now, patience)
+    pub fn begin_waiting(&mut self, now: Duration, timeout: Duration) -> Result<(), ClientError> {
+        self.breaker.admit_waiting(now, timeout)
     }
 
     /// Reports that a caller stopped waiting for [`ClientCore::append`] to accept a record. The circuit breaker counts this as a failure.

@@ -96,11 +96,11 @@ impl Breaker {
         self.refuse_if(now, |open| now < open.until || open.trial.is_some())
     }
 
-    /// Checks whether an admitted record that cannot be buffered yet may wait for up to `patience`.
-    pub(super) fn admit_waiting(&mut self, now: Duration, patience: Duration) -> Result<(), ClientError> {
+    /// Checks whether an admitted record that cannot be buffered yet may wait for up to `timeout`.
+    pub(super) fn admit_waiting(&mut self, now: Duration, timeout: Duration) -> Result<(), ClientError> {
         self.refuse_if(now, |open| now < open.until.max(open.trial_reserved_until) || open.trial.is_some())?;
         if let (Some(open), Some(settings)) = (&mut self.open, self.settings) {
-            open.trial_reserved_until = now.saturating_add(patience.min(settings.open_for));
+            open.trial_reserved_until = now.saturating_add(timeout.min(settings.open_for));
         }
         Ok(())
     }

@@ -100,9 +100,9 @@ impl Leaders {
 
     /// Returns whether the node has found no leader for so long that another node is a better choice.
     fn should_fail_over(&self, now: Duration) -> bool {
-        let patience = LEADERLESS_TIMEOUT * (1 << self.left.min(DOUBLINGS_MAX));
+        let timeout = LEADERLESS_TIMEOUT * (1 << self.left.min(DOUBLINGS_MAX));
         let is_over =
-            |&(since, last): &(Duration, Duration)| last >= since + patience && now < last + RETRY_WINDOW;
+            |&(since, last): &(Duration, Duration)| last >= since + timeout && now < last + RETRY_WINDOW;
         self.missing.values().any(is_over)
     }
 }

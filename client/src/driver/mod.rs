@@ -181,11 +181,11 @@ impl Client {
         self
     }
 
-    /// Makes group and transaction requests fail after `patience` if no coordinator is available. By default they are retried until the
+    /// Makes group and transaction requests fail after `timeout` if no coordinator is available. By default they are retried until the
     /// request times out (30 s by default), in case another node takes over.
     #[must_use]
-    pub fn with_group_patience(self, patience: Duration) -> Self {
-        Self { group_retry_timeout: patience, ..self }
+    pub fn with_group_patience(self, timeout: Duration) -> Self {
+        Self { group_retry_timeout: timeout, ..self }
     }
 
     /// Sends a request and waits up to `timeout` for its response.

@@ -10,7 +10,7 @@ use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::native::messages::{TIMESTAMP_END, TIMESTAMP_START, TopicDescription};
 use tokio::task::JoinSet;
 
-use super::leaderless::{find_leaderless, patience};
+use super::leaderless::{find_leaderless, leader_timeout};
 use super::unknown::explain;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{EXIT_FAILED, Failure};
@@ -41,7 +41,7 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
             Ok(topic) => topic,
             Err(error) => return Err(explain(&client, &arguments.name, error).await),
         };
-        let ends = find_offsets(&client, &topic, patience(&arguments.broker)).await;
+        let ends = find_offsets(&client, &topic, leader_timeout(&arguments.broker)).await;
         let replicas = if_supported(client.describe_replicas(&arguments.name).await)?;
         let document = TopicDocument::new(&topic, &ends).with_tier(&client).await;
         Ok((topic, ends, replicas, document))
@@ -58,12 +58,12 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
 }
 
 /// Returns the start and end offsets of the partitions. Does not wait for leaderless partitions, which cannot respond.
-async fn find_offsets(client: &Client, topic: &TopicDescription, patience: Duration) -> Ends {
+async fn find_offsets(client: &Client, topic: &TopicDescription, leader_timeout: Duration) -> Ends {
     let none = BTreeSet::new();
     let leaderless = tokio::select! {
         biased;
         ends = request_offsets(client, topic, &none) => return ends,
-        leaderless = find_leaderless(client, &topic.name, None, patience) => leaderless,
+        leaderless = find_leaderless(client, &topic.name, None, leader_timeout) => leaderless,
     };
     let mut ends = request_offsets(client, topic, &leaderless).await;
     ends.extend(leaderless.into_iter().map(|index| (index, Err(no_leader()))));

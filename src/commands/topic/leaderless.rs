@@ -17,7 +17,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const MULTI_BROKER_LEADER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Returns how long a partition may be leaderless before a command continues without it.
-pub(super) fn patience(broker: &BrokerArguments) -> Duration {
+pub(super) fn leader_timeout(broker: &BrokerArguments) -> Duration {
     let usual = if broker.broker.contains(',') { MULTI_BROKER_LEADER_TIMEOUT } else { LEADER_TIMEOUT };
     // Must expire before the request itself times out.
     usual.min(broker.timeout.unwrap_or(TIMEOUT_DEFAULT) / 2)
@@ -29,10 +29,10 @@ pub(super) async fn find_leaderless(
     client: &Client,
     topic: &str,
     sought: Option<PartitionIndex>,
-    patience: Duration,
+    leader_timeout: Duration,
 ) -> BTreeSet<PartitionIndex> {
     loop {
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(leader_timeout).await;
         let Ok(topic) = client.describe_replicas(topic).await else { continue };
         let leaderless = topic.partitions.iter().filter(|partition| partition.leader == NO_NODE);
         let leaderless: BTreeSet<_> = leaderless.map(|partition| partition.index).collect();

@@ -11,7 +11,7 @@ use super::host::{Host, NEIGHBOR, NET};
 use super::kafka::{CREATE_TOPIC, Kcat};
 use super::{items, output, packaging, text};
 use crate::failover::wait_for;
-use crate::tier::{Outcome, PATIENCE, ensure, wait_until};
+use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 pub(super) fn run(host: &Host) -> Outcome {
     // `docker run -p 9092:9092`, and then a free port, as with Testcontainers.
@@ -117,7 +117,7 @@ fn up(host: &Host, project: &Value, first_address: usize) -> Outcome<Vec<(Contai
             return Err(format!("the image cannot run {test:?}").into());
         };
         let mut health = Ok(String::new());
-        wait_for(PATIENCE, || {
+        wait_for(TIMEOUT, || {
             health = container.exec(host, &arguments.join(" "));
             health.is_ok()
         });

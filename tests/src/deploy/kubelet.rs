@@ -16,7 +16,7 @@ use crate::crash::clock::Stopwatch;
 use crate::tier::{Outcome, ensure};
 
 /// The limit for every wait.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// The annotation with which external-dns names a load balancer.
 pub(super) const DNS_ANNOTATION: &str = "external-dns.alpha.kubernetes.io/hostname";
 /// The name of the host in the public subnet.
@@ -79,7 +79,7 @@ impl<'a> Kubelet<'a> {
             if condition(self)? {
                 return Ok(());
             }
-            if watch.left_of(PATIENCE).is_none() {
+            if watch.left_of(TIMEOUT).is_none() {
                 let state = self.plane.kubectl("get pods,events")?;
                 return Err(format!("timed out waiting for {what}\n{state}").into());
             }

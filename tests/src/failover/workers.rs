@@ -36,7 +36,7 @@ const BACKLOG: usize = 3_000;
 /// Number of orders in the timed phase.
 const TIMED: usize = 2_000;
 /// Timeout for every wait.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Goal for the time from SIGTERM until a worker exits, in seconds.
 const STOP_GOAL: Goal = Goal::Below(5.0);
 
@@ -241,7 +241,7 @@ impl Shop {
 
     fn wait_for_end(&mut self, worker: usize) -> Result<ExitStatus, FailoverError> {
         let Worker { process, reader, .. } = &mut self.workers[worker];
-        check(wait_for(PATIENCE, || !matches!(process.try_wait(), Ok(None))), || {
+        check(wait_for(TIMEOUT, || !matches!(process.try_wait(), Ok(None))), || {
             format!("worker {worker} does not end")
         })?;
         let status = process.wait()?;
@@ -267,7 +267,7 @@ impl Shop {
         mut is_so: impl FnMut(&mut Self) -> Result<bool, FailoverError>,
     ) -> Result<(), FailoverError> {
         let mut looked = Ok(false);
-        wait_for(PATIENCE, || {
+        wait_for(TIMEOUT, || {
             looked = self.listen().and_then(|()| is_so(self));
             !matches!(looked, Ok(false))
         });

@@ -129,7 +129,7 @@ pub(super) fn read_all(
 fn members<'a>(programs: &'a Programs, broker: &Subject, name: String, assignor: Assignor) -> Members<'a> {
     let mut group = Members::new(programs, broker.address(), name, assignor);
     if matches!((assignor, broker), (Assignor::Broker, Subject::Other(_))) {
-        group.patience = EXTERNAL_TIMEOUT_FACTOR;
+        group.timeout_factor = EXTERNAL_TIMEOUT_FACTOR;
     }
     group
 }

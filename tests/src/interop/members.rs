@@ -46,7 +46,7 @@ pub(super) struct Members<'a> {
     pub(super) name: String,
     pub(super) assignor: Assignor,
     /// Multiplier for all timeouts.
-    pub(super) patience: u32,
+    pub(super) timeout_factor: u32,
     /// The members, in the order in which they joined.
     pub(super) members: Vec<Member>,
     /// The values that they have read, and how often.
@@ -67,7 +67,15 @@ impl Assignor {
 impl<'a> Members<'a> {
     /// Creates an empty group. Its topic must already exist.
     pub(super) fn new(programs: &'a Programs, broker: SocketAddr, name: String, assignor: Assignor) -> Self {
-        Self { programs, broker, name, assignor, patience: 1, members: Vec::new(), read: BTreeMap::new() }
+        Self {
+            programs,
+            broker,
+            name,
+            assignor,
+            timeout_factor: 1,
+            members: Vec::new(),
+            read: BTreeMap::new(),
+        }
     }
 
     /// Starts a client's program and has it join. It is added at the end of the list, or at the index of a previous member.
@@ -112,7 +120,7 @@ impl<'a> Members<'a> {
         limit: Duration,
         is_so: impl Fn(&Self) -> bool,
     ) -> Result<Duration, InteropError> {
-        let limit = limit * self.patience;
+        let limit = limit * self.timeout_factor;
         let since = Stopwatch::start();
         loop {
             self.listen()?;

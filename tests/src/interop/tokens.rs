@@ -21,7 +21,7 @@ const CLIENTS: [&str; 4] = ["java", "librdkafka", "franz-go", "kafkajs"];
 /// How long an authentication stays valid, and how long clients work with each key.
 const LIFETIME_SECONDS: &str = "3";
 const WORK_FOR: Duration = Duration::from_secs(7);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running `tests/interop/provider/provider.js`.
 #[derive(Debug)]
@@ -38,13 +38,13 @@ impl IdentityProvider {
     /// Returns an error if it cannot be installed or started.
     pub fn start(logs: &Path) -> Result<Self, InteropError> {
         let process = Process::start("provider", Command::new("node").arg(install::provider()?), logs)?;
-        let url = process.hear(PATIENCE).ok_or_else(|| process.problem("does not start"))?;
+        let url = process.hear(TIMEOUT).ok_or_else(|| process.problem("does not start"))?;
         Ok(Self { process, url })
     }
 
     fn run(&mut self, command: &str) -> Result<(), InteropError> {
         self.process.say(command);
-        self.process.hear_of("done", PATIENCE)
+        self.process.hear_of("done", TIMEOUT)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::interop::{CLIENTS, Kafka, Program, Programs};
 use crate::tier::backup::{run_command, with_logs};
 use crate::tier::records::{order, read_all};
 use crate::tier::server::ringmain;
-use crate::tier::{Outcome, PATIENCE, ensure, wait_until};
+use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 /// The clients, each with a group of its name. The first also runs Kafka's tools, and the second has transactions.
 const GROUPS: [&str; 3] = ["java", "librdkafka", "franz-go"];
@@ -89,7 +89,7 @@ fn migrate(nodes: &Nodes, kafka: &Kafka<'_>, programs: &Programs) -> Outcome {
     source.join()?;
     source.consume([50; 3])?;
 
-    let client = nodes.wait_until_healthy(PATIENCE)?;
+    let client = nodes.wait_until_healthy(TIMEOUT)?;
     fs::write(nodes.place().join("password"), PASSWORD)?;
     let options = "--source-tls --source-ca ca.pem --source-user mirror --source-password-file password";
     run_command(nodes, &format!("mirror create move --from kafka://{} {options}", kafka.address()))?;

@@ -17,7 +17,7 @@ use crate::failover::places;
 use crate::interop::{Kafka, kafka_packages};
 use crate::tier::records::poll;
 use crate::tier::server::{check_log, ringmain};
-use crate::tier::{Outcome, PATIENCE, ensure, wait_until};
+use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 const PARTITIONS: u32 = 6;
 const RECORD_BYTES: u64 = 1000;
@@ -147,7 +147,7 @@ fn measure_lag(client: &Client, tools: &Tools, options: &Options) -> Outcome {
     std::thread::scope(|scope| {
         let producer = scope.spawn(|| tools.produce(STEADY, count, Some(options.rate)));
         let mut idle = Stopwatch::start();
-        while (lags.len() as u64) < count && idle.elapsed() < PATIENCE {
+        while (lags.len() as u64) < count && idle.elapsed() < TIMEOUT {
             for record in poll(&consumer)? {
                 lags.push(now_ms() - record.timestamp.get());
                 idle = Stopwatch::start();

@@ -14,7 +14,7 @@ use crate::crash::clock::Stopwatch;
 use crate::failover::Nodes;
 use crate::tier::backup::{run_command, with_logs};
 use crate::tier::records::{create_topic, read_all};
-use crate::tier::{Outcome, PATIENCE, ensure, wait_until};
+use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 const TOPIC: &str = "orders";
 const PARTITIONS: [PartitionIndex; 3] = [PartitionIndex(0), PartitionIndex(1), PartitionIndex(2)];
@@ -58,7 +58,7 @@ fn with_region(link: &Link, steps: impl FnOnce(&Region<'_>) -> Outcome) -> Outco
     }
     nodes.start_all()?;
     with_logs(nodes, |nodes| {
-        nodes.wait_until_healthy(PATIENCE)?;
+        nodes.wait_until_healthy(TIMEOUT)?;
         steps(&Region { nodes, url: format!("kafka://{}", proxies.join(",")) })
     })
 }

@@ -14,7 +14,7 @@ use super::minio::{Minio, url};
 use super::proxy::{Fault, Proxy};
 use super::records::{create_topic, noise, order, poll, read_all};
 use super::server::{check_log, ringmain};
-use super::{Outcome, PATIENCE, ensure, wait_until};
+use super::{Outcome, TIMEOUT, ensure, wait_until};
 use crate::failover::Nodes;
 
 const INPUT: &str = "input";
@@ -73,7 +73,7 @@ struct Backup {
 }
 
 fn back_up(nodes: &Nodes) -> Outcome<Backup> {
-    let client = nodes.wait_until_healthy(PATIENCE)?;
+    let client = nodes.wait_until_healthy(TIMEOUT)?;
     create_topic(&client, INPUT, 3, "retention.ms=86400000")?;
     create_topic(&client, OUTPUT, 3, "remote.storage.enable=true compression.type=zstd")?;
     create_topic(
@@ -135,7 +135,7 @@ fn back_up_under_load(client: &Client) -> Outcome<(BackupReport, [Vec<i64>; 2])>
 }
 
 fn check_restored(nodes: &Nodes, backup: &Backup) -> Outcome {
-    let client = nodes.wait_until_healthy(PATIENCE)?;
+    let client = nodes.wait_until_healthy(TIMEOUT)?;
     wait_until("the restore to finish", || Ok(client.describe_topic(OUTPUT).is_ok()))?;
     let (offsets, [before, after]) = (committed(&client)?, &backup.offsets);
     ensure((0..3).all(|index| (before[index]..=after[index]).contains(&offsets[index])), || {
@@ -156,7 +156,7 @@ fn check_restored(nodes: &Nodes, backup: &Backup) -> Outcome {
     producer.flush()?;
     let ends: Vec<_> = ends.iter().map(|end| end + 1).collect();
     let watch = crate::crash::clock::Stopwatch::start();
-    copy(&client, |positions| positions == ends || watch.elapsed() > PATIENCE)?;
+    copy(&client, |positions| positions == ends || watch.elapsed() > TIMEOUT)?;
     wait_until("the last commit to be visible", || Ok(committed(&client)? == ends))?;
     wait_until("the last markers", || Ok(client.list_transactions(true)?.is_empty()))?;
     check_copies(&client, backup, &ends)?;
@@ -201,7 +201,7 @@ fn feed(client: &Client, is_done: &AtomicBool) -> Outcome {
 
 /// Copies the input from the group's offsets until `is_done` accepts its positions. Every third transaction is first aborted once.
 fn copy(client: &Client, is_done: impl Fn(&[i64]) -> bool) -> Outcome {
-    let mut producer = client.transactional_producer(COPIER, PATIENCE, ProducerConfig::default())?;
+    let mut producer = client.transactional_producer(COPIER, TIMEOUT, ProducerConfig::default())?;
     let (consumer, mut positions) = (client.consumer(ConsumerConfig::default()), committed(client)?);
     for (partition, &offset) in PARTITIONS.into_iter().zip(&positions) {
         consumer.assign(INPUT, partition, Start::Offset(Offset(offset)))?;

@@ -17,7 +17,7 @@ use crate::failover::wait_for;
 pub type Outcome<T = ()> = Result<T, Box<dyn core::error::Error + Send + Sync>>;
 
 /// The limit for every wait. Local retention runs every 30 s.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(crate) fn ensure(holds: bool, problem: impl FnOnce() -> String) -> Outcome {
     if holds { Ok(()) } else { Err(problem().into()) }
@@ -26,7 +26,7 @@ pub(crate) fn ensure(holds: bool, problem: impl FnOnce() -> String) -> Outcome {
 /// Polls `condition` until it holds or fails.
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> Outcome<bool>) -> Outcome {
     let mut last = Ok(false);
-    wait_for(PATIENCE, || {
+    wait_for(TIMEOUT, || {
         last = condition();
         !matches!(last, Ok(false))
     });

@@ -10,7 +10,7 @@ use ringmain_client::{
     ProduceRecord, ProducerConfig, Record, Start, TopicId,
 };
 
-use super::{Outcome, PATIENCE, ensure};
+use super::{Outcome, TIMEOUT, ensure};
 use crate::crash::clock::Stopwatch;
 
 /// The size of a value from [`noise`].
@@ -113,7 +113,7 @@ fn read(
     consumer.assign(topic, partition, Start::Offset(offsets.start))?;
     let mut idle = Stopwatch::start();
     while let Some(at) = consumer.position(topic, partition).filter(|at| at.offset < offsets.end) {
-        ensure(idle.elapsed() < PATIENCE, || {
+        ensure(idle.elapsed() < TIMEOUT, || {
             format!("{topic}: reading is stuck at {at:?}, in {offsets:?} of partition {partition}")
         })?;
         for record in poll(&consumer)?.into_iter().filter(|record| record.offset < offsets.end) {

@@ -11,7 +11,7 @@ use ringmain_server::serve::LoopbackPorts;
 use tempfile::TempDir;
 
 use super::minio::{SECRET, Variables};
-use super::{Outcome, PATIENCE, ensure};
+use super::{Outcome, TIMEOUT, ensure};
 use crate::broker::Broker;
 use crate::failover::{PROGRAM, wait_for};
 
@@ -73,7 +73,7 @@ impl Server {
     pub(super) fn check_refuses(&self, expected: &str) -> Outcome {
         let log = File::create(self.log())?;
         let mut process = self.command()?.stdout(log.try_clone()?).stderr(log).spawn()?;
-        wait_for(PATIENCE, || !matches!(process.try_wait(), Ok(None)));
+        wait_for(TIMEOUT, || !matches!(process.try_wait(), Ok(None)));
         process.kill()?;
         let (status, output) = (process.wait()?, check_log(&self.log())?);
         ensure(status.code().is_some_and(|code| code != 0) && output.contains(expected), || {

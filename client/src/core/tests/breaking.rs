@@ -131,9 +131,9 @@ fn after_the_pause_one_record_may_wait_to_be_taken_and_its_caller_may_vanish() {
     let error = ClientError::TimedOut { waited_for: "metadata of the topic".to_owned() };
     (0..5).for_each(|_| world.core.handle_not_taken(world.now, &error));
     world.advance(30 * SECOND);
-    for (patience, held_for) in [(TIMEOUT, TIMEOUT), (Duration::MAX, 30 * SECOND)] {
-        world.core.begin_waiting(world.now, patience).unwrap();
-        let other = world.core.begin_waiting(world.now, patience);
+    for (timeout, held_for) in [(TIMEOUT, TIMEOUT), (Duration::MAX, 30 * SECOND)] {
+        world.core.begin_waiting(world.now, timeout).unwrap();
+        let other = world.core.begin_waiting(world.now, timeout);
         assert!(matches!(other, Err(ClientError::CircuitOpen { .. })), "{other:?}");
         world.advance(held_for);
     }

@@ -30,15 +30,15 @@ const NAMED_MAX: usize = 5;
 /// The result for each name, or `None` if no time was left to send the request.
 type Responses<T> = BTreeMap<String, Option<Result<T, ClientError>>>;
 
-/// Adds all cluster-wide state. The parts run concurrently, and each takes at most twice `patience`.
-pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: Duration) {
+/// Adds all cluster-wide state. The parts run concurrently, and each takes at most twice `timeout`.
+pub(super) async fn gather(contents: &mut Contents, client: &Client, timeout: Duration) {
     let (topics, groups, transactions, users, acls, quotas) = tokio::join!(
-        topics(client, patience),
-        groups(client, patience),
-        within(patience, client.list_transactions(false)),
-        within(patience, client.list_users()),
-        within(patience, client.list_acls()),
-        within(patience, client.list_quotas()),
+        topics(client, timeout),
+        groups(client, timeout),
+        within(timeout, client.list_transactions(false)),
+        within(timeout, client.list_users()),
+        within(timeout, client.list_acls()),
+        within(timeout, client.list_quotas()),
     );
     contents.append(topics);
     contents.append(groups);
@@ -61,10 +61,10 @@ pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: D
     contents.add("quotas.json", "client quotas", quotas.map_err(Failure::from));
 }
 
-async fn topics(client: &Client, patience: Duration) -> Contents {
+async fn topics(client: &Client, timeout: Duration) -> Contents {
     const FILE: &str = "topics.json";
     let mut contents = Contents::default();
-    let known = match within(patience, client.known_topics()).await {
+    let known = match within(timeout, client.known_topics()).await {
         Ok(known) => known,
         Err(error) => {
             contents.lack(FILE, &Failure::from(error).words());
@@ -76,16 +76,16 @@ async fn topics(client: &Client, patience: Duration) -> Contents {
     let whole = known.iter().map(|topic| (topic.name.clone(), (client.clone(), topic.clone()))).collect();
     // Separate requests, so that a leaderless partition only delays its offsets.
     let (described, replicas, ends, sizes) = tokio::join!(
-        query_each(names(), patience, |(client, name): (Client, String)| async move {
+        query_each(names(), timeout, |(client, name): (Client, String)| async move {
             client.describe_topic(&name).await
         }),
-        query_each(names(), patience, |(client, name): (Client, String)| async move {
+        query_each(names(), timeout, |(client, name): (Client, String)| async move {
             client.describe_replicas(&name).await
         }),
-        query_each(whole, patience, |(client, topic): (Client, TopicMetadata)| async move {
+        query_each(whole, timeout, |(client, topic): (Client, TopicMetadata)| async move {
             client.ends(&[topic]).await
         }),
-        within(patience, client.topic_sizes()),
+        within(timeout, client.topic_sizes()),
     );
     let described = successful_responses(&mut contents, "topics", described);
     let replicas = successful_responses(&mut contents, "replicas of topics", replicas);
@@ -111,10 +111,10 @@ async fn topics(client: &Client, patience: Duration) -> Contents {
     contents
 }
 
-async fn groups(client: &Client, patience: Duration) -> Contents {
+async fn groups(client: &Client, timeout: Duration) -> Contents {
     const FILE: &str = "groups.json";
     let mut contents = Contents::default();
-    let listed = match within(patience, client.list_groups("")).await {
+    let listed = match within(timeout, client.list_groups("")).await {
         Ok(listed) => listed,
         Err(error) => {
             contents.lack(FILE, &Failure::from(error).words());
@@ -126,7 +126,7 @@ async fn groups(client: &Client, patience: Duration) -> Contents {
     let statuses =
         query_each(
             names,
-            patience,
+            timeout,
             |(client, name): (Client, String)| async move { look(&client, &name).await },
         );
     let statuses = successful_responses(&mut contents, "groups", statuses.await);
@@ -139,10 +139,10 @@ async fn groups(client: &Client, patience: Duration) -> Contents {
     contents
 }
 
-/// Runs `ask` for each item with bounded concurrency, within `patience` in total.
+/// Runs `ask` for each item with bounded concurrency, within `timeout` in total.
 async fn query_each<Q, T, F>(
     queries: Vec<(String, Q)>,
-    patience: Duration,
+    timeout: Duration,
     ask: impl Fn(Q) -> F,
 ) -> Responses<T>
 where
@@ -156,10 +156,10 @@ where
         if in_flight.len() >= CONCURRENT_QUERIES_MAX {
             results.extend(in_flight.join_next().await.and_then(Result::ok));
         }
-        let left = patience.saturating_sub(instant().saturating_duration_since(began));
+        let left = timeout.saturating_sub(instant().saturating_duration_since(began));
         results.insert(name.clone(), (!left.is_zero()).then(|| Err(no_response())));
         if !left.is_zero() {
-            let result = within(request_timeout(count - position, left, patience), ask(query));
+            let result = within(request_timeout(count - position, left, timeout), ask(query));
             in_flight.spawn(async move { (name, Some(result.await)) });
         }
     }
@@ -168,15 +168,15 @@ where
 }
 
 /// Returns the timeout of the next request, given the number remaining. The last requests block no others, so they get all the time left.
-fn request_timeout(queries: usize, left: Duration, patience: Duration) -> Duration {
-    if queries > CONCURRENT_QUERIES_MAX { left.min(patience / TIMEOUT_DIVISOR) } else { left }
+fn request_timeout(queries: usize, left: Duration, timeout: Duration) -> Duration {
+    if queries > CONCURRENT_QUERIES_MAX { left.min(timeout / TIMEOUT_DIVISOR) } else { left }
 }
 
 async fn within<T>(
-    patience: Duration,
+    timeout: Duration,
     result: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, ClientError> {
-    tokio::time::timeout(patience, result).await.unwrap_or_else(|_| Err(no_response()))
+    tokio::time::timeout(timeout, result).await.unwrap_or_else(|_| Err(no_response()))
 }
 
 fn no_response() -> ClientError {

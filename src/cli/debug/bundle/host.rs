@@ -32,15 +32,15 @@ const FILES_MAX: usize = 200_000;
 const DEPTH_MAX: usize = 2;
 
 /// Adds the settings, the host capture and a file listing of `data_dir` (by default the configured data directory). Each of the three steps
-/// times out after `patience`.
+/// times out after `timeout`.
 pub(super) fn gather(
     contents: &mut Contents,
     config: Option<&Path>,
     data_dir: Option<&Path>,
-    patience: Duration,
+    timeout: Duration,
 ) {
     let config = config.map(Path::to_owned);
-    let named = step(contents, SETTINGS, patience, move |contents| add_settings(contents, config.as_deref()));
+    let named = step(contents, SETTINGS, timeout, move |contents| add_settings(contents, config.as_deref()));
     let Some(data_dir) = data_dir.map(Path::to_owned).or(named.flatten()) else {
         contents.lack(
             &format!("{CAPTURE} and {FILES}"),
@@ -49,11 +49,11 @@ pub(super) fn gather(
         return;
     };
     let captured = data_dir.clone();
-    step(contents, CAPTURE, patience, move |contents| {
+    step(contents, CAPTURE, timeout, move |contents| {
         let holds = "kernel, processors, disk and limits, for `tune check --from`";
         contents.add(CAPTURE, holds, Ok(live::capture(&captured)));
     });
-    step(contents, FILES, patience, move |contents| match files(&data_dir) {
+    step(contents, FILES, timeout, move |contents| match files(&data_dir) {
         Ok(text) => {
             contents.add_text(FILES, "names, sizes and times of the files in the data directory", text);
         }
@@ -65,7 +65,7 @@ pub(super) fn gather(
 fn step<T: Send + 'static>(
     contents: &mut Contents,
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     work: impl FnOnce(&mut Contents) -> T + Send + 'static,
 ) -> Option<T> {
     let (done, outcome) = mpsc::sync_channel(1);
@@ -75,13 +75,13 @@ fn step<T: Send + 'static>(
         // The receiver may have timed out.
         let _ = done.send((gathered, found));
     });
-    let why = match thread.map(|_| outcome.recv_timeout(patience)) {
+    let why = match thread.map(|_| outcome.recv_timeout(timeout)) {
         Ok(Ok((gathered, found))) => {
             contents.append(gathered);
             return Some(found);
         }
         Ok(Err(RecvTimeoutError::Timeout)) => {
-            format!("not read within {patience:?}; a filesystem may be stalled, or else raise --timeout")
+            format!("not read within {timeout:?}; a filesystem may be stalled, or else raise --timeout")
         }
         Ok(Err(RecvTimeoutError::Disconnected)) => "reading it failed; see stderr".to_owned(),
         Err(error) => format!("cannot start a thread to read it: {error}"),

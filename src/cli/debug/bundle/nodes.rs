@@ -41,7 +41,7 @@ pub(super) async fn gather(
     contents: &mut Contents,
     brokers: &str,
     security: &Security,
-    patience: Duration,
+    timeout: Duration,
 ) -> Option<Client> {
     if brokers.contains('@') {
         let why = "it may be a login, and was not used; give HOST:PORT alone, and log in with --user";
@@ -50,7 +50,7 @@ pub(super) async fn gather(
     let named = strip_credentials(brokers)
         .split(',')
         .map(|address| (format!("the node at {address}"), address.to_owned()));
-    let mut visits = query_all(contents, named.collect(), security, patience).await;
+    let mut visits = query_all(contents, named.collect(), security, timeout).await;
 
     let responded: BTreeSet<NodeId> = visits.iter().filter_map(|(_, visit)| visit.node()).collect();
     let known = visits.iter().flat_map(|(_, visit)| &visit.others);
@@ -65,7 +65,7 @@ pub(super) async fn gather(
         contents.lack(&format!("node {node}"), why);
     }
     let others = others.into_iter().map(|(node, address)| (format!("node {node}"), address));
-    visits.extend(query_all(contents, others.collect(), security, patience).await);
+    visits.extend(query_all(contents, others.collect(), security, timeout).await);
 
     let has_controller =
         |visit: &NodeQuery| visit.cluster.as_ref().is_some_and(|cluster| cluster.controller != NO_NODE);
@@ -92,12 +92,12 @@ async fn query_all(
     contents: &mut Contents,
     nodes: Vec<(String, String)>,
     security: &Security,
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<(String, NodeQuery)> {
     let mut visiting = JoinSet::new();
     for (position, (what, address)) in nodes.into_iter().enumerate() {
         let security = security.clone();
-        visiting.spawn(async move { (position, what, NodeQuery::query(&address, security, patience).await) });
+        visiting.spawn(async move { (position, what, NodeQuery::query(&address, security, timeout).await) });
     }
     let mut outcomes = visiting.join_all().await;
     outcomes.sort_by_key(|(position, ..)| *position);
@@ -112,8 +112,8 @@ async fn query_all(
 }
 
 impl NodeQuery {
-    async fn query(address: &str, security: Security, patience: Duration) -> Result<Self, Failure> {
-        let client = connect_to(address, security, patience).await?;
+    async fn query(address: &str, security: Security, timeout: Duration) -> Result<Self, Failure> {
+        let client = connect_to(address, security, timeout).await?;
         let (stats, stages, cluster, drivers, layout, others, open, hot) = tokio::join!(
             client.stats(),
             client.stages(),

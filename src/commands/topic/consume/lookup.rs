@@ -8,7 +8,7 @@ use ringmain_wire::ids::{Offset, PartitionIndex};
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::note;
-use crate::topic::leaderless::{find_leaderless, patience};
+use crate::topic::leaderless::{find_leaderless, leader_timeout};
 
 /// Looks up offsets of one topic.
 pub(super) struct Lookup<'a> {
@@ -16,14 +16,14 @@ pub(super) struct Lookup<'a> {
     topic: &'a str,
     format: Format,
     /// How long to wait for a partition to have a leader.
-    patience: Duration,
+    leader_timeout: Duration,
     /// The partitions that stayed leaderless for that long.
     leaderless: BTreeSet<PartitionIndex>,
 }
 
 impl<'a> Lookup<'a> {
     pub(super) fn new(client: &'a Client, topic: &'a str, broker: &BrokerArguments, format: Format) -> Self {
-        Self { client, topic, format, patience: patience(broker), leaderless: BTreeSet::new() }
+        Self { client, topic, format, leader_timeout: leader_timeout(broker), leaderless: BTreeSet::new() }
     }
 
     /// Resolves `start` to an offset in a partition. Prints a note, once, if the result is only one replica's view.
@@ -39,7 +39,7 @@ impl<'a> Lookup<'a> {
             let leaderless = tokio::select! {
                 biased;
                 found = self.client.offset_of(self.topic, partition, start) => return found,
-                leaderless = find_leaderless(self.client, self.topic, Some(partition), self.patience) => leaderless,
+                leaderless = find_leaderless(self.client, self.topic, Some(partition), self.leader_timeout) => leaderless,
             };
             if self.leaderless.is_empty() {
                 note(self.format, "no_leader", &explain(self.topic, &leaderless));

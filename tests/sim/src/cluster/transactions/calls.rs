@@ -23,7 +23,7 @@ pub(in super::super) const KAFKA_PORT: u16 = 9092;
 /// The first connection id of these calls. On wires they belong to the first client, and are disconnected together with it.
 const NAMES_FROM: u64 = 1 << 40;
 /// Longer than a coordinator keeps a request waiting.
-const PATIENCE_MAX: u64 = 4 * SECOND;
+const TIMEOUT_MAX: u64 = 4 * SECOND;
 
 /// Returns whether a client connection belongs to one of these calls.
 pub(in super::super) const fn is_call(name: ConnectionId) -> bool {
@@ -218,9 +218,9 @@ impl World {
         self.note("question", [number, to.0 as u64 + 1, u64::from(to.1)]);
         self.transactions.calls.open.insert(number, (call, reply));
         self.send_call(number, to, request);
-        let patience = *self.random.pick(&[300 * MILLISECOND, SECOND, PATIENCE_MAX]);
-        let patience = if self.is_active() { patience } else { PATIENCE_MAX };
-        self.after(patience, SimEvent::Transact(Happening::Return { call: number }));
+        let timeout = *self.random.pick(&[300 * MILLISECOND, SECOND, TIMEOUT_MAX]);
+        let timeout = if self.is_active() { timeout } else { TIMEOUT_MAX };
+        self.after(timeout, SimEvent::Transact(Happening::Return { call: number }));
     }
 
     /// Chooses the node and port for a call. Native clients use any node. Kafka clients mostly use one that considers itself the leader, as
@@ -283,7 +283,7 @@ impl World {
         );
         self.dial(
             Dial { from: Who::Client { client: 0, name }, token: DialToken(0), node, port },
-            PATIENCE_MAX,
+            TIMEOUT_MAX,
         );
     }
 
