@@ -42,7 +42,7 @@ impl Links {
             Ok(applicant) => self.applicants.push_back(applicant),
             Err(words) => {
                 tracing::info!("a node that asks to join is refused: {words}");
-                self.turn_down(connection, Reason::Stranger, words, effects);
+                self.turn_down(connection, Reason::UnknownNode, words, effects);
             }
         }
     }

@@ -32,7 +32,7 @@ pub(super) fn validate_hello(
     }
     if !is_known(from.node) {
         let words = format_args!("node {} is not among the peers of node {}", from.node, here.node);
-        return refuse(Reason::Stranger, words);
+        return refuse(Reason::UnknownNode, words);
     }
     let version = hello.version_max.min(VERSION);
     if version < hello.version_min.max(version_min) {
@@ -89,7 +89,7 @@ pub(super) fn remedy(reason: u16) -> &'static str {
         }
         Some(Reason::Cluster) => "; one of them has the wrong --data-dir or the wrong --peers",
         Some(Reason::SomebodyElse) => "; give all nodes the same --peers",
-        Some(Reason::Stranger) => "; give all nodes the same --peers, and start further ones with --join",
+        Some(Reason::UnknownNode) => "; give all nodes the same --peers, and start further ones with --join",
         Some(Reason::SameNode) => "; start one of them with another --node-id",
         Some(Reason::Duplicate) => {
             "; stop the copy, and restart the original if that is the one that was refused. To test a backup, start all copies with \
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(refused(&itself).0, Some(Reason::SomebodyElse), "another node's address leads here");
         assert_eq!(
             refused(&hello(4, None)),
-            words(Reason::Stranger, "node 4 is not among the peers of node 1")
+            words(Reason::UnknownNode, "node 4 is not among the peers of node 1")
         );
         let (reason, message) = refused(&hello(2, Some(8)));
         assert_eq!(reason, Some(Reason::Cluster));

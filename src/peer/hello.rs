@@ -97,7 +97,7 @@ impl Links {
                 self.handle_identify(connection, frame.body, effects);
                 return None;
             }
-            Some(Kind::Hello) => (Party::Stranger, frame::decode::<Hello>(frame.body)),
+            Some(Kind::Hello) => (Party::UnknownNode, frame::decode::<Hello>(frame.body)),
             _ => (Party::Client, Err(frame::FrameError::Malformed)),
         };
         let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;

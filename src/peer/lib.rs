@@ -285,7 +285,7 @@ impl Links {
     }
 
     /// Describes the problem with an unknown node that is repeatedly rejected. Clients on the wrong port do not count.
-    pub fn stranger(&self, now: Mono) -> Option<String> {
+    pub fn unknown_node_problem(&self, now: Mono) -> Option<String> {
         let words = self.problems.of_unknown_node(now)?;
         Some(format!("a connection to the port for other nodes {words}"))
     }

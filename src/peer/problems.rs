@@ -28,7 +28,7 @@ pub(super) enum Party {
     /// A peer.
     Node(NodeId),
     /// A node that connects and is refused.
-    Stranger,
+    UnknownNode,
     /// A connection that uses another protocol, such as a client on the wrong port. Not a problem of the cluster.
     Client,
     /// A second instance of a running peer. It is kept out, so nothing is wrong with the cluster.
@@ -96,7 +96,7 @@ impl Problems {
     pub(super) fn of_unknown_node(&self, now: Mono) -> Option<&str> {
         let problem = self
             .current
-            .get(&Party::Stranger)
+            .get(&Party::UnknownNode)
             .filter(|problem| now.since(problem.last_seen) < UNKNOWN_NODE_RETRY_WINDOW);
         problem.map(|problem| problem.description.as_str())
     }
@@ -130,12 +130,12 @@ mod tests {
     fn the_same_is_repeated_seldom_and_what_changes_is_reported_sooner() {
         let mut problems = Problems::default();
         assert!(problems.handle(START, NODE, "another cluster", ReportWhen::Immediately));
-        for somebody_else in [Party::Stranger, Party::Client] {
+        for somebody_else in [Party::UnknownNode, Party::Client] {
             assert!(problems.handle(START, somebody_else, "another cluster", ReportWhen::Immediately));
         }
-        let stranger = |after| problems.of_unknown_node(START + after);
+        let unknown_client = |after| problems.of_unknown_node(START + after);
         assert_eq!(
-            [stranger(Duration::ZERO), stranger(UNKNOWN_NODE_RETRY_WINDOW)],
+            [unknown_client(Duration::ZERO), unknown_client(UNKNOWN_NODE_RETRY_WINDOW)],
             [Some("another cluster"), None]
         );
         assert!(!problems.handle(

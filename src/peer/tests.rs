@@ -385,7 +385,7 @@ fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
         assert!(problem.contains("belongs to cluster") && problem.contains("wrong --data-dir"), "{problem}");
     }
     assert_eq!(net.reached(20), 0);
-    let unauthenticated = net.places[net.at(10)].links.stranger(net.now).unwrap_or_default();
+    let unauthenticated = net.places[net.at(10)].links.unknown_node_problem(net.now).unwrap_or_default();
     assert!(unauthenticated.contains("node 2 belongs to cluster"), "{unauthenticated}");
 
     // A second node 3 starts while the first is still running.
@@ -420,7 +420,11 @@ fn clone_of_a_running_node_is_never_accepted_whatever_its_generation() {
         assert!(problem.contains("node 3 runs at host:30, and a second instance"), "{problem}");
         assert_eq!(net.heard, []);
         assert!(net.events.iter().all(|(index, _)| *index == net.at(40)), "{:?}", net.events);
-        assert_eq!(net.places[net.at(10)].links.stranger(net.now), None, "the cluster is healthy");
+        assert_eq!(
+            net.places[net.at(10)].links.unknown_node_problem(net.now),
+            None,
+            "the cluster is healthy"
+        );
 
         // Node 1 forgets the clone, and the original is not there to be found.
         for port in [30, 10] {
@@ -493,7 +497,7 @@ fn silent_or_invalid_peer_is_disconnected_without_a_cluster_problem() {
             .iter()
             .any(|effect| matches!(effect, Effect::Close { connection: of } if *of == connection));
         assert!(closes && !links.has(connection), "{effects:?}");
-        assert_eq!(links.stranger(net.now), None);
+        assert_eq!(links.unknown_node_problem(net.now), None);
     }
 }
 

@@ -156,6 +156,7 @@ impl Links {
             /// Returns the status of each other node.
             pub fn status(&self) -> impl Iterator<Item = PeerStatus>;
             /// Describes the problem with an unknown node that is repeatedly rejected. Clients on the wrong port do not count.
+            #[call(unknown_node_problem)]
             pub fn stranger(&self, now: Mono) -> Option<String>;
             /// Handles an incoming connection from another node, not yet verified.
             pub fn handle_accepted<M>(&mut self, now: Mono, connection: ConnectionId, peer: (Proof, Option<Ends>), effects: &mut

@@ -233,7 +233,7 @@ impl ShardHost {
             });
         }
         let now = self.state.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
-        problems.extend(self.state.links.iter().filter_map(|links| links.stranger(now)));
+        problems.extend(self.state.links.iter().filter_map(|links| links.unknown_node_problem(now)));
         if let Some(dismissed) = self.state.dismissed_problem() {
             problems = vec![dismissed];
         }

@@ -133,14 +133,14 @@ mod tests {
         let (native, http) = (hello(PROTOCOL_VERSION), b"GET / HTTP/1.1\r\n\r\n");
         // Shorter than the header of a native frame.
         let kafkajs = b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs";
-        let strangers: [(Listener, &[u8], ClientProtocol, ClientProtocol); 5] = [
+        let unknown_clients: [(Listener, &[u8], ClientProtocol, ClientProtocol); 5] = [
             (Listener::Native, kafkajs, ClientProtocol::Native, ClientProtocol::Kafka),
             (Listener::Native, http, ClientProtocol::Native, ClientProtocol::Http),
             (Listener::Kafka, &native, ClientProtocol::Kafka, ClientProtocol::Native),
             (Listener::Kafka, http, ClientProtocol::Kafka, ClientProtocol::Http),
             (Listener::KafkaTls, kafkajs, ClientProtocol::Tls, ClientProtocol::Kafka),
         ];
-        for (listener, first, served, spoken) in strangers {
+        for (listener, first, served, spoken) in unknown_clients {
             let connection = node.accept(0, listener, None);
             node.send(connection, first);
             assert!(node.take_sent(connection).is_empty(), "{spoken:?}");

@@ -95,8 +95,8 @@ fn over_http_a_client_is_the_user_that_its_certificate_names_and_others_log_in()
         tls.client_authorities = Some(authority);
     });
     let node = setup.with_logins(Demand::Required).start().unwrap();
-    let (stranger, known) = (https(&node, &certificates), known(&node, &certificates));
-    assert_eq!((stranger.get("/readyz").status, stranger.get("/v1/topics").status), (200, 401));
+    let (unknown_client, known) = (https(&node, &certificates), known(&node, &certificates));
+    assert_eq!((unknown_client.get("/readyz").status, unknown_client.get("/v1/topics").status), (200, 401));
     let reported = known.send("GET", "/session", &[("ringmain-console", "1")], b"").json();
     assert_eq!(reported["user"], "CN=client", "{reported}");
     let refused = known.post("/v1/topics", &json!({ "name": "orders" }));
@@ -114,8 +114,8 @@ fn with_tls_alone_http_still_reaches_the_shards() {
         tls.is_required = true;
         tls.client_authorities = Some(authority);
     });
-    let stranger = https(&node, &certificates);
-    assert_eq!((stranger.get("/readyz").status, stranger.get("/v1/topics").status), (200, 403));
+    let unknown_client = https(&node, &certificates);
+    assert_eq!((unknown_client.get("/readyz").status, unknown_client.get("/v1/topics").status), (200, 403));
     let http = known(&node, &certificates);
     assert_eq!(http.post("/v1/topics", &json!({ "name": "orders", "partitions": 2 })).status, 201);
     assert_eq!(http.post("/v1/topics/orders/messages", &json!({ "value": "tea" })).status, 201);

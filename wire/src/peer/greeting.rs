@@ -69,7 +69,7 @@ pub enum Reason {
     /// Another node has the same id.
     SameNode = 4,
     /// The node is not known here.
-    Stranger = 5,
+    UnknownNode = 5,
     /// A later generation of the same node is connected.
     Outdated = 6,
     /// The connection does not prove that the sender is the node it claims to be.
@@ -89,7 +89,7 @@ impl Reason {
         Self::Cluster,
         Self::SomebodyElse,
         Self::SameNode,
-        Self::Stranger,
+        Self::UnknownNode,
         Self::Outdated,
         Self::Unproven,
         Self::Dismissed,

@@ -4,7 +4,7 @@
 mod behaviour;
 mod frames;
 mod ring;
-mod strangers;
+mod unknown_clients;
 
 use std::sync::Arc;
 

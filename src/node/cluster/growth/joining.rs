@@ -97,7 +97,7 @@ impl ShardHost {
 
     fn evaluate_join_request(&mut self, now: Mono, applicant: &Applicant) -> Result<JoinOutcome, Refused> {
         let (wanted, site) = (applicant.application.node, &applicant.application.site);
-        check_site(site).map_err(|problem| (Reason::Stranger, problem))?;
+        check_site(site).map_err(|problem| (Reason::UnknownNode, problem))?;
         let in_use = |node| {
             let words = format!("node {node} is running already; leave --node-id out, or give another one");
             Err((Reason::SameNode, words))
@@ -107,7 +107,7 @@ impl ShardHost {
         }
         if self.state.growth.is_dismissed {
             return Err((
-                Reason::Stranger,
+                Reason::UnknownNode,
                 "the node that was asked has been decommissioned; ask another one".to_owned(),
             ));
         }
@@ -192,7 +192,7 @@ impl ShardState {
                 self.reject_join_request(connection, (Reason::NotYet, words), effects);
             }
             (None, Err(refusal)) => {
-                let reason = if refusal.reason.may_pass() { Reason::NotYet } else { Reason::Stranger };
+                let reason = if refusal.reason.may_pass() { Reason::NotYet } else { Reason::UnknownNode };
                 self.reject_join_request(connection, (reason, refusal.message), effects);
             }
         }

@@ -176,8 +176,8 @@ mod tests {
         assert!(expect(&sound[..sound.len() - 1]).is_incomplete);
         assert!(expect(&list(2)).closes, "a connection begins with hello");
         assert!(expect(&[hello(), hello()].concat()).closes, "hello comes once");
-        let stranger = expect(b"GET / HTTP/1.1\r\n\r\n");
-        assert!(stranger.closes && stranger.answers.is_empty(), "{stranger:?}");
+        let unknown_client = expect(b"GET / HTTP/1.1\r\n\r\n");
+        assert!(unknown_client.closes && unknown_client.answers.is_empty(), "{unknown_client:?}");
     }
 
     #[test]
