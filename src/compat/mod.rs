@@ -87,5 +87,5 @@ pub mod tls {
 /// The transaction coordinator.
 pub mod transactions {
     pub use ringmain_coordinators::transactions::{TRANSACTIONS_TOPIC, partition_of};
-    pub use ringmain_node::transactions::{Errand, Sender, TransactionPost};
+    pub use ringmain_node::transactions::{LeaderRequest as Errand, Sender, TransactionPost};
 }

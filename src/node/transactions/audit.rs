@@ -7,11 +7,11 @@ use ringmain_wire::peer::{
     TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Action,
 };
 
-use super::Errand;
+use super::LeaderRequest;
 use crate::host::audit::{Outcome, quoted};
 
 /// Describes what a request to a coordinator or a partition leader changes, apart from a producer's own transactions.
-pub(super) fn describe(catalog: &Catalog, leader_request: &Errand) -> Option<Description> {
+pub(super) fn describe(catalog: &Catalog, leader_request: &LeaderRequest) -> Option<Description> {
     match &leader_request.question {
         Question::About(id, Action::Abort | Action::AbortOnly(_)) => {
             Some(Description::new(format!("transaction of {} aborted", quoted(id))))

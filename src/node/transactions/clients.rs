@@ -19,7 +19,7 @@ use ringmain_wire::peer::{
     TransactionalIdAction as Action,
 };
 
-use super::{Errand, ForwardScope, Origin, Task, audit};
+use super::{ForwardScope, LeaderRequest, Origin, Task, audit};
 use crate::data::produce::is_too_large;
 use crate::groups::OriginalRequest;
 use crate::groups::audit::describe_commit;
@@ -33,7 +33,7 @@ use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
 /// A request with its destination, or the response if it need not be sent anywhere.
-pub type RoutedRequest = Result<Errand, Answer>;
+pub type RoutedRequest = Result<LeaderRequest, Answer>;
 
 /// A request of a client of this shard.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub struct OffsetsToCommit {
     pub original: Option<CommitOffsetsRequest>,
 }
 
-impl Errand {
+impl LeaderRequest {
     /// Creates an operator's request to end a transaction in a partition that this node leads.
     pub fn mark(partition: PartitionId, marker: Marker) -> Self {
         Self { partition, reach: ForwardScope::Node, question: Question::Mark(marker), batch: Bytes::new() }
@@ -99,7 +99,12 @@ impl ShardHost {
                 Action::Abort | Action::AbortOnly(_) | Action::Describe => Code::UnknownId.into(),
             });
         };
-        Ok(Errand { partition, reach, question: Question::About(id.to_owned(), action), batch: Bytes::new() })
+        Ok(LeaderRequest {
+            partition,
+            reach,
+            question: Question::About(id.to_owned(), action),
+            batch: Bytes::new(),
+        })
     }
 
     /// Addresses a request to the transaction coordinator to add the partition that stores `group` to the transaction, or only to check
@@ -232,7 +237,7 @@ impl ShardState {
         let Some(topic) = self.catalog.by_name(TRANSACTIONS_TOPIC) else {
             return self.may_lack_topics().then(|| Err(Code::Loading.into())).into_iter().collect();
         };
-        let leader_request = |partition| Errand {
+        let leader_request = |partition| LeaderRequest {
             partition,
             reach,
             question: Question::List { only_open },

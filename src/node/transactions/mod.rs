@@ -71,7 +71,7 @@ pub enum ForwardScope {
 
 /// A request for the leader of a partition.
 #[derive(Debug)]
-pub struct Errand {
+pub struct LeaderRequest {
     partition: PartitionId,
     reach: ForwardScope,
     question: Question,
@@ -95,7 +95,7 @@ pub(crate) enum StoreOperation {
 /// A queued event.
 #[derive(Debug)]
 enum Task {
-    Ask(Origin, Errand),
+    Ask(Origin, LeaderRequest),
     Answer(Origin, Answer),
     /// A marker is committed and has to be passed to the groups stored in its partition.
     NotifyGroups(Origin, PartitionIndex, Marker),
@@ -182,7 +182,7 @@ impl Transactions {
     fn ask(&mut self, origin: Origin, partition: PartitionId, reach: ForwardScope, request: Question) {
         self.tasks.push_back(Task::Ask(
             origin,
-            Errand { partition, reach, question: request, batch: Bytes::new() },
+            LeaderRequest { partition, reach, question: request, batch: Bytes::new() },
         ));
     }
 

@@ -15,7 +15,7 @@ use ringmain_wire::peer::{
     TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Action,
 };
 
-use super::{Errand, ForwardScope, Origin, Slot, Task};
+use super::{ForwardScope, LeaderRequest, Origin, Slot, Task};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
@@ -27,7 +27,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub enum TransactionPost {
     /// A request to the owner of a partition, with the sender's request number.
-    Ask(u64, Errand),
+    Ask(u64, LeaderRequest),
     /// The owner's response.
     Answer(u64, Answer),
 }
@@ -38,7 +38,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         origin: Origin,
-        leader_request: Errand,
+        leader_request: LeaderRequest,
         effects: &mut Effects<Mail>,
     ) {
         if self.transactions.is_closing {
@@ -72,11 +72,11 @@ impl ShardHost {
         }
     }
 
-    fn send_leader_request(&mut self, now: Now, origin: Origin, peer: Peer, leader_request: Errand) {
+    fn send_leader_request(&mut self, now: Now, origin: Origin, peer: Peer, leader_request: LeaderRequest) {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
             return self.transactions.answer(origin, Code::NotLeader);
         };
-        let (request, Errand { partition, question, batch, .. }) =
+        let (request, LeaderRequest { partition, question, batch, .. }) =
             (cluster.remote.next_number(), leader_request);
         if matches!(question, Question::About(_, Action::AbortOnly(_)))
             && (TRANSACTIONS_VERSION..SAFEGUARDS_VERSION).contains(&links.version(peer.node))
@@ -162,8 +162,12 @@ impl ShardHost {
     /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
     pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskTransaction { request, partition, question }) = frame::decode(frame.body) else { return };
-        let leader_request =
-            Errand { partition, reach: ForwardScope::Node, question, batch: frame.keep(frame.payload) };
+        let leader_request = LeaderRequest {
+            partition,
+            reach: ForwardScope::Node,
+            question,
+            batch: frame.keep(frame.payload),
+        };
         self.transactions.tasks.push_back(Task::Ask(Origin::Peer(from, request), leader_request));
     }
 

@@ -5,7 +5,7 @@ use ringmain_access::permissions::{Operation, Resource};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
-use ringmain_node::transactions::Errand;
+use ringmain_node::transactions::LeaderRequest;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
@@ -59,7 +59,7 @@ pub(super) fn kafka_write_txn_markers(
             } else if host.state.catalog.topic_of(partition).is_none() {
                 topics.refuse(position, KafkaError::UnknownTopicOrPartition);
             } else {
-                leader_requests.push(Ok(Errand::mark(partition, marker)));
+                leader_requests.push(Ok(LeaderRequest::mark(partition, marker)));
             }
         }
         markers.push((wanted.producer_id, topics));

@@ -10,7 +10,7 @@ use ringmain_node::host::ShardHost;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::hot::push_back;
-use ringmain_node::transactions::{Errand, ForwardScope, OffsetsToCommit};
+use ringmain_node::transactions::{ForwardScope, LeaderRequest, OffsetsToCommit};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::errors::ErrorCode;
@@ -127,7 +127,7 @@ fn native_produce_in_transaction(
         Operation::Write,
         partition,
     ) {
-        None => Errand::append(partition, id, frame.payload),
+        None => LeaderRequest::append(partition, id, frame.payload),
         Some(error) if error.reason == Reason::NotPermitted => {
             refuse_unauthorized(&mut host.clients, from, frame, &error.message.unwrap_or_default());
             return Flow::Next;
