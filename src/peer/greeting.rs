@@ -121,17 +121,17 @@ mod tests {
         Hello { version_min: 1, version_max: 1, node: NodeId(1), shard: ShardId(0), from }
     }
 
-    fn judge(hello: &Hello) -> Result<u16, (Option<Reason>, String)> {
-        let judged = validate_hello(&introduction(1, Some(7)), VERSION_MIN, hello, |node| node.get() < 4);
-        judged.map_err(|Refusal { reason, message }| (Reason::from_number(reason), message))
+    fn evaluate(hello: &Hello) -> Result<u16, (Option<Reason>, String)> {
+        let evaluated = validate_hello(&introduction(1, Some(7)), VERSION_MIN, hello, |node| node.get() < 4);
+        evaluated.map_err(|Refusal { reason, message }| (Reason::from_number(reason), message))
     }
 
     #[test]
     fn peers_of_the_same_cluster_or_of_none_are_welcome() {
-        assert_eq!(judge(&hello(2, Some(7))), Ok(1));
-        assert_eq!(judge(&hello(3, None)), Ok(1));
+        assert_eq!(evaluate(&hello(2, Some(7))), Ok(1));
+        assert_eq!(evaluate(&hello(3, None)), Ok(1));
         assert_eq!(
-            judge(&Hello { version_max: VERSION + 1, ..hello(2, None) }),
+            evaluate(&Hello { version_max: VERSION + 1, ..hello(2, None) }),
             Ok(VERSION),
             "the newest that both speak"
         );
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn everybody_else_is_reported_what_does_not_fit() {
-        let refused = |hello: &Hello| judge(hello).unwrap_err();
+        let refused = |hello: &Hello| evaluate(hello).unwrap_err();
         let words = |reason, words: &str| (Some(reason), words.to_owned());
         assert_eq!(refused(&hello(1, None)), words(Reason::SameNode, "two nodes have the id 1"));
         let other_disk = Introduction { disk: [2; 16], ..introduction(1, None) };
@@ -178,13 +178,13 @@ mod tests {
         let this = introduction(1, Some(7));
         let welcome = |node, cluster, version| Welcome { version, from: introduction(node, cluster) };
         let to = Peer { node: NodeId(2), shard: ShardId(0) };
-        let judge = |welcome: &Welcome| {
+        let evaluator = |welcome: &Welcome| {
             validate_welcome(&this, to, welcome)
                 .map_err(|refusal| Reason::from_number(refusal.reason).unwrap())
         };
-        assert_eq!(judge(&welcome(2, None, 1)), Ok(()));
-        assert_eq!(judge(&welcome(3, None, 1)), Err(Reason::SomebodyElse));
-        assert_eq!(judge(&welcome(2, Some(9), 1)), Err(Reason::Cluster));
-        assert_eq!(judge(&welcome(2, None, VERSION + 1)), Err(Reason::Version));
+        assert_eq!(evaluator(&welcome(2, None, 1)), Ok(()));
+        assert_eq!(evaluator(&welcome(3, None, 1)), Err(Reason::SomebodyElse));
+        assert_eq!(evaluator(&welcome(2, Some(9), 1)), Err(Reason::Cluster));
+        assert_eq!(evaluator(&welcome(2, None, VERSION + 1)), Err(Reason::Version));
     }
 }

@@ -159,10 +159,10 @@ mod tests {
 
     #[test]
     fn peer_identity_comes_from_its_certificate() {
-        let judge =
+        let evaluator =
             |proof: Proof, needs_tls| proof.check(NodeId(2), needs_tls).map_err(|refusal| refusal.message);
-        assert_eq!(judge(Proof::Certificate(Some(NodeId(2))), true), Ok(()));
-        assert_eq!(judge(Proof::Plain, false), Ok(()));
+        assert_eq!(evaluator(Proof::Certificate(Some(NodeId(2))), true), Ok(()));
+        assert_eq!(evaluator(Proof::Plain, false), Ok(()));
         for (proof, words) in [
             (Proof::Plain, "node 2 speaks without TLS"),
             (
@@ -174,7 +174,7 @@ mod tests {
                 "the peer that claims to be node 2 has a certificate that is not a node certificate",
             ),
         ] {
-            let refused = judge(proof, true).unwrap_err();
+            let refused = evaluator(proof, true).unwrap_err();
             assert!(refused.starts_with(words), "{refused}");
         }
         let no_certificate = Encryption::default();

@@ -121,7 +121,7 @@ impl Tls {
         let standing = Standing::default();
         standing.report(&loaded.identity.details, now, false);
         let in_use = Arc::new(CurrentCertificates::new(loaded));
-        let judge = |peer_kind| {
+        let evaluator = |peer_kind| {
             let algorithms = provider.signature_verification_algorithms;
             Arc::new(Verifier { peer_kind, in_use: Arc::clone(&in_use), algorithms })
         };
@@ -136,7 +136,7 @@ impl Tls {
                 .with_safe_default_protocol_versions()
                 .expect("the provider has both versions");
             let config = match peer_kind {
-                Some(peer_kind) => config.with_client_cert_verifier(judge(peer_kind)),
+                Some(peer_kind) => config.with_client_cert_verifier(evaluator(peer_kind)),
                 None => config.with_no_client_auth(),
             };
             let mut config = config.with_cert_resolver(Arc::clone(&in_use) as _);
@@ -151,7 +151,7 @@ impl Tls {
             let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions()
                 .expect("the provider has both versions");
-            let config = config.dangerous().with_custom_certificate_verifier(judge(peer_kind));
+            let config = config.dangerous().with_custom_certificate_verifier(evaluator(peer_kind));
             let mut config = config.with_client_cert_resolver(Arc::clone(&in_use) as _);
             config.resumption = rustls::client::Resumption::disabled();
             Arc::new(config)

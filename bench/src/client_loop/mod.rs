@@ -540,7 +540,7 @@ impl ReaderState {
     fn has_found(&self, ledger: &Ledger) -> bool {
         // The exact check scans every stream, so compare the counts first.
         self.reader.found() >= ledger.acknowledged_records && {
-            let verdict = self.reader.judge(&ledger.acknowledged_sequences);
+            let verdict = self.reader.evaluate(&ledger.acknowledged_sequences);
             verdict.passed_over + verdict.not_reached == 0
         }
     }

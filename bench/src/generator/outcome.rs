@@ -122,7 +122,7 @@ fn integrity(ledger: &Ledger, readers: &[ReaderOutcome], interrupted: bool) -> O
     let mut integrity =
         Integrity { acknowledged_records: ledger.acknowledged_records, ..Integrity::default() };
     for ReaderOutcome { reader, was_reading, .. } in checked {
-        let verdict = reader.judge(&ledger.acknowledged_sequences);
+        let verdict = reader.evaluate(&ledger.acknowledged_sequences);
         integrity.readers += 1;
         integrity.found_records += verdict.found;
         integrity.duplicated_records += verdict.duplicated;
@@ -171,7 +171,7 @@ mod tests {
         let sent = Sent { producer: 0, stream: 0, first_sequence: 0, payload_bytes: 0, dues: vec![0; 5] };
         ledger.handle_sent();
         ledger.handle_responded(&sent, 0, None);
-        let judged = |was_reading| {
+        let evaluated = |was_reading| {
             let mut reader = Reader::new(1);
             assert!(reader.handle_record(0, 0) && reader.handle_record(0, 2));
             let (caught_up, read_back) = (None, None);
@@ -180,6 +180,6 @@ mod tests {
             let found = integrity(&ledger, &[outcome], false).unwrap();
             (found.lost_records, found.unread_records, found.withheld_records)
         };
-        assert_eq!((judged(true), judged(false)), ((1, 2, 0), (1, 0, 2)));
+        assert_eq!((evaluated(true), evaluated(false)), ((1, 2, 0), (1, 0, 2)));
     }
 }

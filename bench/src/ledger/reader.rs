@@ -63,7 +63,7 @@ impl Reader {
     }
 
     /// Compares with the sequences that were acknowledged, by stream.
-    pub(crate) fn judge(&self, acknowledged: &[Ranges]) -> Verdict {
+    pub(crate) fn evaluate(&self, acknowledged: &[Ranges]) -> Verdict {
         let (found, duplicated, out_of_order) = (self.found, self.duplicated, self.out_of_order);
         let mut verdict = Verdict { found, duplicated, out_of_order, ..Verdict::default() };
         for (found, acknowledged) in self.streams.iter().zip(acknowledged) {
@@ -80,33 +80,33 @@ impl Reader {
 mod tests {
     use super::*;
 
-    fn judged(found: &[u64], acknowledged: &[u64]) -> Verdict {
+    fn evaluated(found: &[u64], acknowledged: &[u64]) -> Verdict {
         let mut reader = Reader::new(2);
         assert!(found.iter().all(|&sequence| reader.handle_record(1, sequence)));
         let mut ranges = Ranges::default();
         acknowledged.iter().for_each(|&sequence| ranges.insert(sequence..sequence + 1));
-        reader.judge(&[Ranges::default(), ranges])
+        reader.evaluate(&[Ranges::default(), ranges])
     }
 
     #[test]
     fn what_was_acknowledged_and_found_once_in_order_is_well() {
-        assert_eq!(judged(&[0, 1, 2], &[0, 1, 2]), Verdict { found: 3, ..Verdict::default() });
+        assert_eq!(evaluated(&[0, 1, 2], &[0, 1, 2]), Verdict { found: 3, ..Verdict::default() });
         // Rejected or without a response, but stored anyway.
-        assert_eq!(judged(&[0, 1, 2], &[0, 2]), Verdict { found: 3, ..Verdict::default() });
+        assert_eq!(evaluated(&[0, 1, 2], &[0, 2]), Verdict { found: 3, ..Verdict::default() });
         // Rejected and not stored.
-        assert_eq!(judged(&[0, 2], &[0, 2]), Verdict { found: 2, ..Verdict::default() });
+        assert_eq!(evaluated(&[0, 2], &[0, 2]), Verdict { found: 2, ..Verdict::default() });
     }
 
     #[test]
     fn a_loss_is_reported_from_what_was_not_reached() {
         let lost = Verdict { found: 2, passed_over: 1, not_reached: 2, ..Verdict::default() };
-        assert_eq!(judged(&[0, 2], &[0, 1, 2, 3, 4]), lost);
+        assert_eq!(evaluated(&[0, 2], &[0, 1, 2, 3, 4]), lost);
     }
 
     #[test]
     fn a_late_record_is_out_of_order_and_a_second_one_is_a_duplicate() {
         let late = Verdict { found: 4, out_of_order: 1, duplicated: 2, ..Verdict::default() };
-        assert_eq!(judged(&[0, 2, 1, 1, 3, 0], &[0, 1, 2, 3]), late);
+        assert_eq!(evaluated(&[0, 2, 1, 1, 3, 0], &[0, 1, 2, 3]), late);
     }
 
     #[test]

@@ -122,7 +122,7 @@ fn run_page(
     let outcome = invocation.run(on_line)?;
     let started = fs::read_to_string(&progress).unwrap_or_default();
     fs::remove_dir_all(&sandbox)?;
-    let mut ended = judge(page, &chosen, Reached::of(&started, outcome.ending.succeeded()));
+    let mut ended = evaluate(page, &chosen, Reached::of(&started, outcome.ending.succeeded()));
     if !outcome.ending.succeeded() {
         ended.complaints.push(format!("the shell of {page}: {}", outcome.ending));
     }
@@ -136,7 +136,7 @@ fn unreadable(complaints: Vec<String>) -> Ended {
 }
 
 /// Reports one line per block and one check per command. Commands before the failed one passed; those after it were skipped.
-fn judge(page: &str, blocks: &[Block], reached: Reached) -> Ended {
+fn evaluate(page: &str, blocks: &[Block], reached: Reached) -> Ended {
     let mut ended = Ended::default();
     let mut index = 0;
     for block in blocks {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn the_failed_command_is_named_and_the_rest_not_reached() {
-        let ended = judge("README.md", &blocks::parse(TEXT).unwrap(), Reached::of("\n\n", false));
+        let ended = evaluate("README.md", &blocks::parse(TEXT).unwrap(), Reached::of("\n\n", false));
         assert_eq!(ended.tally, Tally { passed: 1, failed: 1, skipped: 1 });
         assert_eq!(ended.complaints, ["README.md:3: failed: false"]);
         assert_eq!(

@@ -33,8 +33,8 @@ fn caller<'a>(user: &'a str, address: &str) -> Caller<'a> {
 #[track_caller]
 fn check(acls: &[&str], user: &str, operation: Operation, topic: &str, is_allowed: bool) {
     let permissions = permissions(acls);
-    let judged = permissions.judge(caller(user, "10.0.0.1"), operation, Resource::topic(topic));
-    assert_eq!(judged.0, is_allowed, "{acls:?}: {user} {operation} {topic}: {:?}", judged.1);
+    let evaluated = permissions.judge(caller(user, "10.0.0.1"), operation, Resource::topic(topic));
+    assert_eq!(evaluated.0, is_allowed, "{acls:?}: {user} {operation} {topic}: {:?}", evaluated.1);
 }
 
 #[test]

@@ -160,11 +160,11 @@ fn run_options(options: &CompareOptions, format: Format) -> Result<(), Failure> 
     };
     print(&document, format, || comparison.render_text())?;
     let (limit, failure) = (comparison.limit.as_deref(), comparison.failure.as_deref());
-    judge(comparison.slots.iter(), limit, options.verify, failure, &stop)
+    evaluate(comparison.slots.iter(), limit, options.verify, failure, &stop)
 }
 
 /// Checks that the measurements are valid and complete. The `limit` target stores nothing that could be read back.
-pub(super) fn judge<'a>(
+pub(super) fn evaluate<'a>(
     slots: impl Iterator<Item = &'a Slot> + Clone,
     limit: Option<&str>,
     verify: bool,

@@ -7,7 +7,7 @@ use ringmain_bench::result::{Content, Document};
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
 
-use super::compare::{CompareArguments, Display, judge};
+use super::compare::{CompareArguments, Display, evaluate};
 use super::{measure_failure, print, stop_when_interrupted};
 
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ pub(super) fn run(arguments: SweepArguments, format: Format) -> Result<(), Failu
     let Content::Sweep(sweep) = &document.content else { unreachable!("it was made of a sweep") };
     print(&document, format, || sweep.render_text())?;
     let slots = sweep.points.iter().flat_map(|point| &point.slots);
-    judge(slots, sweep.limit.as_deref(), options.compare.verify, sweep.failure.as_deref(), &stop)
+    evaluate(slots, sweep.limit.as_deref(), options.compare.verify, sweep.failure.as_deref(), &stop)
 }
 
 fn parse_parameter(text: &str) -> Result<Parameter, String> {

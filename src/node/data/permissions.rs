@@ -22,7 +22,7 @@ pub fn refuse_records(
     if authorizer.withholds_records(from) {
         return Some(Reason::NotLeader.into());
     }
-    if authorizer.judge().is_open() {
+    if authorizer.evaluator().is_open() {
         return None;
     }
     // Another shard may already know a topic that this one does not.

@@ -367,7 +367,7 @@ impl ShardHost {
         };
         let checked = check_produced(batch, limits).map_err(refuse_batch);
         let checked = checked
-            .and_then(|header| Ok((header, self.data.record_validator.judge(now.mono, batch, &rules)?)));
+            .and_then(|header| Ok((header, self.data.record_validator.evaluate(now.mono, batch, &rules)?)));
         let (mut header, newest) = match checked {
             Ok(checked) => checked,
             Err(error) => return refused(error),

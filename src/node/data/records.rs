@@ -74,7 +74,7 @@ impl RecordValidator {
     /// # Errors
     /// Returns an error if the records do not match the header, cannot be read, or break the rules; the error lists those that break the
     /// rules.
-    pub(super) fn judge(
+    pub(super) fn evaluate(
         &mut self,
         now: Mono,
         batch: &[u8],
@@ -197,7 +197,7 @@ mod tests {
         for codec in Codec::ALL {
             let batch = batch(codec, &[5, 9, -1, 7], |_| false);
             assert_eq!(
-                RecordValidator::default().judge(Mono(1), &batch, &TAKES_ALL),
+                RecordValidator::default().evaluate(Mono(1), &batch, &TAKES_ALL),
                 Ok(TimestampMs(9)),
                 "{codec}"
             );
@@ -208,9 +208,9 @@ mod tests {
     fn every_record_that_is_refused_is_named() {
         let settings = TopicSettings { timestamp_after_max_ms: 100, ..TopicSettings::default() };
         let times = TimestampLimits::of(&settings, TimestampMs(NOW));
-        let mut judge = RecordValidator::default();
+        let mut evaluator = RecordValidator::default();
         let mut refused = |rules, times: &[i64]| {
-            judge.judge(Mono(1), &batch(Codec::Lz4, times, |place| place != 1), &rules).unwrap_err()
+            evaluator.evaluate(Mono(1), &batch(Codec::Lz4, times, |place| place != 1), &rules).unwrap_err()
         };
         let keyless = refused(RecordRules { needs_keys: true, times }, &[0, 0, 0]);
         assert_eq!((keyless.reason, places(&keyless)), (Reason::InvalidBatch, vec![1]));
@@ -224,7 +224,7 @@ mod tests {
         let rules = RecordRules { needs_keys: true, times: None };
         let refused = |codec| {
             let batch = batch(codec, &vec![0; 5 * LISTED_REJECTIONS_MAX], |_| false);
-            let error = RecordValidator::default().judge(Mono(1), &batch, &rules).unwrap_err();
+            let error = RecordValidator::default().evaluate(Mono(1), &batch, &rules).unwrap_err();
             let message = error.message.unwrap();
             assert!(message.ends_with("; 4999 more are refused"), "{message}");
             (error.records.len(), batch.len())
@@ -245,9 +245,10 @@ mod tests {
             builder.finish().unwrap()
         };
         let (large, larger) = (bomb(SPARE_BYTES / 2), bomb(SPARE_BYTES + (1 << 20)));
-        let mut judge = RecordValidator::default();
-        let mut code =
-            |now, batch: &[u8]| judge.judge(Mono(now), batch, &TAKES_ALL).err().map(|error| error.reason);
+        let mut evaluator = RecordValidator::default();
+        let mut code = |now, batch: &[u8]| {
+            evaluator.evaluate(Mono(now), batch, &TAKES_ALL).err().map(|error| error.reason)
+        };
         assert_eq!(code(1, &larger), Some(Reason::MessageTooLarge));
         assert_eq!(code(2, &large), None);
         assert_eq!(code(2, &large), None, "less than is spare, with what is usual");

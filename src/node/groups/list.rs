@@ -274,15 +274,15 @@ impl ShardHost {
     ) {
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
         list.mark_dequeued();
-        let judge = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
+        let evaluator = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match &list.reader {
             // The forwarding node filters out what its client may not see.
             Recipient::Node { .. } => list.merge(left, |_| true),
             Recipient::Client(reply) => match self.clients.connections.get(&reply.key.connection) {
                 Some(connection) => {
                     let client = connection.client();
-                    let sees_all = judge.shows(client, Resource::CLUSTER);
-                    list.merge(left, |group| sees_all || judge.shows(client, Resource::group(group)));
+                    let sees_all = evaluator.shows(client, Resource::CLUSTER);
+                    list.merge(left, |group| sees_all || evaluator.shows(client, Resource::group(group)));
                 }
                 // The client has disconnected.
                 None => {

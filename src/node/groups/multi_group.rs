@@ -77,10 +77,10 @@ impl MultiGroupGather {
     }
 
     /// Handles a coordinator's response. The client gets only what it is authorized to see.
-    pub(super) fn handle_response(&mut self, position: u32, response: Answer, judge: AclEvaluator<'_>) {
+    pub(super) fn handle_response(&mut self, position: u32, response: Answer, evaluator: AclEvaluator<'_>) {
         self.responses[(position - self.first_index) as usize] = Some(response);
         while let Some(response) = self.responses.pop_front_if(|response| response.is_some()).flatten() {
-            self.reply.form.encoder.record_group_response(&response, judge);
+            self.reply.form.encoder.record_group_response(&response, evaluator);
             self.first_index += 1;
         }
     }

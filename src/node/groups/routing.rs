@@ -166,7 +166,7 @@ impl ShardHost {
             } else {
                 // Without the offsets topic there are no groups, and this request creates none.
                 let mut empty_coordinator = Coordinator::new(now, self.groups.settings.clone(), 0);
-                empty_coordinator.handle(now, Ticket(0), request, &self.authorizer().judge());
+                empty_coordinator.handle(now, Ticket(0), request, &self.authorizer().evaluator());
                 let (_, response) =
                     empty_coordinator.poll_answer().expect("nothing has to be written for that");
                 self.handle_group_response(number, place, response);
@@ -283,7 +283,7 @@ impl ShardHost {
 
     /// Handles a coordinator's response.
     pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, response: Answer) {
-        let judge = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
+        let evaluator = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match (self.requests.get_mut(number), response) {
             (Some(Waiting::Groups(GroupGather::One { .. })), response) => {
                 if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
@@ -295,7 +295,7 @@ impl ShardHost {
             }
             (Some(Waiting::Groups(GroupGather::MultiGroup(several))), response) => {
                 audit::finish(&mut self.access.audit, several.take_change(place), &response);
-                several.handle_response(place, response, judge);
+                several.handle_response(place, response, evaluator);
                 self.advance_group_gather(number);
             }
             (Some(Waiting::Groups(GroupGather::List(list))), Answer::List(part)) => {

@@ -137,7 +137,7 @@ fn caller(from: &Requester) -> Caller<'_> {
 
 impl<'a> Authorizer<'a> {
     /// Returns the authorizer.
-    pub fn judge(self) -> AclEvaluator<'a> {
+    pub fn evaluator(self) -> AclEvaluator<'a> {
         AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand)
     }
 
@@ -149,14 +149,14 @@ impl<'a> Authorizer<'a> {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
-        let judge = self.judge();
-        if judge.is_open() {
+        let evaluator = self.evaluator();
+        if evaluator.is_open() {
             return true;
         }
-        let (is_allowed, by) = judge.decide(from, operation, resource);
+        let (is_allowed, by) = evaluator.decide(from, operation, resource);
         is_allowed
             || self.access.audit_denial(
-                judge,
+                evaluator,
                 from,
                 api,
                 Action::new(from.user.as_deref(), operation, resource),
@@ -172,8 +172,8 @@ impl<'a> Authorizer<'a> {
         operation: Operation,
         kind: Kind,
     ) -> bool {
-        let judge = self.judge();
-        if judge.is_open() || judge.is_super_user(caller(from), from.roles.is_some()) {
+        let evaluator = self.evaluator();
+        if evaluator.is_open() || evaluator.is_super_user(caller(from), from.roles.is_some()) {
             return true;
         }
         let is_allowed = self.state.catalog.permissions().allow_anywhere_with_roles(
@@ -183,18 +183,18 @@ impl<'a> Authorizer<'a> {
             kind,
         );
         let action = || Action::new(from.user.as_deref(), operation, Resource { kind, name: ANY });
-        is_allowed || self.access.audit_denial(judge, from, api, action(), None)
+        is_allowed || self.access.audit_denial(evaluator, from, api, action(), None)
     }
 
     /// Whether a client may create a topic of that name.
     pub fn permits_topic(self, from: &Requester, api: &dyn Display, name: &str) -> bool {
-        self.judge().allows(from, Operation::Create, Resource::CLUSTER)
+        self.evaluator().allows(from, Operation::Create, Resource::CLUSTER)
             || self.permits(from, api, Operation::Create, Resource::topic(name))
     }
 
     /// Whether a client may use an idempotent producer.
     pub fn permits_producer(self, from: &Requester, api: &dyn Display) -> bool {
-        self.judge().allows(from, Operation::IdempotentWrite, Resource::CLUSTER)
+        self.evaluator().allows(from, Operation::IdempotentWrite, Resource::CLUSTER)
             || self.permits_anywhere(from, api, Operation::Write, Kind::Topic)
     }
 }
@@ -203,13 +203,13 @@ impl AccessControl {
     /// Records a denial in the audit log. Returns whether the request proceeds anyway, as in trial mode.
     fn audit_denial(
         &self,
-        judge: AclEvaluator<'_>,
+        evaluator: AclEvaluator<'_>,
         from: &Requester,
         api: &dyn Display,
         action: Action,
         by: Option<&Acl>,
     ) -> bool {
-        let is_trial = judge.force == Force::Trial;
+        let is_trial = evaluator.force == Force::Trial;
         self.audit.note(|| Refused {
             action,
             address: from.address(),

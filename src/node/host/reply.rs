@@ -151,7 +151,7 @@ impl Reply {
             Response::Transactions(replies) => {
                 // The client may have disconnected.
                 let Some(from) = host.clients.requester(self.key.connection) else { return };
-                let acls = host.authorizer().judge();
+                let acls = host.authorizer().evaluator();
                 for reply in replies {
                     let TransactionReply::Described(all) = reply else { continue };
                     all.retain(|it| acls.shows(from, Resource::transactional_id(&it.id)));

@@ -161,7 +161,7 @@ fn check_recipient(
         host.state.catalog.visible_topic_of(partition).filter(|_| !authorizer.withholds_records(from));
     let resources = [Resource::group(group), Resource::topic(&topic.ok_or(QueueError::NotLeader)?.name)];
     let is_permitted =
-        resources.into_iter().all(|resource| authorizer.judge().grants(from, Operation::Read, resource));
+        resources.into_iter().all(|resource| authorizer.evaluator().grants(from, Operation::Read, resource));
     if is_permitted { Ok(()) } else { Err(QueueError::TopicNotPermitted) }
 }
 

@@ -75,7 +75,7 @@ pub(super) fn kafka_describe_acls(
         operation: request.operation,
         permission_type: request.permission_type,
     };
-    let filter = if host.authorizer().judge().is_authentication_off() {
+    let filter = if host.authorizer().evaluator().is_authentication_off() {
         Err(Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured on the broker"))
     } else {
         read_filter(&filter)
@@ -99,7 +99,7 @@ pub(super) fn kafka_create_acls(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
-    let is_off = host.authorizer().judge().is_authentication_off();
+    let is_off = host.authorizer().evaluator().is_authentication_off();
     let read = |creation| if is_off { Err(security_disabled()) } else { read_creation(creation) };
     let (mut creating, mut add) = (Vec::new(), Vec::new());
     for wanted in request.creations.iter().map(read) {
@@ -124,7 +124,7 @@ pub(super) fn kafka_delete_acls(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DeleteAclsRequest<'_> = asked.decode()?;
-    let is_off = host.authorizer().judge().is_authentication_off();
+    let is_off = host.authorizer().evaluator().is_authentication_off();
     let scan_cost = host.state.catalog.permissions().count();
     let mut left = FilterBudget { comparisons: COMPARISONS_MAX, scan_cost, deletions: DELETED_MAX };
     let find = |filter| {

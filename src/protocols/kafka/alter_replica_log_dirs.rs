@@ -48,7 +48,7 @@ pub(super) fn kafka_alter_replica_log_dirs(
 
 fn response<'a>(
     request: &AlterReplicaLogDirsRequest<'a>,
-    judge: impl Fn(&str, &str, i32) -> KafkaError,
+    evaluator: impl Fn(&str, &str, i32) -> KafkaError,
 ) -> AlterReplicaLogDirsResponse<'a> {
     let topics = request
         .dirs
@@ -57,7 +57,7 @@ fn response<'a>(
     let results = topics.map(|(path, topic)| {
         let result = |&partition_index: &i32| AlterReplicaLogDirPartitionResult {
             partition_index,
-            error_code: judge(path, topic.name, partition_index),
+            error_code: evaluator(path, topic.name, partition_index),
         };
         AlterReplicaLogDirTopicResult {
             topic_name: topic.name.into(),

@@ -8,36 +8,40 @@ use ringmain_node::host::views::Authorizer;
 /// The authorizer as it applies to one client.
 #[derive(Clone, Copy)]
 pub(crate) struct ClientAuthorizer<'a> {
-    judge: AclEvaluator<'a>,
+    evaluator: AclEvaluator<'a>,
     from: &'a Requester,
 }
 
 impl<'a> ClientAuthorizer<'a> {
-    pub(crate) fn new(judge: AclEvaluator<'a>, from: &'a Requester) -> Self {
-        Self { judge, from }
+    pub(crate) fn new(evaluator: AclEvaluator<'a>, from: &'a Requester) -> Self {
+        Self { evaluator, from }
     }
 
     /// Returns whether the client may see a topic.
     pub(super) fn is_topic_visible(self, name: &str) -> bool {
-        self.judge.shows(self.from, Resource::topic(name))
+        self.evaluator.shows(self.from, Resource::topic(name))
     }
 
     /// Returns the client's authorized operations on a resource, as a bit field indexed by Kafka's operation codes.
     pub(super) fn operations(self, resource: Resource<'_>) -> i32 {
         let permitted = operations(resource.kind).iter();
-        let permitted = permitted.filter(|&&operation| self.judge.grants(self.from, operation, resource));
+        let permitted = permitted.filter(|&&operation| self.evaluator.grants(self.from, operation, resource));
         permitted.fold(0, |bits, operation| bits | 1 << operation.number())
     }
 
     /// Returns the client's authorized operations on the cluster: none if it may not describe the cluster.
     pub(super) fn cluster_operations(self) -> i32 {
-        if self.judge.shows(self.from, Resource::CLUSTER) { self.operations(Resource::CLUSTER) } else { 0 }
+        if self.evaluator.shows(self.from, Resource::CLUSTER) {
+            self.operations(Resource::CLUSTER)
+        } else {
+            0
+        }
     }
 }
 
 /// Returns the authorizer as it applies to the client `from`.
 pub(super) fn sight<'a>(authorizer: Authorizer<'a>, from: &'a Requester) -> ClientAuthorizer<'a> {
-    ClientAuthorizer::new(authorizer.judge(), from)
+    ClientAuthorizer::new(authorizer.evaluator(), from)
 }
 
 /// Returns the operations that Kafka clients know for resources of `kind`.

@@ -215,7 +215,7 @@ impl LongList for PartialResponse {
                 let decision = self.decisions.next().expect("each command gets a decision");
                 let resource = Resource::topic(&name);
                 let shows_settings =
-                    host.authorizer().judge().grants(&self.from, Operation::DescribeConfigs, resource);
+                    host.authorizer().evaluator().grants(&self.from, Operation::DescribeConfigs, resource);
                 decided(name, wanted, decision, shows_settings)
             }
             Err(refused) => failed(name, refused.code, refused.message),

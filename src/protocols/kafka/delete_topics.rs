@@ -91,7 +91,7 @@ fn topic_to_delete(
     };
     if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
         let may_delete = is_topic_permitted(authorizer, asked, known);
-        let is_seen = authorizer.judge().allows(asked.from, Operation::Delete, Resource::CLUSTER)
+        let is_seen = authorizer.evaluator().allows(asked.from, Operation::Delete, Resource::CLUSTER)
             || sight(authorizer, asked.from).is_topic_visible(known);
         if !is_seen || topic.is_some() && !may_delete {
             let name = name.or_else(|| is_seen.then_some(known)).map(str::to_owned);

@@ -150,7 +150,7 @@ fn visible_settings<'a>(
             Some(topic) => {
                 let mut settings = config_descriptions::describe_topic(&topic.configs);
                 settings.retain(|setting| {
-                    is_setting_visible(host.authorizer().judge(), from, name, &setting.key)
+                    is_setting_visible(host.authorizer().evaluator(), from, name, &setting.key)
                 });
                 Ok(settings)
             }

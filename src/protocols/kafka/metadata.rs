@@ -56,8 +56,9 @@ pub(super) fn kafka_metadata(
             let missing = by.names.iter().filter(|name| host.state.catalog.by_name(name).is_none());
             let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
             // If this node may not know all topics yet, no topic was denied above, so check the ACLs here.
-            let judge = host.authorizer().judge();
-            let may_create = |resource: Resource<'_>| judge.grants(context.from, Operation::Create, resource);
+            let evaluator = host.authorizer().evaluator();
+            let may_create =
+                |resource: Resource<'_>| evaluator.grants(context.from, Operation::Create, resource);
             let may_create_any = may_create(Resource::CLUSTER);
             let is_creatable = |name: &&String| {
                 check_name(name).is_ok() && (may_create_any || may_create(Resource::topic(name)))

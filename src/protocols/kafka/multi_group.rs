@@ -112,10 +112,10 @@ impl SeveralGroups {
         }
     }
 
-    fn report(&mut self, version: i16, response: &Answer, judge: AclEvaluator<'_>) {
+    fn report(&mut self, version: i16, response: &Answer, evaluator: AclEvaluator<'_>) {
         let queried = self.under_way.pop_front().expect("only what was asked is answered");
         let InFlightGroup { group, names_topics } = queried;
-        let sight = ClientAuthorizer::new(judge, &self.from);
+        let sight = ClientAuthorizer::new(evaluator, &self.from);
         let operations =
             || if self.includes_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
         match response {
@@ -171,9 +171,9 @@ impl ResponseContext {
     }
 
     /// Adds the next group's result to the response.
-    pub(crate) fn encode_next_group(&mut self, response: &Answer, judge: AclEvaluator<'_>) {
+    pub(crate) fn encode_next_group(&mut self, response: &Answer, evaluator: AclEvaluator<'_>) {
         let version = self.version;
-        self.multi_group_request().report(version, response, judge);
+        self.multi_group_request().report(version, response, evaluator);
     }
 
     /// Encodes the response once all groups have been added.

@@ -90,13 +90,13 @@ pub(super) fn has_required_acls(
     api: &Api,
     resource: Resource<'_>,
 ) -> bool {
-    let judge = authorizer.judge();
-    if judge.is_open() {
+    let evaluator = authorizer.evaluator();
+    if evaluator.is_open() {
         return true;
     }
     if let RequiredAcls::TopicsOrCluster(of_topic, operation) = needs
         && GrantedBy::of(of_topic, resource) == GrantedBy::Any
-        && judge.allows(from, operation, Resource::CLUSTER)
+        && evaluator.allows(from, operation, Resource::CLUSTER)
     {
         return true;
     }

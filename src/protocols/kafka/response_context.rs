@@ -220,7 +220,10 @@ impl ResponseEncoder for ResponseContext {
             Response::Group(response) => {
                 // The client may have disconnected.
                 let Some(from) = host.clients.requester(key.connection) else { return };
-                self.encode_group_response(response, ClientAuthorizer::new(host.authorizer().judge(), from))
+                self.encode_group_response(
+                    response,
+                    ClientAuthorizer::new(host.authorizer().evaluator(), from),
+                )
             }
             Response::GroupFrame(_) => unreachable!("Kafka requests are not forwarded to other nodes"),
         };

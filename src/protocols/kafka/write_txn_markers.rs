@@ -33,7 +33,7 @@ pub(super) fn kafka_write_txn_markers(
 ) -> Result<Flow, Closing> {
     let request: WriteTxnMarkersRequest<'_> = context.decode()?;
     let is_permitted =
-        host.authorizer().judge().allows(context.from, Operation::ClusterAction, Resource::CLUSTER)
+        host.authorizer().evaluator().allows(context.from, Operation::ClusterAction, Resource::CLUSTER)
             || is_permitted(host.authorizer(), context, Resource::CLUSTER);
     let (mut markers, mut leader_requests) = (Markers::new(), Vec::new());
     for wanted in request.markers {

@@ -21,7 +21,7 @@ pub(super) fn fence_native(
     let Some(refusal) = host.authorizer().refuse_while_fenced(from) else { return false };
     // A node without any metadata has no ACLs, and would allow everything.
     let may_diagnose = host.state.catalog.cluster().is_some()
-        || host.authorizer().judge().is_authentication_off()
+        || host.authorizer().evaluator().is_authentication_off()
         || from.is_local();
     match api {
         // A cluster without a majority must be diagnosable and recoverable. The last known users and ACLs decide who may do that.
@@ -35,7 +35,7 @@ pub(super) fn fence_native(
         Api::AuthorizedOperations if may_diagnose => return false,
         // A node without authentication may be about to learn that its cluster has it, and clients do not retry after being told that it is
         // off.
-        Api::Login if !host.authorizer().judge().is_authentication_off() => return false,
+        Api::Login if !host.authorizer().evaluator().is_authentication_off() => return false,
         // If there is a controller, the current ACLs decide who may accept a loss.
         Api::Recover if may_diagnose && (!accepts_loss(frame) || !host.state.follows_controller()) => {
             return false;

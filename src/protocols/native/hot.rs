@@ -46,12 +46,12 @@ pub(super) fn hot_partitions(
     this_node_only: bool,
     mut shards: Vec<ShardHeat>,
 ) -> HotResponse {
-    let judge = authorizer.judge();
+    let evaluator = authorizer.evaluator();
     shards.sort_by_key(|heat| (heat.node, heat.shard));
     for heat in &mut shards {
-        heat.partitions.retain(|busy| judge.shows(from, Resource::topic(&busy.topic)));
+        heat.partitions.retain(|busy| evaluator.shows(from, Resource::topic(&busy.topic)));
         for busy in &mut heat.partitions {
-            let may_read = judge.grants(from, Operation::Read, Resource::topic(&busy.topic));
+            let may_read = evaluator.grants(from, Operation::Read, Resource::topic(&busy.topic));
             busy.keys.take_if(|_| !may_read);
         }
     }

@@ -54,7 +54,7 @@ impl IncrementalResponse for TopicListBuilder {
                 return Some(vec![Segment::made(self.form.encode(&ListTopicsResponse { topics }))]);
             };
             let is_wanted = self.internal || !topic.is_internal();
-            if is_wanted && host.authorizer().judge().shows(&self.from, Resource::topic(&topic.name)) {
+            if is_wanted && host.authorizer().evaluator().shows(&self.from, Resource::topic(&topic.name)) {
                 self.topics.push(TopicSummary {
                     name: topic.name.clone(),
                     id: topic.id,

@@ -93,7 +93,7 @@ impl MetadataBuilder {
                 let topic = walk.next(&authorizer.state.catalog)?;
                 let is_reported = !is_fenced
                     && !topic.is_internal()
-                    && authorizer.judge().shows(from, Resource::topic(&topic.name));
+                    && authorizer.evaluator().shows(from, Resource::topic(&topic.name));
                 Some(if is_reported {
                     Next::Topic(topic_metadata(authorizer.state, topic))
                 } else {

@@ -88,7 +88,7 @@ fn native_authorized_operations(
     let Some(AuthorizedOperationsRequest { topic, group }) = decode(context.clients, from, frame) else {
         return Flow::Next;
     };
-    let evaluator = context.authorizer().judge();
+    let evaluator = context.authorizer().evaluator();
     let allowed = |kind: Kind, name: Option<&str>| {
         [Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
             .into_iter()
@@ -121,7 +121,7 @@ pub(super) fn authorize_group_request(
     frame: &Frame<'_>,
     ask: &Request,
 ) -> bool {
-    if context.authorizer().judge().is_open() {
+    if context.authorizer().evaluator().is_open() {
         return true;
     }
     let (of_group, of_topics, topics): (_, _, Vec<&str>) = match ask {
@@ -161,8 +161,8 @@ pub(super) fn authorize_group_request(
 
 /// Removes the offsets of topics that the client may not see from an encoded group response, which may come from another node.
 pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requester, response: Bytes) -> Bytes {
-    let judge = authorizer.judge();
-    if !judge.is_strict() {
+    let evaluator = authorizer.evaluator();
+    if !evaluator.is_strict() {
         return response;
     }
     let Ok(Some((response_frame, _))) = frame::split(&response, u32::MAX) else { return response };
@@ -173,7 +173,7 @@ pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requeste
         return response;
     };
     let count = body.offsets.len();
-    body.offsets.retain(|offset| judge.shows(from, Resource::topic(&offset.topic)));
+    body.offsets.retain(|offset| evaluator.shows(from, Resource::topic(&offset.topic)));
     if body.offsets.len() == count { response } else { NativeHeader::of(&response_frame).encode(&body) }
 }
 

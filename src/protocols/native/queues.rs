@@ -106,7 +106,7 @@ fn may_read(
     frame: &Frame<'_>,
     topics: impl Iterator<Item = TopicId>,
 ) -> bool {
-    if host.authorizer().judge().is_open() {
+    if host.authorizer().evaluator().is_open() {
         return true;
     }
     topics.collect::<SortedSet<_>>().into_iter().all(|id| {
@@ -134,7 +134,7 @@ impl ResponseEncoder for GroupEncoder {
         // The client may have disconnected.
         let Some(from) = host.clients.requester(key.connection) else { return };
         if let QueueGroupResponse::Described(description) = &mut response {
-            hide_topics(host.authorizer().judge(), from, description);
+            hide_topics(host.authorizer().evaluator(), from, description);
         }
         host.clients.respond_owned(key, header.encode(&response));
     }

@@ -95,7 +95,7 @@ fn topic_sizes(
     }
     let is_shown = |id: &TopicId| {
         let topic = authorizer.state.catalog.visible(*id);
-        topic.is_some_and(|topic| authorizer.judge().shows(from, Resource::topic(&topic.name)))
+        topic.is_some_and(|topic| authorizer.evaluator().shows(from, Resource::topic(&topic.name)))
     };
     let shown = by_topic.into_iter().filter(|(id, _)| is_shown(id));
     TopicSizesResponse { topics: shown.map(|(id, bytes)| TopicSize { id, bytes }).collect() }

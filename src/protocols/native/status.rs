@@ -71,7 +71,7 @@ pub(super) fn merge(
     for topic in state.catalog.topics() {
         let mut claims =
             claims[claims.partition_point(|(_, led)| led.id.topic < topic.id)..].iter().peekable();
-        let is_shown = names_topics && authorizer.judge().shows(from, Resource::topic(&topic.name));
+        let is_shown = names_topics && authorizer.evaluator().shows(from, Resource::topic(&topic.name));
         let mut bytes = Vec::new();
         response.partitions += u64::from(topic.partitions);
         for id in topic.partition_ids() {

@@ -282,14 +282,16 @@ pub(super) fn topic_metadata(state: &ShardState, topic: &Topic) -> TopicMetadata
 }
 
 fn is_hidden_offsets_topic(authorizer: Authorizer<'_>, from: &Requester, name: &str) -> bool {
-    name == OFFSETS_TOPIC && !authorizer.judge().shows(from, Resource::topic(name))
+    name == OFFSETS_TOPIC && !authorizer.evaluator().shows(from, Resource::topic(name))
 }
 
 /// Describes a topic, with the settings that the client may see.
 fn description(authorizer: Authorizer<'_>, from: &Requester, topic: &Topic) -> TopicDescription {
     let shown = topic.configs.iter().filter(|(key, _)| match group_of_key(&topic.name, key) {
-        Some(group) => authorizer.judge().grants(from, Operation::DescribeConfigs, Resource::group(group)),
-        None => is_setting_visible(authorizer.judge(), from, &topic.name, key),
+        Some(group) => {
+            authorizer.evaluator().grants(from, Operation::DescribeConfigs, Resource::group(group))
+        }
+        None => is_setting_visible(authorizer.evaluator(), from, &topic.name, key),
     });
     let is_hidden = is_hidden_offsets_topic(authorizer, from, &topic.name);
     let config = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };

@@ -33,7 +33,7 @@ fn native_list_deleted(context: &mut RequestContext<'_>, from: &Requester, frame
     if is_topic_list_incomplete(context, from, frame) {
         return Flow::Next;
     }
-    let shows = |resource| context.authorizer().judge().shows(from, resource);
+    let shows = |resource| context.authorizer().evaluator().shows(from, resource);
     let trash = context.state.catalog.trash().into_iter();
     let shown = trash.filter(|(_, topic)| shows(Resource::CLUSTER) || shows(Resource::topic(&topic.name)));
     let topics = shown.map(|(deleted_at, topic)| {

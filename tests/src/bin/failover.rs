@@ -9,7 +9,7 @@ use ringmain_tests::failover::{
     self, ChaosOptions, FailoverError, FailoverOptions, FailoverReport, GroupsReport, Loss, Network,
     OwnNetwork, obstacle,
 };
-use ringmain_tests::siege::goals::{Format, Judgement};
+use ringmain_tests::siege::goals::{Format, Reporting};
 use ringmain_tests::skip::skip;
 
 /// Repeatedly fails the leader of a three-node cluster under load, and verifies everything that clients observed.
@@ -116,33 +116,33 @@ fn within_network() -> ExitCode {
 fn run(arguments: Arguments) -> Result<bool, FailoverError> {
     let Arguments { times, loss, chaos, groups, follower, idle, partitions, mishaps, .. } = arguments;
     let Arguments { steady, upgrade, secure, growth, strict, seed, rate, network, .. } = arguments;
-    let judgement = Judgement { format: Format::Text, strict };
+    let reporting = Reporting { format: Format::Text, strict };
     if follower {
-        return failover::run_follower(rate, judgement).map(|()| true);
+        return failover::run_follower(rate, reporting).map(|()| true);
     }
     if arguments.workers {
-        return failover::run_workers(judgement).map(|()| true);
+        return failover::run_workers(reporting).map(|()| true);
     }
     if let Some(seconds) = arguments.queues {
         return failover::run_queues(Duration::from_secs(seconds)).map(|()| true);
     }
     if idle {
-        return failover::run_idle(judgement).map(|()| true);
+        return failover::run_idle(reporting).map(|()| true);
     }
     if let Some(partitions) = partitions {
-        return failover::run_partitions(partitions, judgement).map(|()| true);
+        return failover::run_partitions(partitions, reporting).map(|()| true);
     }
     if let Some(seconds) = steady {
-        return failover::run_steady(Duration::from_secs(seconds), rate, judgement).map(|()| true);
+        return failover::run_steady(Duration::from_secs(seconds), rate, reporting).map(|()| true);
     }
     if let Some(old) = upgrade {
-        return failover::run_upgrade(old.as_deref(), rate, judgement).map(|()| true);
+        return failover::run_upgrade(old.as_deref(), rate, reporting).map(|()| true);
     }
     if growth {
-        return failover::run_growth(rate, judgement).map(|()| true);
+        return failover::run_growth(rate, reporting).map(|()| true);
     }
     if secure {
-        return failover::run_secure(rate, judgement).map(|()| true);
+        return failover::run_secure(rate, reporting).map(|()| true);
     }
     if mishaps {
         return failover::run_mishaps(rate).map(|()| true);

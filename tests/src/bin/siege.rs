@@ -13,7 +13,7 @@ use ringmain_tests::siege::cold::{self, ColdOptions};
 use ringmain_tests::siege::crowds::{self, CrowdsOptions};
 use ringmain_tests::siege::error::SiegeError;
 use ringmain_tests::siege::frames::{self, FramesOptions};
-use ringmain_tests::siege::goals::{Format, Judgement};
+use ringmain_tests::siege::goals::{Format, Reporting};
 use ringmain_tests::siege::idle::{self, IdleOptions};
 use ringmain_tests::siege::native::{self, NativeOptions};
 use ringmain_tests::siege::partitions::{self, PartitionsOptions};
@@ -198,7 +198,7 @@ fn main() -> ExitCode {
         Output::Text => Format::Text,
         Output::Json => Format::Json,
     };
-    match lay(siege, dir, Judgement { format, strict }) {
+    match lay(siege, dir, Reporting { format, strict }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
@@ -207,11 +207,11 @@ fn main() -> ExitCode {
     }
 }
 
-fn lay(siege: Siege, directory: Option<PathBuf>, judgement: Judgement) -> Result<(), SiegeError> {
+fn lay(siege: Siege, directory: Option<PathBuf>, reporting: Reporting) -> Result<(), SiegeError> {
     match siege {
         Siege::Frames { frames, seed, rate } => {
             let rate = Some(rate).filter(|&rate| rate > 0);
-            frames::run(&FramesOptions { frames, seed, rate, calm: CALM, judgement, directory })?;
+            frames::run(&FramesOptions { frames, seed, rate, calm: CALM, reporting, directory })?;
         }
         Siege::Stalled { clients, seconds, memory_mebibytes } => {
             let options = StalledOptions {
@@ -220,7 +220,7 @@ fn lay(siege: Siege, directory: Option<PathBuf>, judgement: Judgement) -> Result
                 memory_bytes: (memory_mebibytes as usize) << 20,
                 data_bytes: 512 << 20,
                 calm: CALM,
-                judgement,
+                reporting,
                 directory,
             };
             stalled::run(&options)?;
@@ -232,48 +232,48 @@ fn lay(siege: Siege, directory: Option<PathBuf>, judgement: Judgement) -> Result
             directory,
         })?,
         Siege::Partitions { partitions, topics } => {
-            partitions::run(&PartitionsOptions { partitions, topics, judgement, directory })?;
+            partitions::run(&PartitionsOptions { partitions, topics, reporting, directory })?;
         }
         Siege::Cold { mebibytes } => {
-            cold::run(&ColdOptions { bytes: mebibytes << 20, judgement, directory })?;
+            cold::run(&ColdOptions { bytes: mebibytes << 20, reporting, directory })?;
         }
         Siege::Replay { mebibytes } => {
-            replay::run(&ReplayOptions { bytes: mebibytes << 20, judgement, directory })?;
+            replay::run(&ReplayOptions { bytes: mebibytes << 20, reporting, directory })?;
         }
         Siege::Settling { rate: rate_mebibytes, seconds } => {
             let time = Duration::from_secs(seconds);
-            settling::run(&SettlingOptions { rate_mebibytes, time, judgement, directory })?;
+            settling::run(&SettlingOptions { rate_mebibytes, time, reporting, directory })?;
         }
         Siege::Idle { connections } => {
-            idle::run(&IdleOptions { connections: usize::from(connections), judgement, directory })?;
+            idle::run(&IdleOptions { connections: usize::from(connections), reporting, directory })?;
         }
         Siege::Arrivals { clients } => {
-            arrivals::run(&ArrivalsOptions { clients: usize::from(clients), judgement, directory })?;
+            arrivals::run(&ArrivalsOptions { clients: usize::from(clients), reporting, directory })?;
         }
         Siege::Rebalances { groups, seconds } => {
             let (groups, time) = (usize::from(groups), Duration::from_secs(seconds));
-            rebalances::run(&RebalancesOptions { groups, time, calm: CALM, judgement, directory })?;
+            rebalances::run(&RebalancesOptions { groups, time, calm: CALM, reporting, directory })?;
         }
         Siege::Crowds { topics, members, groups } => {
             let (members, groups) = (usize::from(members), groups as usize);
-            crowds::run(&CrowdsOptions { topics, members, groups, judgement, directory })?;
+            crowds::run(&CrowdsOptions { topics, members, groups, reporting, directory })?;
         }
         Siege::Scrapes { partitions } => {
-            scrapes::run(&ScrapesOptions { partitions, judgement, directory })?;
+            scrapes::run(&ScrapesOptions { partitions, reporting, directory })?;
         }
         Siege::Native { records, rounds } => {
-            native::run(&NativeOptions { records, rounds, judgement, directory })?;
+            native::run(&NativeOptions { records, rounds, reporting, directory })?;
         }
         Siege::Brief => {
             let calm = Duration::from_millis(1_500);
-            let judgement = Judgement { strict: false, ..judgement };
+            let reporting = Reporting { strict: false, ..reporting };
             let within = |name: &str| directory.as_ref().map(|directory| directory.join(name));
             frames::run(&FramesOptions {
                 frames: 20_000,
                 seed: 1,
                 rate: None,
                 calm,
-                judgement,
+                reporting,
                 directory: within("frames"),
             })?;
             let options = StalledOptions {
@@ -282,7 +282,7 @@ fn lay(siege: Siege, directory: Option<PathBuf>, judgement: Judgement) -> Result
                 memory_bytes: 32 << 20,
                 data_bytes: 128 << 20,
                 calm,
-                judgement,
+                reporting,
                 directory: within("stalled"),
             };
             stalled::run(&options)?;

@@ -13,7 +13,7 @@ use super::kubelet::{Kubelet, NODE_NAME, Pod, selects};
 use super::pod::secret_value;
 use super::{items, packaging, text};
 use crate::crash::clock::Stopwatch;
-use crate::failover::{Load, TOPIC, judge};
+use crate::failover::{Load, TOPIC, evaluate};
 use crate::tier::{Outcome, ensure};
 
 /// The name of the client Service.
@@ -195,7 +195,7 @@ impl<'a> Release<'a> {
         load.stop()?;
         self.check("the load has stopped", self.kubelet.pods.len())?;
         let members: Vec<_> = (0..self.kubelet.pods.len()).map(|node| (node, dns_name(node))).collect();
-        judge(&load.read_replicas(&|brokers| self.connect(brokers), &members)?)?;
+        evaluate(&load.read_replicas(&|brokers| self.connect(brokers), &members)?)?;
         self.host.check_for_panics()
     }
 

@@ -7,10 +7,10 @@ use ringmain_client::{CreateTopicRequest, PartitionIndex, ProduceRecord, Produce
 
 use super::load::Load;
 use super::nodes::Nodes;
-use super::report::{is_sound, judge};
+use super::report::{evaluate, is_sound};
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::crash::clock::Stopwatch;
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::{Latencies, milliseconds, ratio};
 
 /// The topic with which the empty disk has to be refilled, besides the records that arrive meanwhile.
@@ -34,7 +34,7 @@ const EVEN_FOR: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Returns an error if a record is lost, an enforced goal is missed, or the cluster does not start or does not recover.
-pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
+pub fn run(rate: u32, reporting: Reporting) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.have_usual_logs = true;
     nodes.are_mixed = false;
@@ -50,9 +50,9 @@ pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     let lost = lose(&mut nodes, follower, &load, &mut figures);
     let finished = lost.and_then(|()| load.finish(&nodes));
     let history = nodes.explain(finished, is_sound)?;
-    let judged = judge(&history);
-    figures.finish(judgement)?;
-    judged
+    let evaluated = evaluate(&history);
+    figures.finish(reporting)?;
+    evaluated
 }
 
 /// Returns a node that is neither the current leader nor the one `asked` by clients. Clients would first have to switch nodes, which is not

@@ -11,10 +11,10 @@ use ringmain_wire::ids::PartitionIndex;
 use super::follower::{times, wait_until_replicas_in_sync};
 use super::load::Load;
 use super::nodes::Nodes;
-use super::report::{is_sound, judge};
+use super::report::{evaluate, is_sound};
 use super::{FailoverError, PROGRAM, TOPIC, WHOLE_WITHIN, wait_for};
 use crate::crash::clock::Stopwatch;
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::{Latencies, milliseconds};
 
 const PARTITIONS: u32 = 6;
@@ -39,7 +39,7 @@ type Places = Vec<(String, Vec<Vec<u32>>)>;
 ///
 /// # Errors
 /// Returns an error if a record is lost, a change does not finish or has the wrong result, or an enforced goal is missed.
-pub fn run(rate: u32, judgement: Judgement) -> Done {
+pub fn run(rate: u32, reporting: Reporting) -> Done {
     let mut nodes = Nodes::new(None)?;
     (nodes.members, nodes.are_joining, nodes.are_mixed, nodes.have_usual_logs) = (vec![0], true, false, true);
     nodes.shards = [2, 1, 1];
@@ -55,9 +55,9 @@ pub fn run(rate: u32, judgement: Judgement) -> Done {
     let changed = Run { nodes: &mut nodes, load: &load, figures: &mut figures }.change();
     let finished = changed.and_then(|()| load.finish(&nodes));
     let history = nodes.explain(finished, is_sound)?;
-    let judged = judge(&history);
-    figures.finish(judgement)?;
-    judged
+    let evaluated = evaluate(&history);
+    figures.finish(reporting)?;
+    evaluated
 }
 
 fn write_archive(client: &Client) -> Done {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::nodes::Nodes;
 use super::{FailoverError, NODES, WHOLE_WITHIN};
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::process::Process;
 use crate::siege::run::pause;
 
@@ -26,14 +26,14 @@ const NAMES: [[&str; 2]; NODES] = [
 ///
 /// # Errors
 /// Returns an error if an enforced goal is missed, or the nodes do not form a cluster.
-pub fn run(judgement: Judgement) -> Result<(), FailoverError> {
+pub fn run(reporting: Reporting) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.are_mixed = false;
     nodes.start_all()?;
     drop(nodes.wait_until_healthy(WHOLE_WITHIN)?);
     let mut figures = Figures::of("three nodes without clients".to_owned());
     measure(&nodes, &mut figures)?;
-    Ok(figures.finish(judgement)?)
+    Ok(figures.finish(reporting)?)
 }
 
 /// Measures the resource usage of the nodes while they get no requests.

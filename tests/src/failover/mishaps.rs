@@ -15,7 +15,7 @@ use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, VERSION, VERSION_MIN
 
 use super::load::Load;
 use super::nodes::Nodes;
-use super::report::{is_sound, judge};
+use super::report::{evaluate, is_sound};
 use super::{FailoverError, NODES, PROGRAM, WHOLE_WITHIN, create_topic};
 use crate::crash::clock::{Stopwatch, now_ms};
 
@@ -66,7 +66,7 @@ pub fn run(rate: u32) -> Result<(), FailoverError> {
         nodes.wait_until_healthy(WHOLE_WITHIN).map(drop)
     });
     let finished = met.and_then(|()| load.finish(&nodes));
-    judge(&nodes.explain(finished, is_sound)?)
+    evaluate(&nodes.explain(finished, is_sound)?)
 }
 
 fn lose_majority(nodes: &mut Nodes) -> Result<(), FailoverError> {

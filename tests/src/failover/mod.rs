@@ -44,7 +44,7 @@ pub use node::be_node;
 pub(crate) use nodes::{Nodes, places};
 pub use partitions::run as run_partitions;
 pub use queues::{configure_queue, run as run_queues, run_if_queue_workers};
-pub(crate) use report::judge;
+pub(crate) use report::evaluate;
 pub use report::{FailoverError, FailoverReport};
 pub use secure::run as run_secure;
 pub use steady::run as run_steady;

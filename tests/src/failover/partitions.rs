@@ -11,10 +11,10 @@ use ringmain_wire::ids::{Offset, PartitionIndex};
 
 use super::load::{WHOLE, note_read};
 use super::nodes::Nodes;
-use super::report::{is_sound, judge};
+use super::report::{evaluate, is_sound};
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, idle, wait_for};
 use crate::crash::clock::Stopwatch;
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::Latencies;
 use crate::siege::run::pause;
 use ringmain_sim::history::{History, Partition, Value};
@@ -32,15 +32,15 @@ const GOAL: Goal = Goal::Below(2.0);
 ///
 /// # Errors
 /// Returns an error if a record is lost, an enforced goal is missed, or partitions remain without a leader.
-pub fn run(partitions: u32, judgement: Judgement) -> Result<(), FailoverError> {
+pub fn run(partitions: u32, reporting: Reporting) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.start_all()?;
     let mut figures = Figures::of(format!("{partitions} partitions with three copies each"));
     let lost = lose(&mut nodes, partitions, &mut figures);
     let history = nodes.explain(lost, is_sound)?;
-    let judged = judge(&history);
-    figures.finish(judgement)?;
-    judged
+    let evaluated = evaluate(&history);
+    figures.finish(reporting)?;
+    evaluated
 }
 
 fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<History, FailoverError> {

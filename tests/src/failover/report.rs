@@ -51,7 +51,7 @@ pub(super) fn is_sound(history: &History) -> bool {
 }
 
 /// Prints what the clients observed, and fails if that violates the log's guarantees.
-pub(crate) fn judge(history: &History) -> Result<(), FailoverError> {
+pub(crate) fn evaluate(history: &History) -> Result<(), FailoverError> {
     println!("{}", Seen(history));
     if is_sound(history) { Ok(()) } else { Err(FailoverError::Unsound) }
 }

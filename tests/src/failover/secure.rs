@@ -9,9 +9,9 @@ use ringmain_client::Tls;
 use super::follower::wait_until_replicas_in_sync;
 use super::load::Load;
 use super::nodes::Nodes;
-use super::report::{is_sound, judge};
+use super::report::{evaluate, is_sound};
 use super::{AROUND, FailoverError, NODES, PROGRAM, TOPIC, WHOLE_WITHIN, create_topic};
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::milliseconds;
 use ringmain_sim::history::History;
 
@@ -26,7 +26,7 @@ const GIVEN_UP_GOAL: Goal = Goal::Below(1.0);
 ///
 /// # Errors
 /// Returns an error if a record is lost or a node does not come back.
-pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
+pub fn run(rate: u32, reporting: Reporting) -> Result<(), FailoverError> {
     let mut figures = Figures::of(format!("from plain to TLS under {rate} records/s"));
     let mut nodes = Nodes::new(None)?;
     let certificates = nodes.place().join("certificates");
@@ -35,11 +35,11 @@ pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     for is_required in [false, true] {
         let turned = turn(&mut nodes, &certificates, is_required, rate, &mut figures);
         let history = nodes.explain(turned, is_sound)?;
-        judge(&history)?;
+        evaluate(&history)?;
         // From here on, clients no longer need plaintext connections.
         nodes.set_security(Tls::trusting_file(certificates.join("ca.pem"))?.into());
     }
-    figures.finish(judgement)?;
+    figures.finish(reporting)?;
     Ok(())
 }
 

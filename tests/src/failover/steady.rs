@@ -8,10 +8,10 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId};
 
 use super::load::Load;
 use super::nodes::Nodes;
-use super::report::{is_sound, judge};
+use super::report::{evaluate, is_sound};
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::crash::clock::Stopwatch;
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 
 const PARTITIONS: u32 = NODES as u32;
 /// By this time each node leads its preferred partition, or has tried to once.
@@ -24,7 +24,7 @@ const POLLED_EVERY: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Returns an error if a partition has an election, a record is lost, or the cluster does not start.
-pub fn run(lasts: Duration, rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
+pub fn run(lasts: Duration, rate: u32, reporting: Reporting) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.start_all()?;
     create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, PARTITIONS)?;
@@ -38,10 +38,10 @@ pub fn run(lasts: Duration, rate: u32, judgement: Judgement) -> Result<(), Failo
         nodes.explain(finished, |(elections, history)| *elections == 0 && is_sound(history))?;
     let mut figures = Figures::of(format!("{} s with busy cores", lasts.as_secs()));
     figures.add("had an election that nothing called for", elections as f64, "partitions", Goal::Below(1.0));
-    let judged = judge(&history);
+    let evaluated = evaluate(&history);
     // A single election is a failure, regardless of other load on the machine.
-    figures.finish(Judgement { strict: true, ..judgement })?;
-    judged
+    figures.finish(Reporting { strict: true, ..reporting })?;
+    evaluated
 }
 
 /// Returns the number of partitions that had an election during the run.

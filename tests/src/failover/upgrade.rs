@@ -12,9 +12,9 @@ use super::commits::Commits;
 use super::follower::wait_until_replicas_in_sync;
 use super::load::Load;
 use super::nodes::Nodes;
-use super::report::{is_sound, judge};
+use super::report::{evaluate, is_sound};
 use super::{AROUND, FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::milliseconds;
 use ringmain_sim::history::History;
 
@@ -37,7 +37,7 @@ const NAMES: [&str; NODES] = [
 ///
 /// # Errors
 /// Returns an error if a record is lost, a node does not stop, start or catch up, or the nodes end up with different topics.
-pub fn run(old: Option<&Path>, rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
+pub fn run(old: Option<&Path>, rate: u32, reporting: Reporting) -> Result<(), FailoverError> {
     let old = old.map(find).transpose()?;
     let what = if old.is_some() { "an upgrade" } else { "a rolling restart" };
     let mut figures = Figures::of(format!("{what} under {rate} records/s"));
@@ -45,9 +45,9 @@ pub fn run(old: Option<&Path>, rate: u32, judgement: Judgement) -> Result<(), Fa
     (0..NODES).for_each(|node| nodes.set_program(node, old.clone()));
     let upgraded = upgrade(&mut nodes, old.as_deref(), rate, &mut figures);
     let history = nodes.explain(upgraded, is_sound)?;
-    let judged = judge(&history);
-    figures.finish(judgement)?;
-    judged
+    let evaluated = evaluate(&history);
+    figures.finish(reporting)?;
+    evaluated
 }
 
 fn find(program: &Path) -> std::io::Result<PathBuf> {

@@ -22,7 +22,7 @@ use tokio::runtime::{Builder, Runtime};
 use super::nodes::Nodes;
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
 use crate::crash::clock::Stopwatch;
-use crate::siege::goals::{Figures, Goal, Judgement};
+use crate::siege::goals::{Figures, Goal, Reporting};
 
 /// Invoked under this name, the test binary acts as the worker.
 const WORKER: &str = "worker";
@@ -54,10 +54,10 @@ pub fn run_if_worker() -> Option<ExitCode> {
 ///
 /// # Errors
 /// Returns an error if an order is skipped or billed twice, a worker exits incorrectly, or an enforced goal is missed.
-pub fn run(judgement: Judgement) -> Result<(), FailoverError> {
+pub fn run(reporting: Reporting) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     let ended = work(&mut nodes);
-    Ok(nodes.explain(ended, |_| true)?.finish(judgement)?)
+    Ok(nodes.explain(ended, |_| true)?.finish(reporting)?)
 }
 
 fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
@@ -119,7 +119,7 @@ fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
     figures.add("the same without a broker", took.as_secs_f64(), "s", STOP_GOAL);
 
     shop.wait_for_end(crashing)?;
-    let twice = judge(&shop.bills, ordered, |bill| {
+    let twice = evaluate(&shop.bills, ordered, |bill| {
         bill.worker == crashing && bill.offset >= committed.get(&bill.partition).copied().unwrap_or(0)
     })?;
     figures.add("orders", ordered as f64, "", Goal::Reported);
@@ -138,7 +138,7 @@ struct Bill {
 
 /// Checks that the first `ordered` orders are billed, that each has at most one bill not excused by `may_be_redundant`, and that each
 /// worker bills each customer's orders in sequence. Returns the number of duplicate bills.
-fn judge(
+fn evaluate(
     bills: &[Bill],
     ordered: usize,
     may_be_redundant: impl Fn(&Bill) -> bool,
@@ -329,16 +329,16 @@ mod tests {
 
     #[test]
     fn only_what_a_crashed_worker_has_billed_may_be_billed_again() {
-        let judged = |bills: &[(usize, usize)]| {
+        let evaluated = |bills: &[(usize, usize)]| {
             let bills: Vec<Bill> = bills
                 .iter()
                 .map(|&(worker, order)| Bill { worker, partition: 0, offset: 0, order })
                 .collect();
-            judge(&bills, 2, |bill| bill.worker == 9).ok()
+            evaluate(&bills, 2, |bill| bill.worker == 9).ok()
         };
-        assert_eq!(judged(&[(0, 0), (9, 1), (1, 1)]), Some(1));
-        assert_eq!(judged(&[(0, 0), (0, 1), (1, 1)]), None, "twice");
-        assert_eq!(judged(&[(0, 1)]), None, "skipped");
-        assert_eq!(judged(&[(0, CUSTOMERS), (0, 0), (0, 1)]), None, "out of order");
+        assert_eq!(evaluated(&[(0, 0), (9, 1), (1, 1)]), Some(1));
+        assert_eq!(evaluated(&[(0, 0), (0, 1), (1, 1)]), None, "twice");
+        assert_eq!(evaluated(&[(0, 1)]), None, "skipped");
+        assert_eq!(evaluated(&[(0, CUSTOMERS), (0, 0), (0, 1)]), None, "out of order");
     }
 }

@@ -68,7 +68,7 @@ fn follow_order(programs: &Programs) -> Result<String, InteropError> {
     drop((consumer, client));
     broker.stop()?;
     collector.end(SILENT_AT_MOST)?;
-    judge(&spans)
+    evaluate(&spans)
         .ok_or_else(|| InteropError::Wrong(format!("traces: not one trace of one order: {:#}", json!(spans))))
 }
 
@@ -116,7 +116,7 @@ fn export(collector: SocketAddr, span: &SpanData) -> Result<(), InteropError> {
 
 /// Returns a description of the trace if all spans belong to the same record and are children of the producer's span, which must still be
 /// open while the broker stores the record.
-fn judge(spans: &[Value]) -> Option<String> {
+fn evaluate(spans: &[Value]) -> Option<String> {
     let root = spans.iter().find(|span| span["service"] == "shop" && span["kind"] == "Producer")?;
     let child =
         |(service, name)| spans.iter().find(|span| span["service"] == service && span["name"] == name);

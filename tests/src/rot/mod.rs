@@ -8,8 +8,8 @@
 
 pub mod error;
 
+mod evaluation;
 pub(crate) mod files;
-mod judge;
 mod make;
 pub(crate) mod overlay;
 pub(crate) mod reader;
@@ -26,8 +26,8 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::dice::Dice;
 use crate::crash::place;
 use error::CorruptionError;
+use evaluation::Evaluator;
 use files::{DataFiles, Flip, KINDS, copy_directory};
-use judge::Judge;
 use make::make_directory;
 use served::serve_and_read;
 use sweep::Sweep;
@@ -73,7 +73,7 @@ fn rot(options: &CorruptionOptions, directory: &Path) -> Result<CorruptionReport
     let work = directory.join("work");
     copy_directory(&made, &work)?;
     let files = DataFiles::of(&work)?;
-    let judge = Judge::of(&work, &written)?;
+    let evaluator = Evaluator::of(&work, &written)?;
     let mut report = CorruptionReport::new(options, &written, &files);
     let mut dice = Dice::new(options.seed, 0);
     let mut kinds = KINDS.iter().cycle().peekable();
@@ -87,7 +87,7 @@ fn rot(options: &CorruptionOptions, directory: &Path) -> Result<CorruptionReport
             None => files.choose(&mut dice),
         };
         let rotten = flip.apply(&work)?;
-        let outcome = judge.judge(&flip)?;
+        let outcome = evaluator.evaluate(&flip)?;
         rotten.restore()?;
         report.count(flip.kind, outcome);
         if is_served {
@@ -96,7 +96,7 @@ fn rot(options: &CorruptionOptions, directory: &Path) -> Result<CorruptionReport
             report.count_served(served);
         }
     }
-    let sweep = Sweep { made: &made, directory, judge: &judge, written: &written };
+    let sweep = Sweep { made: &made, directory, evaluator: &evaluator, written: &written };
     report.count_swept(sweep.batches(SWEPT_ONE_IN, &mut dice)?, sweep.indexes(&mut dice)?);
     report.finish(started.elapsed());
     Ok(report)

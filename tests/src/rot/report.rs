@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::CorruptionOptions;
 use super::error::CorruptionError;
+use super::evaluation::{OUTCOMES, Outcome};
 use super::files::{DataFiles, FileKind, KINDS};
-use super::judge::{OUTCOMES, Outcome};
 use super::served::Served;
 use super::workload::Written;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use ringmain_wire::ids::Offset;
 
 use super::error::CorruptionError;
-use super::judge::Outcome;
+use super::evaluation::Outcome;
 use super::make::SHARDS;
 use super::reader::Reader;
 use super::workload::{Written, WrittenPartition};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use ringmain_wire::batch::HEADER_BYTES;
 
 use super::error::CorruptionError;
+use super::evaluation::{Evaluator, SegmentBatch};
 use super::files::{FileKind, Flip, copy_directory};
-use super::judge::{Judge, SegmentBatch};
 use super::make::{SHARDS, await_files};
 use super::reader::Reader;
 use super::served::{is_named, is_refused, read_partition};
@@ -24,7 +24,7 @@ pub(super) struct Sweep<'a> {
     pub(super) made: &'a Path,
     /// The working directory of the run.
     pub(super) directory: &'a Path,
-    pub(super) judge: &'a Judge,
+    pub(super) evaluator: &'a Evaluator,
     pub(super) written: &'a Written,
 }
 
@@ -39,7 +39,7 @@ struct Serving {
 impl Sweep<'_> {
     /// Flips a bit in one of every `one_in` batches and fetches each of them from a broker. Returns their count.
     pub(super) fn batches(&self, one_in: u64, dice: &mut Dice) -> Result<u64, CorruptionError> {
-        let batches = self.judge.segment_batches()?;
+        let batches = self.evaluator.segment_batches()?;
         let mut rotten = Vec::new();
         for batch in &batches {
             if dice.once_in(one_in) {
@@ -69,7 +69,7 @@ impl Sweep<'_> {
     /// Flips a meaningful bit in every index. The broker must serve everything and rebuild the indexes as they were. Returns the number of
     /// indexes.
     pub(super) fn indexes(&self, dice: &mut Dice) -> Result<u64, CorruptionError> {
-        let flips = self.judge.indexes().map(|(path, bytes)| flip(FileKind::Index, path, 0..bytes, dice));
+        let flips = self.evaluator.indexes().map(|(path, bytes)| flip(FileKind::Index, path, 0..bytes, dice));
         let flips: Vec<Flip> = flips.collect();
         self.serve(flips.iter(), |serving| {
             for partition in &self.written.partitions {

@@ -14,7 +14,7 @@ use ringmain_wire::scram::Mechanism;
 use tokio::runtime::{Builder, Runtime};
 
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::run::{Place, raise_open_files, run_at_idle_priority};
 use crate::broker::BrokerOptions;
 use crate::crash::clock::Stopwatch;
@@ -34,7 +34,7 @@ pub struct ArrivalsOptions {
     /// Number of clients.
     pub clients: usize,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -70,7 +70,7 @@ pub fn run(options: &ArrivalsOptions) -> Result<(), SiegeError> {
     figures.add("until the last was let in", took.as_secs_f64() * 1e3, "ms", Goal::Reported);
     figures.add("longest turn of a shard before", before, "ms", Goal::Reported);
     figures.add("longest turn of a shard with them", turn, "ms", TURN_GOAL);
-    figures.finish(options.judgement)?;
+    figures.finish(options.reporting)?;
     broker.stop()?;
     place.remove()
 }

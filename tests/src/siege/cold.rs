@@ -18,7 +18,7 @@ use rustix::fs::OFlags;
 
 use super::client::{FILL_BATCH_RECORDS, create_topic, fetch_part, fill};
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::healthy::Healthy;
 use super::latencies::{milliseconds, ratio};
 use super::run::{Place, pause};
@@ -43,7 +43,7 @@ pub struct ColdOptions {
     /// Bytes of records to be read.
     pub bytes: u64,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -84,7 +84,7 @@ pub fn run(options: &ColdOptions) -> Result<(), SiegeError> {
     figures.add("produce p99 beside", milliseconds(seen.parts[1].percentile(99)), "ms", Goal::Reported);
     let times = ratio(&seen.parts[0], &seen.parts[1]);
     figures.add("produce p99, times that without", times, "x", Goal::BelowWhenQuiet(3.0));
-    figures.finish(options.judgement)?;
+    figures.finish(options.reporting)?;
     broker.stop()?;
     place.remove()
 }

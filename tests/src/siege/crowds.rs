@@ -30,7 +30,7 @@ use ringmain_wire::native::trash::PurgeTopicRequest;
 
 use super::client::create_topic;
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::latencies::milliseconds;
 use super::run::{Place, pause};
 use crate::crash::clock::Stopwatch;
@@ -74,7 +74,7 @@ pub struct CrowdsOptions {
     /// Number of groups with a committed offset for the wide topic.
     pub groups: usize,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -204,7 +204,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     let (long, longest) = starts.into_iter().max().unwrap_or_default();
     figures.add("starts, at most", long as f64, "turns above 10 ms", Goal::Below(LONG_TURNS));
     figures.add("  the longest of that took", longest as f64, "ms", Goal::Reported);
-    figures.finish(options.judgement)?;
+    figures.finish(options.reporting)?;
     place.remove()
 }
 

@@ -21,14 +21,14 @@ pub enum Format {
 
 /// How figures are printed, and how strictly their goals are enforced.
 #[derive(Clone, Copy, Debug)]
-pub struct Judgement {
+pub struct Reporting {
     /// The output format.
     pub format: Format,
     /// Whether goals are enforced exactly. Use this only on an otherwise idle machine.
     pub strict: bool,
 }
 
-impl Judgement {
+impl Reporting {
     /// Prints a human-readable report. With JSON output it goes to stderr.
     pub(super) fn report(&self, report: &impl fmt::Display) {
         match self.format {
@@ -77,7 +77,7 @@ impl Figures {
     }
 
     /// Prints all figures, and fails if any misses its goal.
-    pub(crate) fn finish(&self, Judgement { format, strict }: Judgement) -> Result<(), SiegeError> {
+    pub(crate) fn finish(&self, Reporting { format, strict }: Reporting) -> Result<(), SiegeError> {
         match format {
             Format::Text => println!("{self}"),
             Format::Json => println!("{}", self.to_json()),
@@ -144,7 +144,7 @@ mod tests {
     fn finish(goal: Goal, strict: bool) -> bool {
         let mut figures = Figures::of("a run".to_owned());
         figures.add("start", 4.0, "s", goal);
-        figures.finish(Judgement { format: Format::Text, strict }).is_ok()
+        figures.finish(Reporting { format: Format::Text, strict }).is_ok()
     }
 
     #[test]
@@ -166,7 +166,7 @@ mod tests {
     fn what_was_not_measured_meets_no_goal() {
         let mut figures = Figures::of("a run".to_owned());
         figures.add("start", f64::NAN, "s", Goal::Below(3.0));
-        assert!(figures.finish(Judgement { format: Format::Json, strict: false }).is_err());
+        assert!(figures.finish(Reporting { format: Format::Json, strict: false }).is_err());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use ringmain_wire::kafka::api_versions::ApiVersionsRequest;
 use ringmain_wire::kafka::metadata::MetadataRequest;
 
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::process::Process;
 use super::run::{Place, pause, raise_open_files};
 
@@ -32,7 +32,7 @@ pub struct IdleOptions {
     /// Number of connections.
     pub connections: usize,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -81,7 +81,7 @@ pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
         })?;
     }
     broker.check_alive()?;
-    figures.finish(options.judgement)?;
+    figures.finish(options.reporting)?;
     broker.stop()?;
     place.remove()
 }

@@ -16,7 +16,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::client::create_topic;
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::owners::Owners;
 use super::run::{Place, pause};
 use crate::crash::clock::Stopwatch;
@@ -41,7 +41,7 @@ pub struct NativeOptions {
     /// Number of rounds, with the measurements interleaved. The medians are reported.
     pub rounds: u32,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -130,7 +130,7 @@ fn report(options: &NativeOptions, costs: [Cost; 5]) -> Result<(), SiegeError> {
     let near = Goal::BelowWhenQuiet(1.2);
     figures.add("façades apart, producing", apart(produced, produced_blocking), "x", near);
     figures.add("façades apart, consuming", apart(consumed, consumed_blocking), "x", near);
-    figures.finish(options.judgement)
+    figures.finish(options.reporting)
 }
 
 async fn produce(address: SocketAddr, records: u64) -> Result<Cost, ClientError> {

@@ -11,7 +11,7 @@ use ringmain_wire::native::messages::FetchRequest;
 
 use super::client::{create_topic, fetch, fetch_part, produce, produce_request, receive_produced};
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, ratio};
 use super::process::Process;
 use super::run::{Place, pause};
@@ -53,7 +53,7 @@ pub struct PartitionsOptions {
     /// Number of topics.
     pub topics: u32,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -108,7 +108,7 @@ pub fn run(options: &PartitionsOptions) -> Result<(), SiegeError> {
     few_broker.stop()?;
     drop(session);
     restart(&mut figures, &place, broker, &topics)?;
-    figures.finish(options.judgement)?;
+    figures.finish(options.reporting)?;
     few_place.remove()?;
     place.remove()
 }

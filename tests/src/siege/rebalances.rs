@@ -12,7 +12,7 @@ use ringmain_wire::native::groups::{
 };
 
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::healthy::Healthy;
 use super::latencies::{Latencies, milliseconds, ratio};
 use super::run::{Place, pause, raise_open_files, run_at_idle_priority};
@@ -42,7 +42,7 @@ pub struct RebalancesOptions {
     /// How long the producer is measured beforehand, as a baseline.
     pub calm: Duration,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -83,7 +83,7 @@ pub fn run(options: &RebalancesOptions) -> Result<(), SiegeError> {
     figures.add("produce p99, times that before", ratio(before, during), "x", Goal::BelowWhenQuiet(2.0));
     figures.add("all have rebalanced in, median", milliseconds(taken.percentile(50)), "ms", Goal::Reported);
     figures.add("the slowest time", milliseconds(taken.percentile(100)), "ms", Goal::Reported);
-    figures.finish(options.judgement)?;
+    figures.finish(options.reporting)?;
     broker.stop()?;
     place.remove()
 }

@@ -7,7 +7,7 @@ use ringmain_wire::native::messages::FetchRequest;
 
 use super::client::{FILL_BATCH_RECORDS, create_topic, fetch, fetch_part, fill};
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::process::Process;
 use super::run::Place;
 use crate::crash::clock::Stopwatch;
@@ -24,7 +24,7 @@ pub struct ReplayOptions {
     /// Bytes of records in the log.
     pub bytes: u64,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -45,7 +45,7 @@ pub fn run(options: &ReplayOptions) -> Result<(), SiegeError> {
         replay(options, &place, &mut figures)?;
         place.remove()?;
     }
-    figures.finish(options.judgement)
+    figures.finish(options.reporting)
 }
 
 fn replay(options: &ReplayOptions, place: &Place, figures: &mut Figures) -> Result<(), SiegeError> {

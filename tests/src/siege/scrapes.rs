@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, milliseconds, ratio};
 use super::partitions::{MEMORY_BYTES, Topics, create, load, produce_everywhere};
 use super::process::Process;
@@ -33,7 +33,7 @@ pub struct ScrapesOptions {
     /// Number of partitions, rounded up so that each of 100 topics has the same number.
     pub partitions: u32,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -65,7 +65,7 @@ pub fn run(options: &ScrapesOptions) -> Result<(), SiegeError> {
     produce_everywhere(&mut session, &topics)?;
     let http = Http::at(broker.http_address());
     measure_scraped(&mut figures, &http, total as usize, &mut session, &topics)?;
-    figures.finish(options.judgement)?;
+    figures.finish(options.reporting)?;
     broker.stop()?;
     place.remove()
 }

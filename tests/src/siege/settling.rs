@@ -10,7 +10,7 @@ use ringmain_wire::ids::{PartitionIndex, TopicId};
 
 use super::client::{create_topic, filler, produce};
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, milliseconds};
 use super::owners::Owners;
 use super::run::{Place, pause};
@@ -35,7 +35,7 @@ pub struct SettlingOptions {
     /// How long each broker is under load.
     pub time: Duration,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -71,7 +71,7 @@ pub fn run(options: &SettlingOptions) -> Result<(), SiegeError> {
         broker.stop()?;
         place.remove()?;
     }
-    figures.finish(options.judgement)
+    figures.finish(options.reporting)
 }
 
 /// Produces at the configured total rate, spread over all producers.

@@ -13,7 +13,7 @@ use ringmain_wire::native::messages::{FetchRequest, HelloRequest, ProducePart, P
 
 use super::client::{FILL_BATCH_RECORDS, create_topic, fetch_part, fill};
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::healthy::{Healthy, Seen};
 use super::latencies::{Latencies, ratio};
 use super::memory::{MemorySeen, MemoryWatch};
@@ -58,7 +58,7 @@ pub struct StalledOptions {
     /// How long the well-behaved client is measured beforehand, as a baseline.
     pub calm: Duration,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -120,9 +120,9 @@ pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
     let memory = watch.finish(&Process::of(broker.process_id()), &late)?;
     let StalledOptions { clients, stalled, .. } = *options;
     let report = StalledReport { clients, stalled, taken_bytes, early, late, memory, cores, healthy };
-    options.judgement.report(&report);
+    options.reporting.report(&report);
     report.check()?;
-    report.figures().finish(options.judgement)?;
+    report.figures().finish(options.reporting)?;
     broker.stop()?;
     place.remove()
 }

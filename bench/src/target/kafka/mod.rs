@@ -147,7 +147,7 @@ impl Target for KafkaTarget {
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
         let topic = self.topics.first().expect("a topic is created before it is asked about");
         let settings = Session::connect(&self.dialler, self.address)?.topic_settings(topic)?;
-        Ok(judge(self.is_ringmain, self.acks, self.replicas, &settings))
+        Ok(evaluate(self.is_ringmain, self.acks, self.replicas, &settings))
     }
 
     fn connect_producer(&mut self, address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {
@@ -220,7 +220,7 @@ fn check_ready_timeout(began: Stopwatch, awaited: &str, missing: &str) -> Result
 }
 
 /// Derives what an acknowledgement guarantees from the topic's settings.
-fn judge(
+fn evaluate(
     is_ringmain: bool,
     acks: Acks,
     replicas: usize,

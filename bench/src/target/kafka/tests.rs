@@ -163,18 +163,18 @@ fn names_of_errors_are_those_of_another_implementation() {
 
 #[test]
 fn what_an_acknowledgement_means_follows_from_the_settings() {
-    let judged = |acks, replicas, settings: &[(&str, &str)]| {
+    let evaluated = |acks, replicas, settings: &[(&str, &str)]| {
         let settings = settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-        judge(false, acks, replicas, &settings).durability
+        evaluate(false, acks, replicas, &settings).durability
     };
     let (synced, two) = (("flush.messages", "1"), ("min.insync.replicas", "2"));
-    assert_eq!(judged(Acks::All, 1, &[synced]), Durability::Synced);
-    assert_eq!(judged(Acks::All, 3, &[two]), Durability::Replicated);
-    assert_eq!(judged(Acks::Leader, 3, &[two]), Durability::Written);
-    assert_eq!(judged(Acks::All, 3, &[("flush.messages", "10")]), Durability::Written);
+    assert_eq!(evaluated(Acks::All, 1, &[synced]), Durability::Synced);
+    assert_eq!(evaluated(Acks::All, 3, &[two]), Durability::Replicated);
+    assert_eq!(evaluated(Acks::Leader, 3, &[two]), Durability::Written);
+    assert_eq!(evaluated(Acks::All, 3, &[("flush.messages", "10")]), Durability::Written);
     let by_ringmain = |flush: &str| {
         let settings = [("flush.messages".to_owned(), flush.to_owned())].into();
-        judge(true, Acks::All, 1, &settings).durability
+        evaluate(true, Acks::All, 1, &settings).durability
     };
     assert_eq!(by_ringmain("9223372036854775807"), Durability::Synced);
     assert_eq!(by_ringmain("10"), Durability::Written);

@@ -93,7 +93,7 @@ impl Target for RedisTarget {
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
         let response = ask(self.address, &["CONFIG", "GET", "append*"])?;
         let settings = response.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
-        Ok(judge(&settings))
+        Ok(evaluate(&settings))
     }
 
     fn connect_producer(&mut self, address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {
@@ -116,7 +116,7 @@ fn stream_name(topics: &[String], partition: Partition) -> String {
 }
 
 /// Derives what an acknowledgement guarantees from the server's settings.
-fn judge(settings: &BTreeMap<&str, &str>) -> Acknowledgement {
+fn evaluate(settings: &BTreeMap<&str, &str>) -> Acknowledgement {
     let setting = |key: &str| settings.get(key).copied().unwrap_or("unknown");
     let (append_only, sync) = (setting("appendonly"), setting("appendfsync"));
     let durability = match (append_only, sync) {

@@ -21,7 +21,7 @@ fn partition(index: u32) -> Partition {
 }
 
 #[test]
-fn a_topic_is_created_judged_and_deleted() {
+fn a_topic_is_created_evaluated_and_deleted() {
     let (address, sent) = replay::serve([
         "$50\r\n# Server\r\nredis_version:7.0.15\r\nredis_mode:alone\r\n\r\n",
         ":0\r\n",
@@ -48,9 +48,9 @@ fn keys_that_are_there_are_left_alone() {
 
 #[test]
 fn without_a_synced_log_nothing_is_called_durable() {
-    let judged = |settings: &[(&str, &str)]| judge(&settings.iter().copied().collect()).durability;
-    assert_eq!(judged(&[("appendonly", "yes"), ("appendfsync", "everysec")]), Durability::Written);
-    assert_eq!(judged(&[("appendonly", "no"), ("appendfsync", "always")]), Durability::Memory);
+    let evaluated = |settings: &[(&str, &str)]| evaluate(&settings.iter().copied().collect()).durability;
+    assert_eq!(evaluated(&[("appendonly", "yes"), ("appendfsync", "everysec")]), Durability::Written);
+    assert_eq!(evaluated(&[("appendonly", "no"), ("appendfsync", "always")]), Durability::Memory);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The `ringmain://HOST:PORT` target: the native protocol, with each connection made directly to the shard that leads its partitions.
 
 mod consumer;
-mod judge;
+mod evaluation;
 mod leaders;
 mod nodes;
 mod producer;
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::clock::Stopwatch;
 use consumer::FetchConsumer;
-use judge::judge;
+use evaluation::evaluate;
 use leaders::LeaderSearch;
 use nodes::{Node, Owners, View};
 use producer::ProduceRequests;
@@ -208,7 +208,7 @@ impl Target for Ringmain {
     /// Derives the guarantee from the requested settings: topics are synced before an acknowledgement by default, and the broker rejects
     /// settings that it does not honour.
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
-        Ok(judge(self.options.acks, self.replicas, &self.settings))
+        Ok(evaluate(self.options.acks, self.replicas, &self.settings))
     }
 
     fn notes(&self) -> Vec<String> {

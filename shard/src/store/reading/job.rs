@@ -248,7 +248,7 @@ impl Job {
         &mut self,
         known: &mut CachedIndex,
         batch_bytes_max: usize,
-        judge: &mut impl FnMut(ScannedBatch, &[u8]) -> ScanAction,
+        evaluator: &mut impl FnMut(ScannedBatch, &[u8]) -> ScanAction,
     ) -> ScanOutcome {
         let window = self.window.clone();
         let end = self.request.extent.end;
@@ -270,7 +270,7 @@ impl Job {
                 let whole = &window.bytes()[batch.range.clone()];
                 known.note(&header.with_newest_time(whole, DECOMPRESSED_BYTES_MAX), position);
             }
-            match judge(batch, window.bytes()) {
+            match evaluator(batch, window.bytes()) {
                 ScanAction::Skip => (passed_bytes, expected) = (behind, header.next_offset()),
                 ScanAction::Keep => {}
                 ScanAction::Stop => break ScanOutcome::Found,

@@ -90,7 +90,7 @@ impl MoveProgress {
     }
 
     /// Returns the recent decrease in remaining bytes per second, and whether it was measured over the full window.
-    fn judged(&self) -> Option<(i64, bool)> {
+    fn evaluated(&self) -> Option<(i64, bool)> {
         let (&(from, before), &(until, bytes_progressed)) = (self.history.front()?, self.history.back()?);
         let span = Some(until.since(from)).filter(|span| *span >= RATE_WINDOW_MIN)?;
         let per_second =
@@ -100,12 +100,12 @@ impl MoveProgress {
 
     /// Returns the recent decrease in remaining bytes per second.
     pub(super) fn gain(&self) -> Option<i64> {
-        self.judged().map(|(gain, _)| gain)
+        self.evaluated().map(|(gain, _)| gain)
     }
 
     /// Whether new records have arrived faster than they were copied over the full window, although all nodes are available.
     pub(super) fn is_falling_behind(&self) -> bool {
-        self.judged().is_some_and(|(gain, is_long)| is_long && gain < 0)
+        self.evaluated().is_some_and(|(gain, is_long)| is_long && gain < 0)
             && self.reports().all(|report| report.waits_for.is_empty())
     }
 }

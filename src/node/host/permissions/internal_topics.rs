@@ -47,7 +47,7 @@ pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Co
 }
 
 /// Whether a client may see one setting of a topic.
-pub fn is_setting_visible(judge: AclEvaluator<'_>, from: &Requester, topic: &str, key: &str) -> bool {
-    let may_see = |resource| judge.grants(from, Operation::DescribeConfigs, resource);
+pub fn is_setting_visible(evaluator: AclEvaluator<'_>, from: &Requester, topic: &str, key: &str) -> bool {
+    let may_see = |resource| evaluator.grants(from, Operation::DescribeConfigs, resource);
     may_see(Resource::topic(topic)) && group_of_key(topic, key).map(Resource::group).is_none_or(may_see)
 }

@@ -170,7 +170,7 @@ impl World {
         }
     }
 
-    pub(super) fn judge_access_probe(&mut self, node: usize, stage: Stage, is_carried_out: bool) -> Step {
+    pub(super) fn evaluate_access_probe(&mut self, node: usize, stage: Stage, is_carried_out: bool) -> Step {
         let breach =
             |what: String| Err(Violation { invariant: "access", what: format!("node {} {what}", node + 1) });
         match (stage, is_carried_out) {

@@ -22,7 +22,7 @@ use super::queues::is_worker;
 use super::topics::{OPERATOR, partition_of, place_of};
 use super::transactions::is_call;
 use super::wires::{Dial, Who, find};
-use super::{CLIENTS, NODES, Phase, SimEvent, Step, World, judge};
+use super::{CLIENTS, NODES, Phase, SimEvent, Step, World, evaluation};
 use crate::checker::Violation;
 use crate::history::{Partition, Value};
 use crate::records::{key_of, tag_of};
@@ -264,11 +264,11 @@ impl World {
     /// Describes what the reader has yet to read of the records that every replica has.
     pub(super) fn describe_unread_records(&self) -> Option<String> {
         let reader = self.clients[READER].reader;
-        let ids = judge::partitions(&self.nodes)?;
+        let ids = evaluation::partitions(&self.nodes)?;
         let others = self.live_topic_partitions().filter(|_| !self.is_following());
         for (partition, id) in (0..).zip(ids).chain(others) {
-            let ends =
-                judge::replica_statuses(&self.nodes, id).map(|(_, replica)| replica.high_watermark().get());
+            let ends = evaluation::replica_statuses(&self.nodes, id)
+                .map(|(_, replica)| replica.high_watermark().get());
             let end = ends.max().unwrap_or_default();
             let next = self.history.next_of(reader, partition);
             if next.is_none_or(|next| next < end) {
@@ -280,7 +280,7 @@ impl World {
         None
     }
 
-    pub(super) fn judge_history(&mut self) {
+    pub(super) fn evaluate_history(&mut self) {
         for partition in self.partitions_read() {
             self.history.check_whole_partition(WHOLE, partition);
         }

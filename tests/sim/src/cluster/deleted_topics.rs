@@ -62,7 +62,12 @@ impl World {
         }
     }
 
-    pub(super) fn judge_topic_probe(&mut self, node: usize, stage: Stage, response: Option<&[u8]>) -> Step {
+    pub(super) fn evaluate_topic_probe(
+        &mut self,
+        node: usize,
+        stage: Stage,
+        response: Option<&[u8]>,
+    ) -> Step {
         let Some(response) = response else { return Ok(()) };
         match stage {
             Stage::Create { number, victim, time } => {

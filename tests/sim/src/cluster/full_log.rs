@@ -12,7 +12,7 @@ use super::clients::{Client, TOPIC};
 use super::faults::Ending;
 use super::plan::{Fault, MEMORY_BYTES, Plan};
 use super::topics::{Fate, OPERATOR, name_of};
-use super::{NODES, World, judge};
+use super::{NODES, World, evaluation};
 use crate::history::Partition;
 use crate::random::Random;
 use crate::{MICROSECOND, MILLISECOND, SECOND};
@@ -80,7 +80,7 @@ impl World {
     pub(super) fn strand_pair(&mut self) {
         assert!(self.clients[OPERATOR].is_drained(), "the first load is acknowledged");
         let replicas: Vec<usize> =
-            judge::replica_statuses(&self.nodes, self.pair().1).map(|(node, _)| node).collect();
+            evaluation::replica_statuses(&self.nodes, self.pair().1).map(|(node, _)| node).collect();
         let first = self.random.below(2) as usize;
         self.plan.settle = SegmentFlushConfig::within(MEMORY_BYTES, SMALL_LOG_BYTES);
         self.strike(Fault::FullLog, replicas[first], replicas[1 - first], 3_600 * SECOND);
@@ -90,7 +90,7 @@ impl World {
     /// Checks that the restarted node has accepted the second load, although the first one still fills its log.
     pub(super) fn check_beside_pair(&mut self) {
         let (node, replica) =
-            judge::replica_statuses(&self.nodes, self.pair().1).next().expect("one replica runs");
+            evaluation::replica_statuses(&self.nodes, self.pair().1).next().expect("one replica runs");
         let uncommitted = replica.tail().from(replica.high_watermark());
         let stranded_bytes: usize = uncommitted.map(|batch| batch.bytes.len()).sum();
         assert!(stranded_bytes as u64 > SMALL_LOG_BYTES, "{stranded_bytes} bytes do not fill the log");

@@ -15,7 +15,7 @@ use super::joining::Standing;
 use super::node::Node;
 use super::plan::{Fault, Plan};
 use super::topics::OPERATOR;
-use super::{NODES, NODES_MAX, QUIET, SimEvent, Step, World, judge};
+use super::{NODES, NODES_MAX, QUIET, SimEvent, Step, World, evaluation};
 use crate::checker::Violation;
 use crate::random::Random;
 use crate::{MILLISECOND, SECOND};
@@ -228,7 +228,7 @@ impl World {
             !other.is_down()
                 && replicas.all(|replica| replica.voters().is_some_and(|voters| voters.0.len() >= NODES))
         };
-        judge::partitions(&self.nodes).is_some() && members.all(|(_, other)| has_enough(other))
+        evaluation::partitions(&self.nodes).is_some() && members.all(|(_, other)| has_enough(other))
     }
 
     /// Permanently stops a node that has left. A dead node that was not decommissioned is repaired instead.
@@ -269,12 +269,12 @@ impl World {
                 if id == PartitionId::METADATA { members() } else { catalog.replicas(id) };
             wanted.sort_unstable();
             let found: Vec<NodeId> =
-                judge::replica_statuses(&self.nodes, id).map(|(node, _)| id_of(node)).collect();
+                evaluation::replica_statuses(&self.nodes, id).map(|(node, _)| id_of(node)).collect();
             let is_wanted = |Voters(voters): &Voters| {
                 let wanted = catalog.wanted_replicas(id);
                 voters.len() == wanted.len() && wanted.iter().all(|replica| voters.contains(replica))
             };
-            let is_wrong = judge::replica_statuses(&self.nodes, id)
+            let is_wrong = evaluation::replica_statuses(&self.nodes, id)
                 .any(|(_, replica)| !replica.voters().is_none_or(is_wanted));
             if found != wanted || is_wrong {
                 return Some(format!(

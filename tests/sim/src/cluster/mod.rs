@@ -4,7 +4,7 @@
 //! The production code runs unmodified, each shard as a `ShardHost`. Faults are injected into the network, disks, processes and clocks.
 //! Then everything is healed, and the replicas must converge with all acknowledged records. Reading order: `plan` (the possible faults),
 //! this file (the schedule), `faults`, `older`, `node` (processes and their loop iterations), `files`, `wires` (the network), `clients`.
-//! `agreement` checks commits as they happen, and `voters` checks voter changes. At the end `judge` compares the replicas, and the
+//! `agreement` checks commits as they happen, and `voters` checks voter changes. At the end `evaluation` compares the replicas, and the
 //! [history](crate::history) is checked. Some runs create and delete `topics`, `growth` adds and removes nodes and replicas, and
 //! `transactions` adds transactional clients. `scenarios` replay known data losses of other systems; one of them needs a `recovery`. A
 //! `rush` makes a partition hot. In `identity` runs, addresses change and disks are copied. `probes` query stale nodes for
@@ -18,13 +18,13 @@ pub mod command;
 mod compactions;
 mod deleted_topics;
 mod encryption;
+mod evaluation;
 mod faults;
 mod files;
 mod full_log;
 mod growth;
 pub mod identity;
 mod joining;
-mod judge;
 mod mirror;
 mod node;
 mod older;
@@ -509,14 +509,14 @@ impl World {
         let left = left.or_else(|| self.describe_pending_transactions());
         let left = left.or_else(|| self.describe_mirror_lag()).or_else(|| self.describe_unfinished_jobs());
         self.acknowledged.note(self.now, self.history.acknowledged());
-        self.copied.note(self.now, judge::records_on_replicas(&self.nodes));
+        self.copied.note(self.now, evaluation::records_on_replicas(&self.nodes));
         match left {
             Some(left) if self.is_stuck(until) => {
                 return Err(stuck(format!("60 s after the last fault, and nothing gets on: {left}")));
             }
             Some(_) => self.after(100 * MILLISECOND, SimEvent::Look),
             None if matches!(self.phase, Phase::Healing { .. }) => {
-                judge::compare(&self.nodes, &self.agreement.compacted)?;
+                evaluation::compare(&self.nodes, &self.agreement.compacted)?;
                 self.compare_transactions()?;
                 self.report("all is equal", [0; 3]);
                 self.phase = Phase::Reading { until: self.now + HEALED_WITHIN };
@@ -528,7 +528,7 @@ impl World {
                 self.after(10 * MILLISECOND, SimEvent::Look);
             }
             None => {
-                self.judge_history();
+                self.evaluate_history();
                 self.check_transaction_outcomes()?;
                 self.phase = Phase::Done;
             }
@@ -565,7 +565,7 @@ impl World {
     fn difference(&self) -> Option<String> {
         // A corrupt replica on a running node is refilled. If replicas move, a separate check verifies that each exists.
         let running = self.nodes.iter().filter(|node| !node.is_given_up).count();
-        judge::difference(&self.nodes, if self.plan.growth.is_some() { 1 } else { running })
+        evaluation::difference(&self.nodes, if self.plan.growth.is_some() { 1 } else { running })
     }
 }
 

@@ -162,12 +162,12 @@ impl World {
                 };
                 wire.into_iter().for_each(|wire| self.cut(wire));
                 match purpose {
-                    Purpose::Topic(stage) => self.judge_topic_probe(node, stage, response.as_deref()),
+                    Purpose::Topic(stage) => self.evaluate_topic_probe(node, stage, response.as_deref()),
                     Purpose::Undelete { number, id } => {
                         self.handle_undeleted(number, id, response.is_some());
                         Ok(())
                     }
-                    Purpose::Access(stage) => self.judge_access_probe(node, stage, response.is_some()),
+                    Purpose::Access(stage) => self.evaluate_access_probe(node, stage, response.is_some()),
                     Purpose::Queue => self.check_queue_description(response.as_deref()),
                 }
             }

@@ -9,7 +9,7 @@ use ringmain_wire::native::layout::RecoverRequest;
 use super::clients::Client;
 use super::faults::Ending;
 use super::plan::Fault;
-use super::{NODES, SimEvent, Step, World, judge, stuck};
+use super::{NODES, SimEvent, Step, World, evaluation, stuck};
 use crate::disk::Disk;
 use crate::{MILLISECOND, SECOND};
 
@@ -69,9 +69,9 @@ impl World {
     /// From now on, requires only the records that the survivor knows to be committed.
     pub(super) fn write_off(&mut self) {
         let survivor = self.recovery.survivor;
-        let topic = judge::partitions(&self.nodes).unwrap_or_default();
+        let topic = evaluation::partitions(&self.nodes).unwrap_or_default();
         for id in topic.into_iter().chain([PartitionId::METADATA]) {
-            let replica = judge::replica_statuses(&self.nodes, id).find(|(node, _)| *node == survivor);
+            let replica = evaluation::replica_statuses(&self.nodes, id).find(|(node, _)| *node == survivor);
             let end = replica.map(|(_, replica)| replica.high_watermark()).unwrap_or_default();
             if self.agreement.write_off(id, end) {
                 self.report("committed records lost", [end.get().cast_unsigned(), 0, 0]);
@@ -99,7 +99,7 @@ impl World {
 
     /// Waits until the survivor has refilled the other nodes, then continues the scenario with `scene`.
     pub(super) fn wait_for_recovery(&mut self, scene: usize) -> Step {
-        let differs = judge::difference_of_voters(&self.nodes, NODES);
+        let differs = evaluation::difference_of_voters(&self.nodes, NODES);
         let Some(differs) = differs else {
             self.report("recovered", [0; 3]);
             self.after(0, SimEvent::Scene { number: scene });
@@ -110,7 +110,7 @@ impl World {
             return Err(stuck(format!("a minute after the loss was accepted: {differs}")));
         }
         let survivor = self.nodes[self.recovery.survivor].shards.first().map(|shard| shard.host.inner());
-        let has_controller = judge::replica_statuses(&self.nodes, PartitionId::METADATA)
+        let has_controller = evaluation::replica_statuses(&self.nodes, PartitionId::METADATA)
             .any(|(_, replica)| replica.is_replicated() && replica.is_leading());
         if let Some((operator, host)) = self.recovery.operator.zip(survivor).filter(|_| !has_controller) {
             let request = RecoverRequest { cluster_id: host.catalog().cluster() };

@@ -14,7 +14,7 @@ use super::growth::{id_of, newest};
 use super::outage::counter;
 use super::plan::{Fault, Plan};
 use super::topics::OPERATOR;
-use super::{NODES, SimEvent, Step, World, judge};
+use super::{NODES, SimEvent, Step, World, evaluation};
 use crate::checker::Violation;
 use crate::random::Random;
 use crate::{MILLISECOND, SECOND};
@@ -61,10 +61,12 @@ impl World {
         let fits = |id: &PartitionId| {
             catalog.replicas(*id).len() == NODES && catalog.settled(*id).contains(&id_of(node))
         };
-        let Some(partition) = judge::partitions(&self.nodes).into_iter().flatten().find(fits) else { return };
+        let Some(partition) = evaluation::partitions(&self.nodes).into_iter().flatten().find(fits) else {
+            return;
+        };
         let mut nodes = catalog.replicas(partition);
         let Some(spare) = catalog.staying().find(|spare| !nodes.contains(spare)) else { return };
-        let replicas = judge::replica_statuses(&self.nodes, partition);
+        let replicas = evaluation::replica_statuses(&self.nodes, partition);
         let committed = replicas.map(|(_, replica)| replica.high_watermark()).max().unwrap_or_default();
         nodes[self.random.below(NODES as u64) as usize] = spare;
         let moves =
@@ -117,7 +119,7 @@ impl World {
         catalog: &Catalog,
         Replacement { node, partition, committed, .. }: Replacement,
     ) -> bool {
-        let replicas = judge::replica_statuses(&self.nodes, partition);
+        let replicas = evaluation::replica_statuses(&self.nodes, partition);
         let mut complete = replicas.filter(|(_, replica)| replica.end() >= committed).map(|(node, _)| node);
         let stays = [catalog.settled(partition), catalog.target(partition)]
             .iter()

@@ -13,7 +13,7 @@ use ringmain_shard::store::settle::SegmentFlushConfig;
 use super::clients::{Client, TOPIC};
 use super::plan::{Fault, MEMORY_BYTES};
 use super::scenarios::SCENARIOS;
-use super::{CLIENTS, Phase, QUIET, World, judge};
+use super::{CLIENTS, Phase, QUIET, World, evaluation};
 use crate::history::Partition;
 use crate::{MICROSECOND, MILLISECOND, SECOND};
 
@@ -70,9 +70,10 @@ impl Rush {
 
     fn led_by(&self, node: usize) -> Vec<Partition> {
         let nodes = &self.world.nodes;
-        let leads =
-            |id| judge::replica_statuses(nodes, id).any(|(at, replica)| at == node && replica.is_leading());
-        let partitions = (0..).zip(judge::partitions(nodes).unwrap_or_default());
+        let leads = |id| {
+            evaluation::replica_statuses(nodes, id).any(|(at, replica)| at == node && replica.is_leading())
+        };
+        let partitions = (0..).zip(evaluation::partitions(nodes).unwrap_or_default());
         partitions.filter(|&(_, id)| leads(id)).map(|(partition, _)| partition).collect()
     }
 
@@ -116,7 +117,7 @@ impl Rush {
     }
 
     /// Heals the cluster and checks that all acknowledged records exist.
-    fn judge(mut self) {
+    fn evaluate(mut self) {
         self.world.heal();
         while self.world.phase != Phase::Done {
             assert_eq!(self.world.go_on(), Ok(()));
@@ -132,7 +133,7 @@ fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_noth
     rush.buy(6 * SECOND);
     let later = rush.buy(SECOND / 2);
     assert!(later > unhindered / 2, "{later} of {unhindered}: its pace has outlived it");
-    rush.judge();
+    rush.evaluate();
 }
 
 #[test]
@@ -141,7 +142,7 @@ fn a_forwarding_node_throttles_a_spike_and_nothing_is_lost_when_it_is_killed() {
     rush.push_back();
     rush.world.strike(Fault::Kill, FORWARDER, FORWARDER, SECOND / 2);
     rush.buy(SECOND / 2);
-    rush.judge();
+    rush.evaluate();
 }
 
 #[test]
@@ -157,7 +158,7 @@ fn by_default_a_bulk_load_keeps_its_rate_and_nothing_is_lost_when_its_leader_is_
         let rate = rush.buy(SECOND);
         rush.world.strike(Fault::Kill, LEADER, LEADER, SECOND / 2);
         rush.buy(SECOND / 2);
-        rush.judge();
+        rush.evaluate();
         rate
     });
     assert!(10 * rates[1] >= 7 * rates[0], "{rates:?}");

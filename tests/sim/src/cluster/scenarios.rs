@@ -2,7 +2,7 @@
 //! leader and the timing.
 
 use super::plan::{Fault, Plan};
-use super::{NODES, SimEvent, World, judge};
+use super::{NODES, SimEvent, World, evaluation};
 use crate::{MILLISECOND, SECOND};
 
 /// Longer than any run.
@@ -184,8 +184,8 @@ impl World {
 
     /// Assigns the roles. The leader of the first partition gets the main one.
     fn choose_cast(&mut self) -> Cast {
-        let first = judge::partitions(&self.nodes).and_then(|partitions| partitions.first().copied());
-        let mut replicas = first.into_iter().flat_map(|id| judge::replica_statuses(&self.nodes, id));
+        let first = evaluation::partitions(&self.nodes).and_then(|partitions| partitions.first().copied());
+        let mut replicas = first.into_iter().flat_map(|id| evaluation::replica_statuses(&self.nodes, id));
         let leader = replicas.find(|(_, replica)| replica.is_leading()).map_or(0, |(node, _)| node);
         let step = self.random.between(1, NODES as u64 - 1) as usize;
         Cast { leader, one: (leader + step) % NODES, other: (leader + NODES - step) % NODES }

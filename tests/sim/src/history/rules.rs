@@ -89,7 +89,7 @@ mod tests {
     }
 
     /// Has a reader receive these records from the beginning, then runs all checks.
-    fn judged(mut history: History, read: &[(i64, u64)]) -> Vec<Anomaly> {
+    fn evaluated(mut history: History, read: &[(i64, u64)]) -> Vec<Anomaly> {
         history.handle_assigned(1, 0, 0);
         for &(offset, value) in read {
             history.handle_read(1, 0, offset, Value(value));
@@ -101,10 +101,10 @@ mod tests {
     #[test]
     fn a_valid_history_has_no_findings() {
         let all = [(0, 0), (1, 1), (2, 2)];
-        assert_eq!(judged(history(&all), &[(0, 0), (1, 1), (2, 2)]), []);
+        assert_eq!(evaluated(history(&all), &[(0, 0), (1, 1), (2, 2)]), []);
         // An unacknowledged record may be stored, stored late, or absent.
-        assert_eq!(judged(history(&[(0, 0), (2, 1)]), &[(0, 0), (1, 2), (2, 1)]), []);
-        assert_eq!(judged(history(&[(0, 0), (2, 1)]), &[(0, 0), (1, 2)]), []);
+        assert_eq!(evaluated(history(&[(0, 0), (2, 1)]), &[(0, 0), (1, 2), (2, 1)]), []);
+        assert_eq!(evaluated(history(&[(0, 0), (2, 1)]), &[(0, 0), (1, 2)]), []);
     }
 
     #[test]
@@ -114,9 +114,9 @@ mod tests {
             history.handle_loss(0, 1);
             history
         };
-        assert_eq!(judged(after_loss(), &[(0, 0)]), []);
-        assert_eq!(judged(after_loss(), &[(0, 0), (1, 2)]), []);
-        assert_eq!(judged(after_loss(), &[]), [Anomaly::Lost]);
+        assert_eq!(evaluated(after_loss(), &[(0, 0)]), []);
+        assert_eq!(evaluated(after_loss(), &[(0, 0), (1, 2)]), []);
+        assert_eq!(evaluated(after_loss(), &[]), [Anomaly::Lost]);
     }
 
     #[test]
@@ -126,9 +126,9 @@ mod tests {
             (0..count).for_each(|value| history.handle_read(5, 0, value as i64, Value(value)));
             history
         };
-        assert_eq!(judged(read_by_another(2), &[(0, 0), (1, 1)]), []);
-        assert_eq!(judged(read_by_another(3), &[(0, 0), (1, 1), (2, 2)]), []);
-        assert_eq!(judged(read_by_another(3), &[(0, 0), (1, 1)]), [Anomaly::Lost]);
+        assert_eq!(evaluated(read_by_another(2), &[(0, 0), (1, 1)]), []);
+        assert_eq!(evaluated(read_by_another(3), &[(0, 0), (1, 1), (2, 2)]), []);
+        assert_eq!(evaluated(read_by_another(3), &[(0, 0), (1, 1)]), [Anomaly::Lost]);
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
         let found = |error: &ClientError| {
             let mut history = history(&[]);
             history.handle_failed(Value(0), error);
-            judged(history, &[(0, 0)])
+            evaluated(history, &[(0, 0)])
         };
         for code in [ErrorCode::MessageTooLarge, ErrorCode::CorruptBatch, ErrorCode::InvalidBatch] {
             assert_eq!(found(&refused(code)), [Anomaly::Unsent], "{code}");
@@ -203,17 +203,17 @@ mod tests {
             Duplicate, InconsistentOffset, Lost, OutOfOrder, ReadAgain, Skipped, StaleEnd, Unsent,
         };
         let all = [(0, 0), (1, 1), (2, 2)];
-        assert_eq!(judged(history(&all), &[(0, 0), (1, 1)]), [Lost], "its end is gone");
-        let overwritten = judged(history(&[(0, 0), (1, 1)]), &[(0, 0), (1, 2)]);
+        assert_eq!(evaluated(history(&all), &[(0, 0), (1, 1)]), [Lost], "its end is gone");
+        let overwritten = evaluated(history(&[(0, 0), (1, 1)]), &[(0, 0), (1, 2)]);
         assert_eq!(overwritten, [InconsistentOffset, Lost], "another one is where it was");
-        assert_eq!(judged(history(&[]), &[(0, 0), (1, 0)]), [Duplicate]);
-        assert_eq!(judged(history(&[]), &[(0, 9)]), [Unsent]);
-        assert_eq!(judged(history(&[(0, 1), (1, 0)]), &[(0, 1), (1, 0)]), [OutOfOrder]);
-        assert_eq!(judged(history(&[]), &[(0, 0), (1, 1), (1, 1)]), [ReadAgain]);
-        assert_eq!(judged(history(&[]), &[(0, 0), (2, 1)]), [Skipped]);
+        assert_eq!(evaluated(history(&[]), &[(0, 0), (1, 0)]), [Duplicate]);
+        assert_eq!(evaluated(history(&[]), &[(0, 9)]), [Unsent]);
+        assert_eq!(evaluated(history(&[(0, 1), (1, 0)]), &[(0, 1), (1, 0)]), [OutOfOrder]);
+        assert_eq!(evaluated(history(&[]), &[(0, 0), (1, 1), (1, 1)]), [ReadAgain]);
+        assert_eq!(evaluated(history(&[]), &[(0, 0), (2, 1)]), [Skipped]);
         let mut refused = history(&[]);
         refused.handle_refused(Value(0));
-        assert_eq!(judged(refused, &[(0, 0)]), [Unsent]);
+        assert_eq!(evaluated(refused, &[(0, 0)]), [Unsent]);
         let mut asked = history(&all);
         let least = asked.acknowledged_end(0);
         asked.handle_end(0, least, 2);

@@ -24,7 +24,7 @@ use crate::skip::skip;
 /// Allows for the clients' 30 s timeout on an unresponsive node, a group waiting for a killed member, and JVM startup.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The smoke test reads all of its outputs, and waits for stragglers.
-const JUDGED_WITHIN: Duration = Duration::from_secs(300);
+const EVALUATED_WITHIN: Duration = Duration::from_secs(300);
 /// Range for the duration of a node outage, in milliseconds: from shorter than an election to longer than a group's session timeout.
 const LOST_MS: [u64; 2] = [300, 8_000];
 
@@ -124,7 +124,7 @@ impl Trial<'_> {
         while !self.lanes.iter().all(Lane::is_through) {
             self.wait_for_client_progress("the end of its input")?;
         }
-        self.work_until(JUDGED_WITHIN, |trial| trial.smoke.as_ref().is_none_or(Smoke::is_judged))?;
+        self.work_until(EVALUATED_WITHIN, |trial| trial.smoke.as_ref().is_none_or(Smoke::is_evaluated))?;
         for lane in self.lanes {
             findings.note(lane.finish());
         }

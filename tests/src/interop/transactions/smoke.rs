@@ -63,7 +63,7 @@ impl<'a> Smoke<'a> {
         Ok(())
     }
 
-    pub(super) const fn is_judged(&self) -> bool {
+    pub(super) const fn is_evaluated(&self) -> bool {
         self.verdict.is_some()
     }
 

@@ -65,7 +65,7 @@ pub(super) fn run(address: SocketAddr, script: &Script) -> Result<Counts, SiegeE
     let mut attack = Attack { socket, received: Vec::new(), answered: 0, counts: Counts::default() };
     let expected = &script.expected;
     let ended = attack.converse(script)?;
-    attack.judge(expected, ended)?;
+    attack.evaluate(expected, ended)?;
     let closed = u64::from(expected.closes);
     Ok(Counts { connections: 1, frames: script.frames, closed, ..attack.counts })
 }
@@ -156,7 +156,7 @@ impl Attack {
         Ok(())
     }
 
-    fn judge(&self, expected: &Expectation, ended: End) -> Result<(), SiegeError> {
+    fn evaluate(&self, expected: &Expectation, ended: End) -> Result<(), SiegeError> {
         let (answered, due) = (self.answered, expected.answers.len());
         if ended == End::Silent {
             let promise = format!("answered {answered} of {due} requests and neither goes on nor closes");

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::client::create_topic;
 use super::error::SiegeError;
-use super::goals::{Figures, Goal, Judgement};
+use super::goals::{Figures, Goal, Reporting};
 use super::healthy::{Healthy, Seen};
 use super::latencies::ratio;
 use super::memory::{MemorySeen, MemoryWatch};
@@ -43,7 +43,7 @@ pub struct FramesOptions {
     /// How long the well-behaved client is measured beforehand, as a baseline.
     pub calm: Duration,
     /// How the figures are printed and checked.
-    pub judgement: Judgement,
+    pub reporting: Reporting,
     /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
@@ -87,9 +87,9 @@ pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
     let healthy = healthy.finish()?;
     let memory = watch.finish(&Process::of(broker.process_id()), &Owners::ask(&mut session)?)?;
     let report = FramesReport { seed: options.seed, counts, elapsed, memory, cores, healthy };
-    options.judgement.report(&report);
+    options.reporting.report(&report);
     report.memory.check()?;
-    report.figures().finish(options.judgement)?;
+    report.figures().finish(options.reporting)?;
     broker.stop()?;
     place.remove()
 }

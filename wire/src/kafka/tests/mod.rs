@@ -1,7 +1,7 @@
 //! Tests of messages against the `kafka-protocol` crate, which is generated from Kafka's own schemas, and of hostile messages.
 
+mod compared;
 mod hostile;
-mod judged;
 pub(in crate::kafka) mod random;
 mod special;
 mod tree;

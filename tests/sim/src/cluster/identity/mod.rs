@@ -13,7 +13,7 @@ use ringmain_wire::ids::NodeId;
 use super::joining::Standing;
 use super::node::{Node, PEER_PORT};
 use super::plan::Fault;
-use super::{ClusterOutcome, NODES, NODES_MAX, SimEvent, World, finish, judge};
+use super::{ClusterOutcome, NODES, NODES_MAX, SimEvent, World, evaluation, finish};
 use crate::SECOND;
 use crate::random::Random;
 
@@ -124,6 +124,6 @@ impl World {
 
     /// Returns whether all three nodes are running and vote on every partition.
     fn is_fully_replicated(&self) -> bool {
-        judge::difference_of_voters(&self.nodes[..NODES], NODES).is_none()
+        evaluation::difference_of_voters(&self.nodes[..NODES], NODES).is_none()
     }
 }

@@ -13,7 +13,7 @@ use ringmain_wire::native::queues::{Acknowledgement, QueueError, QueueFetchReque
 use super::super::node::CLIENT_PORT;
 use super::super::transactions::{KAFKA_PORT, native};
 use super::super::wires::{Dial, Who};
-use super::super::{SimEvent, Step, World, judge};
+use super::super::{SimEvent, Step, World, evaluation};
 use super::ledger::{Delivery, JobId, ensure};
 use super::protocol::{Protocol, Response};
 use super::{Event, GROUP, LOCK_DURATION, Queues};
@@ -167,7 +167,8 @@ impl World {
         };
         let (is_native, is_first) = (*protocol == Protocol::Native, connection.epoch == 0);
         let is_led = |id| {
-            judge::replica_statuses(&self.nodes, id).any(|(at, replica)| at == *node && replica.is_led_here())
+            evaluation::replica_statuses(&self.nodes, id)
+                .any(|(at, replica)| at == *node && replica.is_led_here())
         };
         let mut named: BTreeMap<PartitionId, Vec<Acknowledgement>> =
             partitions.iter().filter(|&&id| is_native || is_led(id)).map(|&id| (id, Vec::new())).collect();

@@ -282,7 +282,7 @@ impl World {
     /// Returns whether all replicas have deleted an offset, so that readers get it from the tier.
     pub(super) fn is_in_tier(&self, id: PartitionId, offset: Offset) -> bool {
         self.tier.is_some()
-            && super::judge::replica_statuses(&self.nodes, id)
+            && super::evaluation::replica_statuses(&self.nodes, id)
                 .all(|(_, replica)| offset < replica.log_start())
     }
 

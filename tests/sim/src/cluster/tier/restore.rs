@@ -14,7 +14,7 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use super::super::clients::TOPIC;
 use super::super::plan::Fault;
 use super::super::topics::PREFIX;
-use super::super::{HEALED_WITHIN, NODES, Phase, SimEvent, Step, World, judge, stuck};
+use super::super::{HEALED_WITHIN, NODES, Phase, SimEvent, Step, World, evaluation, stuck};
 use super::bucket::SimBucket;
 use super::checks::is_stale;
 use super::logs::{Logs, Outcome, TransactionId, compare_values};
@@ -146,7 +146,8 @@ impl World {
             }
             let catalog = &self.tier.as_ref().expect("it restores").checks.logs.catalog;
             let is_done = catalog.storage().restore == ClusterRestore::Done;
-            let left = if is_done { judge::difference(&self.nodes, 1) } else { Some("it runs".to_owned()) };
+            let left =
+                if is_done { evaluation::difference(&self.nodes, 1) } else { Some("it runs".to_owned()) };
             match left {
                 None => break,
                 Some(left) if self.now > 2 * HEALED_WITHIN => {
@@ -159,7 +160,7 @@ impl World {
         let mut replicas = shards.flat_map(|shard| shard.host.inner().store().partitions());
         match replicas.find(|replica| replica.transactions().open().next().is_some()) {
             Some(replica) => Err(stuck(format!("{} has an open transaction", replica.id()))),
-            None => judge::compare(&self.nodes, &self.agreement.compacted),
+            None => evaluation::compare(&self.nodes, &self.agreement.compacted),
         }
     }
 }

@@ -13,7 +13,7 @@ use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest, ProducePa
 
 use super::super::node::{CLIENT_PORT, WALL_BEGINS};
 use super::super::transactions::KAFKA_PORT;
-use super::super::{QUIET, SimEvent, World, judge};
+use super::super::{QUIET, SimEvent, World, evaluation};
 use crate::random::Random;
 use crate::{MILLISECOND, SECOND};
 
@@ -122,7 +122,7 @@ impl World {
             return;
         }
         let id = *self.random.pick(&tiered);
-        let leader = judge::replica_statuses(&self.nodes, id).find(|(_, replica)| replica.is_led_here());
+        let leader = evaluation::replica_statuses(&self.nodes, id).find(|(_, replica)| replica.is_led_here());
         let Some(((node, replica), topic)) = leader.zip(checks.logs.catalog.topic_of(id)) else { return };
         let offset = self.random.between(0, replica.high_watermark().get() as u64) as i64;
         let deletable = checks.deletable.entry(id).or_default();

@@ -13,7 +13,7 @@ use ringmain_wire::native::transactions::{AbortTarget, Incarnation};
 
 use super::super::node::CLIENT_PORT;
 use super::super::wires::{Dial, Who};
-use super::super::{SimEvent, Step, World, judge};
+use super::super::{SimEvent, Step, World, evaluation};
 use super::ledger::Tag;
 use super::{Happening, group_name, id_name, kafka, native};
 use crate::{MICROSECOND, MILLISECOND, SECOND};
@@ -230,8 +230,10 @@ impl World {
         if call.dialect == Dialect::Native {
             return (any, CLIENT_PORT);
         }
-        let replicas =
-            self.partition_for(&call.ask).into_iter().flat_map(|id| judge::replica_statuses(&self.nodes, id));
+        let replicas = self
+            .partition_for(&call.ask)
+            .into_iter()
+            .flat_map(|id| evaluation::replica_statuses(&self.nodes, id));
         let leaders: Vec<usize> =
             replicas.filter(|(_, replica)| replica.is_led_here()).map(|(node, _)| node).collect();
         let is_known = !leaders.is_empty() && self.random.chance(900);

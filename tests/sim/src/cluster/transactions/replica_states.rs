@@ -7,7 +7,7 @@ use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::{BatchHeader, Marker};
 use ringmain_wire::ids::{Offset, PartitionId};
 
-use super::super::{Step, World, judge};
+use super::super::{Step, World, evaluation};
 use super::ledger::Ledger;
 use super::readers::tags_of;
 use super::{TOPIC, Transactions, broken};
@@ -75,7 +75,7 @@ impl World {
     /// Describes a replica whose last stable offset holds readers back, if there is one.
     pub(super) fn describe_unstable_replica(&self) -> Option<String> {
         let mut replicas =
-            self.partitions_with_transactions().flat_map(|id| judge::replica_statuses(&self.nodes, id));
+            self.partitions_with_transactions().flat_map(|id| evaluation::replica_statuses(&self.nodes, id));
         let (node, replica) = replicas.find(|(_, replica)| replica.stable_end() < replica.end())?;
         let open: Vec<_> = replica.transactions().open().collect();
         Some(format!(
@@ -92,7 +92,7 @@ impl World {
     pub(in super::super) fn compare_transactions(&mut self) -> Step {
         let Some(topic) = self.transactions.topic else { return Ok(()) };
         for id in self.partitions_with_transactions() {
-            let replicas = || judge::replica_statuses(&self.nodes, id);
+            let replicas = || evaluation::replica_statuses(&self.nodes, id);
             let start = replicas().map(|(_, replica)| replica.log_start()).max().unwrap_or_default();
             let mut expected =
                 (id.topic == topic).then(|| self.transactions.ledger.aborted_from(id.index.get(), start));

@@ -47,7 +47,7 @@ pub(super) const OUTCOMES: [Outcome; 4] = [
 
 /// Classifies flips, using the directory's contents from before any corruption.
 #[derive(Debug)]
-pub(super) struct Judge {
+pub(super) struct Evaluator {
     root: PathBuf,
     written: Written,
     before: Started,
@@ -66,7 +66,7 @@ struct Started {
     records: u64,
 }
 
-impl Judge {
+impl Evaluator {
     /// Takes the baseline from the directory `root`, which must still be intact.
     pub(super) fn of(root: &Path, written: &Written) -> Result<Self, CorruptionError> {
         let findings = look_through(root)?;
@@ -90,7 +90,7 @@ impl Judge {
     }
 
     /// Determines the effect of the flipped bit.
-    pub(super) fn judge(&self, flip: &Flip) -> Result<Outcome, CorruptionError> {
+    pub(super) fn evaluate(&self, flip: &Flip) -> Result<Outcome, CorruptionError> {
         let violation = |what: String| CorruptionError::Violation { flip: flip.to_string(), what };
         let findings = look_through(&self.root)?;
         let is_place = |finding: &&Finding| {
@@ -106,7 +106,7 @@ impl Judge {
             Err(_) if is_damage => return Ok(Outcome::ReportedStartRefused),
             Err(error) => return Err(violation(format!("no start is made, which nobody tells: {error}"))),
         };
-        self.judge_kind(flip, &findings, &after).map_err(violation)?;
+        self.evaluate_kind(flip, &findings, &after).map_err(violation)?;
         match (findings.is_empty(), after.records == self.before.records) {
             (true, _) if after == self.before => Ok(Outcome::HarmlessFlip),
             (true, _) => Err(violation(format!("nothing is told, but a start finds {after:?}"))),
@@ -120,7 +120,7 @@ impl Judge {
     }
 
     /// Checks the additional invariants for the kind of file that was hit.
-    fn judge_kind(&self, flip: &Flip, findings: &[Finding], after: &Started) -> Result<(), String> {
+    fn evaluate_kind(&self, flip: &Flip, findings: &[Finding], after: &Started) -> Result<(), String> {
         match flip.kind {
             FileKind::Segment | FileKind::Index
                 if (flip.position < self.counted_bytes(&flip.path)?) == findings.is_empty() =>

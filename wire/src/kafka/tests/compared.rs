@@ -22,7 +22,7 @@ type Read = (String, Bytes);
 type ReadOurs<'judged> = &'judged dyn Fn(&[u8], i16) -> Result<Read, DecodeError>;
 
 /// A message type as both crates implement it.
-struct Judged<'judged> {
+struct Compared<'judged> {
     api: Api,
     is_request: bool,
     /// The versions and the header version according to the other crate.
@@ -45,14 +45,14 @@ fn theirs<T: Decodable + Encodable + Debug>(mut body: Bytes, version: i16) -> Re
 }
 
 /// Compares all versions of a message. Not generic, so that it is compiled only once.
-fn judge(judged: &Judged<'_>) {
-    let Judged { api, versions, .. } = *judged;
+fn evaluate(evaluated: &Compared<'_>) {
+    let Compared { api, versions, .. } = *evaluated;
     assert_eq!(*api.versions().start(), versions.min, "{api}");
     let strategy = (vec(any::<u8>(), 0..1500), any::<Index>());
     proptest!(ProptestConfig::with_cases(CASES), |((entropy, cut) in strategy)| {
         for version in api.versions() {
             if version <= versions.max {
-                check_version(judged, version, &entropy, cut);
+                check_version(evaluated, version, &entropy, cut);
             } else {
                 // All other APIs end at the versions of Kafka 4.1.
                 assert!(matches!(
@@ -64,17 +64,17 @@ fn judge(judged: &Judged<'_>) {
     });
 }
 
-fn check_version(judged: &Judged<'_>, version: i16, entropy: &[u8], cut: Index) {
-    let api = judged.api;
-    let frame = (judged.make)(&mut Dice::new(entropy), version).into_bytes();
+fn check_version(evaluated: &Compared<'_>, version: i16, entropy: &[u8], cut: Index) {
+    let api = evaluated.api;
+    let frame = (evaluated.make)(&mut Dice::new(entropy), version).into_bytes();
     assert_eq!(frame.len(), 4 + i32::from_be_bytes(*frame.first_chunk().expect("a size")) as usize);
     let frame = frame.slice(4..);
-    let body = without_header(judged, version, frame.clone());
+    let body = without_header(evaluated, version, frame.clone());
     let header_bytes = frame.len() - body.len();
 
-    let (their_print, their_bytes) = (judged.theirs)(body.clone(), version);
+    let (their_print, their_bytes) = (evaluated.theirs)(body.clone(), version);
     assert_eq!(their_bytes, body, "{api} version {version}: {their_print}");
-    let (our_print, our_bytes) = (judged.ours)(&frame, version).expect("we read our own");
+    let (our_print, our_bytes) = (evaluated.ours)(&frame, version).expect("we read our own");
     assert_eq!(our_bytes[4..], frame);
     let difference = Tree::parse(&our_print).difference(&Tree::parse(&their_print));
     assert_eq!(difference, None, "{api} version {version}");
@@ -82,18 +82,18 @@ fn check_version(judged: &Judged<'_>, version: i16, entropy: &[u8], cut: Index) 
     // A truncated message must not decode.
     if !body.is_empty() {
         let end = header_bytes + cut.index(body.len());
-        assert!((judged.ours)(&frame[..end], version).is_err(), "{api} version {version}: {end} bytes");
+        assert!((evaluated.ours)(&frame[..end], version).is_err(), "{api} version {version}: {end} bytes");
     }
 }
 
 /// Checks that the other crate reads and writes the header as this one does, and returns the bytes after it.
-fn without_header(judged: &Judged<'_>, version: i16, frame: Bytes) -> Bytes {
+fn without_header(evaluated: &Compared<'_>, version: i16, frame: Bytes) -> Bytes {
     let mut body = frame.clone();
     let mut written = BytesMut::new();
-    let header_version = (judged.header_version)(version);
-    if judged.is_request {
+    let header_version = (evaluated.header_version)(version);
+    if evaluated.is_request {
         let header = messages::RequestHeader::decode(&mut body, header_version).expect("a header");
-        assert_eq!((header.request_api_key, header.request_api_version), (judged.api.key(), version));
+        assert_eq!((header.request_api_key, header.request_api_version), (evaluated.api.key(), version));
         assert_eq!((header.correlation_id, header.client_id.as_deref()), (CORRELATION_ID, Some(CLIENT_ID)));
         header.encode(&mut written, header_version).expect("they write it");
     } else {
@@ -105,7 +105,7 @@ fn without_header(judged: &Judged<'_>, version: i16, frame: Bytes) -> Bytes {
     body
 }
 
-macro_rules! judged {
+macro_rules! evaluated {
     ($($module:ident: $request:ident, $response:ident;)+) => {
         $(mod $module {
             use super::*;
@@ -113,7 +113,7 @@ macro_rules! judged {
 
             #[test]
             fn requests() {
-                judge(&Judged {
+                evaluate(&Compared {
                     api: $request::API,
                     is_request: true,
                     versions: messages::$request::VERSIONS,
@@ -131,7 +131,7 @@ macro_rules! judged {
 
             #[test]
             fn answers() {
-                judge(&Judged {
+                evaluate(&Compared {
                     api: $response::API,
                     is_request: false,
                     versions: messages::$response::VERSIONS,
@@ -148,14 +148,14 @@ macro_rules! judged {
 
         #[test]
         fn every_api_is_compared_with_the_reference_crate() {
-            let mut judged = vec![$( crate::kafka::$module::$request::API ),+];
-            judged.sort_unstable();
-            assert_eq!(judged, Api::ALL);
+            let mut evaluated = vec![$( crate::kafka::$module::$request::API ),+];
+            evaluated.sort_unstable();
+            assert_eq!(evaluated, Api::ALL);
         }
     };
 }
 
-judged! {
+evaluated! {
     produce: ProduceRequest, ProduceResponse;
     fetch: FetchRequest, FetchResponse;
     list_offsets: ListOffsetsRequest, ListOffsetsResponse;

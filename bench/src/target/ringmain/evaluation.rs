@@ -6,7 +6,7 @@ use crate::target::{Acknowledgement, Acks, Durability, StatedBy};
 const FLUSH_UNSET: u64 = i64::MAX.unsigned_abs();
 
 /// Returns what an acknowledgement guarantees with the given replication factor and settings.
-pub(super) fn judge(acks: Acks, replicas: u16, settings: &[(String, String)]) -> Acknowledgement {
+pub(super) fn evaluate(acks: Acks, replicas: u16, settings: &[(String, String)]) -> Acknowledgement {
     let number = |wanted: &str| {
         let setting = settings.iter().find(|(key, _)| key == wanted);
         setting.and_then(|(_, value)| value.parse().ok()).unwrap_or(FLUSH_UNSET)
@@ -45,10 +45,10 @@ pub(super) fn judge(acks: Acks, replicas: u16, settings: &[(String, String)]) ->
 mod tests {
     use super::*;
 
-    fn judged(acks: Acks, replicas: u16, settings: &[(&str, &str)]) -> (Durability, String) {
+    fn evaluated(acks: Acks, replicas: u16, settings: &[(&str, &str)]) -> (Durability, String) {
         let settings: Vec<_> =
             settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let Acknowledgement { durability, words, .. } = judge(acks, replicas, &settings);
+        let Acknowledgement { durability, words, .. } = evaluate(acks, replicas, &settings);
         (durability, words)
     }
 
@@ -64,9 +64,9 @@ mod tests {
         ];
         for settings in synced {
             let words = "acks=all, synced before every acknowledgement".to_owned();
-            assert_eq!(judged(Acks::All, 1, settings), (Durability::Synced, words), "{settings:?}");
+            assert_eq!(evaluated(Acks::All, 1, settings), (Durability::Synced, words), "{settings:?}");
         }
-        let relaxed = judged(Acks::All, 1, &[("flush.messages", "1000")]);
+        let relaxed = evaluated(Acks::All, 1, &[("flush.messages", "1000")]);
         assert_eq!(relaxed, (Durability::Written, "acks=all, flush.messages=1000".to_owned()));
     }
 
@@ -74,9 +74,9 @@ mod tests {
     fn copies_are_reported_and_outlast_a_node() {
         let replication = ("min.insync.replicas", "2");
         let words = "acks=all, synced before every acknowledgement, replicas=3, min.insync.replicas=2";
-        assert_eq!(judged(Acks::All, 3, &[replication]), (Durability::Synced, words.to_owned()));
+        assert_eq!(evaluated(Acks::All, 3, &[replication]), (Durability::Synced, words.to_owned()));
         let relaxed = [("flush.ms", "200"), replication];
-        assert_eq!(judged(Acks::All, 3, &relaxed).0, Durability::Replicated);
-        assert_eq!(judged(Acks::Leader, 3, &relaxed).0, Durability::Written);
+        assert_eq!(evaluated(Acks::All, 3, &relaxed).0, Durability::Replicated);
+        assert_eq!(evaluated(Acks::Leader, 3, &relaxed).0, Durability::Written);
     }
 }
