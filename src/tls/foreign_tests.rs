@@ -57,7 +57,7 @@ fn a_broker_may_have_a_version_1_certificate_and_clients_are_reported_why_they_m
     let desk = Desk::new();
     let tls = load(&settings(&desk, "v1.crt.pem", "ec.sec1.pem")).unwrap();
     meet(tls.server(), tls.itself(), "localhost").unwrap();
-    assert!(!tls.standing().names("localhost"));
+    assert!(!tls.status().names("localhost"));
     let refused = meet(tls.server(), client(&desk, "p521.ca.pem", None), "localhost").unwrap_err();
     assert!(ringmain_client::is_version_1(&refused), "{refused}");
     let trusting = ringmain_client::Tls::trusting_file(desk.path("p521.ca.pem")).unwrap();
@@ -143,7 +143,7 @@ fn a_list_with_another_signature_is_refused_and_the_previous_lists_stay() {
         assert!(error.contains("is not signed by a client or node authority; "), "{error}");
         tls.look(now());
         tls.look(now());
-        assert!(tls.standing().is_renewal_refused() && is_revoked(&tls, &[&revoked]));
+        assert!(tls.status().is_renewal_refused() && is_revoked(&tls, &[&revoked]));
         meet(tls.server(), desk.client(Some(&desk.issue(&someone()))), "localhost").unwrap();
     }
 }

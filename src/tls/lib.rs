@@ -41,7 +41,7 @@ use self::in_use::{CurrentCertificates, Loaded};
 use self::renewal::RenewalState;
 use self::revocation::RevocationList;
 pub use self::revocation::Revocations;
-pub use self::status::Standing;
+pub use self::status::CertificateStatus;
 use self::verify::{PeerKind, Verifier};
 
 /// The TLS files, and whether plaintext connections are allowed.
@@ -95,7 +95,7 @@ pub struct Tls {
     nodes: Option<NodeTls>,
     itself: Arc<ClientConfig>,
     watch: Mutex<RenewalState>,
-    standing: Standing,
+    status: CertificateStatus,
 }
 
 /// The TLS configurations between nodes. Both ends present a node certificate; [`node_of`] returns its node.
@@ -118,8 +118,8 @@ impl Tls {
         let now = UnixSeconds::from(now);
         let loaded = files.load(&provider, node, now)?;
         files.warn_if_world_readable();
-        let standing = Standing::default();
-        standing.report(&loaded.identity.details, now, false);
+        let status = CertificateStatus::default();
+        status.report(&loaded.identity.details, now, false);
         let in_use = Arc::new(CurrentCertificates::new(loaded));
         let evaluator = |peer_kind| {
             let algorithms = provider.signature_verification_algorithms;
@@ -174,7 +174,7 @@ impl Tls {
             watch: Mutex::new(RenewalState::new(&files)),
             provider: Arc::clone(&provider),
             in_use: Arc::clone(&in_use),
-            standing,
+            status,
         })
     }
 
@@ -230,8 +230,8 @@ impl Tls {
 
     /// Returns the certificate's status, for reporting.
     #[doc(hidden)]
-    pub fn standing(&self) -> Standing {
-        self.standing.clone()
+    pub fn status(&self) -> CertificateStatus {
+        self.status.clone()
     }
 }
 

@@ -77,7 +77,7 @@ impl Tls {
             }
         }
         let is_refused = watch.refused.as_ref().is_some_and(|refused| refused.is_reported);
-        self.standing.report(&self.in_use.get().identity.details, now, is_refused);
+        self.status.report(&self.in_use.get().identity.details, now, is_refused);
     }
 
     fn warn(&self, error: &TlsError) {

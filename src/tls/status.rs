@@ -6,7 +6,7 @@ use super::certificate::{Certificate, UnixSeconds};
 
 /// The certificate status, shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
-pub struct Standing(Arc<Mutex<Status>>);
+pub struct CertificateStatus(Arc<Mutex<Status>>);
 
 #[derive(Debug, Default)]
 struct Status {
@@ -15,7 +15,7 @@ struct Status {
     hosts: Vec<String>,
 }
 
-impl Standing {
+impl CertificateStatus {
     /// Stores the certificate in use, and whether the files hold a renewal that cannot be used.
     pub(super) fn report(&self, certificate: &Certificate, now: UnixSeconds, is_renewal_refused: bool) {
         let (days_left, hosts) = (certificate.valid_until.days_from(now), certificate.hosts.clone());

@@ -140,26 +140,26 @@ fn new_files_are_taken_when_they_fit_together() {
     let tls = load(&settings).unwrap();
     let shown = || meet(tls.server(), desk.client(None), "localhost").unwrap();
     let first = shown();
-    let standing = tls.standing();
-    assert_eq!((standing.days_left(), standing.is_renewal_refused()), (90, false));
+    let status = tls.status();
+    assert_eq!((status.days_left(), status.is_renewal_refused()), (90, false));
 
     let renewed = desk.authority.issue(&broker("localhost", None), now().into(), 300);
     desk.put("node.pem", renewed.certificate.as_bytes());
     tls.look(now());
-    assert_eq!((shown(), standing.is_renewal_refused()), (first.clone(), false), "its key may be on its way");
+    assert_eq!((shown(), status.is_renewal_refused()), (first.clone(), false), "its key may be on its way");
     tls.look(now());
-    assert_eq!((shown(), standing.is_renewal_refused()), (first.clone(), true));
-    assert_eq!(standing.days_left(), 90, "of the one that is in use");
+    assert_eq!((shown(), status.is_renewal_refused()), (first.clone(), true));
+    assert_eq!(status.days_left(), 90, "of the one that is in use");
 
     desk.put("node.key", renewed.key.as_bytes());
     tls.look(now());
     assert_eq!(shown(), certificate(renewed.certificate.as_bytes()).to_vec());
-    assert_eq!((standing.days_left(), standing.is_renewal_refused()), (300, false));
+    assert_eq!((status.days_left(), status.is_renewal_refused()), (300, false));
 
     fs::remove_file(desk.path("node.key")).unwrap();
     tls.look(now());
     tls.look(now());
-    assert!(standing.is_renewal_refused() && shown() != first);
+    assert!(status.is_renewal_refused() && shown() != first);
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn a_certificate_is_refused_before_and_after_its_time() {
     let settings = desk.settings("localhost", None);
     let at = |days: i64| {
         let loaded = Tls::load(&settings, NodeId(1), TimestampMs(now().get() + days * DAY_MS));
-        loaded.map(|tls| tls.standing().days_left()).map_err(|error| error.to_string())
+        loaded.map(|tls| tls.status().days_left()).map_err(|error| error.to_string())
     };
     assert_eq!(at(80), Ok(10));
     assert!(at(91).is_err_and(|reported| reported.contains("the certificate has expired on ")));

@@ -128,10 +128,10 @@ impl Replicas {
         let is_left_alone = is_its_leader && !is_real && epoch > known;
         // If votes are slow to become durable, a replica with less data retries before this one's vote is. Let the current election
         // continue.
-        let is_standing =
+        let is_candidate =
             !is_real && matches!(replica.role, Role::Candidate { .. }) && self.elections.has(id);
         // This replica has the newer log. If it could not lead, it would only send a request back and get another.
-        let is_better = is_behind && !has_leader && !is_standing && self.can_lead(id, store);
+        let is_better = is_behind && !has_leader && !is_candidate && self.can_lead(id, store);
         if self.is_leader(id) {
             self.handle_vote_request_as_leader(now, head, is_real, store);
         } else if is_left_alone || is_better {
@@ -269,14 +269,14 @@ impl Replicas {
     pub(super) fn step_down(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         // A leader that stands again, to change the voters or after a pause, still counts as the leader until now.
         let has_led = store.partition(id).is_some_and(Partition::is_led_here);
-        let is_standing = !self.is_leader(id) && !self.is_follower(id);
+        let is_candidate = !self.is_leader(id) && !self.is_follower(id);
         store.step_down(id);
         self.due.remove(&id);
         self.open.remove(&id);
         self.transfers.remove(&id);
         self.non_preferred.remove(&id);
         self.forget_leader(id);
-        if has_led && is_standing {
+        if has_led && is_candidate {
             self.note_change(id, None);
         }
         self.arm_for_retry(now, id);

@@ -175,16 +175,16 @@ mod tests {
         let now = Mono(1) + SILENCE_MAX;
         replicas.handle_time(now, &mut store);
         assert!(!store.partitions().any(Partition::is_leading), "others may lead by now");
-        let standing = |replicas: &Replicas| {
+        let status = |replicas: &Replicas| {
             let local_replicas = replicas.local_replicas.values();
             local_replicas.filter(|replica| matches!(replica.role, Role::Candidate { .. })).count()
         };
         replicas.poll_timers(now, &mut store);
-        assert_eq!(standing(&replicas), ELECTIONS_MAX);
+        assert_eq!(status(&replicas), ELECTIONS_MAX);
         // These elections end.
         (0..2 * ELECTIONS_MAX).for_each(|index| replicas.elections.end(id(index)));
         replicas.poll_timers(now, &mut store);
-        assert_eq!(standing(&replicas), 2 * ELECTIONS_MAX);
+        assert_eq!(status(&replicas), 2 * ELECTIONS_MAX);
         assert!(store.partitions().all(Partition::is_led_here), "who waits for a majority waits on");
     }
 }

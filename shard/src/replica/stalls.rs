@@ -32,8 +32,8 @@ impl Replicas {
             let stands = |replica: &LocalReplica| {
                 matches!(replica.role, Role::PreCandidate { .. } | Role::Candidate { .. })
             };
-            let standing = self.local_replicas.iter().filter(|(_, replica)| stands(replica));
-            for id in standing.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
+            let status = self.local_replicas.iter().filter(|(_, replica)| stands(replica));
+            for id in status.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
                 self.start_pre_vote(now, id, store);
             }
         }

@@ -137,12 +137,12 @@ impl Channel {
         out: &mut Vec<u8>,
     ) -> Result<ChannelState, Error> {
         self.received.extend_from_slice(arrived);
-        let standing = self.go_on(Action::Nothing, plain, out)?;
+        let status = self.go_on(Action::Nothing, plain, out)?;
         // rustls would buffer multi-record messages, which are not needed after the handshake.
-        if standing == ChannelState::Open && self.received.len() > WIRE_BYTES_MAX {
+        if status == ChannelState::Open && self.received.len() > WIRE_BYTES_MAX {
             return Err(Error::InvalidMessage(InvalidMessage::MessageTooLarge));
         }
-        Ok(standing)
+        Ok(status)
     }
 
     /// Encrypts the data and appends the ciphertext to `out`. The connection must be open.

@@ -15,7 +15,7 @@ const KEYS: [Key; 3] = [Key::Produce, Key::Consume, Key::Mutations];
 
 /// The quota state stored with a connection.
 #[derive(Debug, Default)]
-pub struct Standing {
+pub struct QuotaState {
     /// The client id.
     client: String,
     cached: Option<Box<CachedQuotas>>,
@@ -38,7 +38,7 @@ struct CachedQuotas {
     accounts: [Option<Account>; KEYS.len()],
 }
 
-impl Standing {
+impl QuotaState {
     /// Sets the client id.
     pub fn set_client_id(&mut self, name: &str) {
         // The truncated name is still longer than any name with a quota.

@@ -39,7 +39,7 @@ pub fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     if status.is_queue() {
         return super::explain_queue::explain(status, now);
     }
-    let diagnosis = Diagnosis { standing: status, now };
+    let diagnosis = Diagnosis { status, now };
     let uncommitted = diagnosis.uncommitted().into_iter().collect();
     let mut findings: Vec<Finding> = [
         diagnosis.members(),
@@ -72,7 +72,7 @@ pub fn age(ms: i64) -> String {
 }
 
 struct Diagnosis<'a> {
-    standing: &'a GroupStatus,
+    status: &'a GroupStatus,
     now: TimestampMs,
 }
 
@@ -86,12 +86,12 @@ impl Diagnosis<'_> {
     }
 
     fn lag(&self) -> i64 {
-        self.standing.shares.iter().filter_map(Share::lag).sum()
+        self.status.shares.iter().filter_map(Share::lag).sum()
     }
 
     /// Reports a group that has no members or is waiting for one.
     fn members(&self) -> Vec<Finding> {
-        let GroupStatus { name, group, .. } = self.standing;
+        let GroupStatus { name, group, .. } = self.status;
         let since = age(self.since(group.since));
         match group.state.as_str() {
             "Empty" if self.lag() > 0 => {
@@ -121,7 +121,7 @@ impl Diagnosis<'_> {
 
     /// With broker-side assignment, reports the members that have not released partitions assigned to others.
     fn unreleased_partitions(&self, since: &str) -> Vec<Finding> {
-        let group = &self.standing.group;
+        let group = &self.status.group;
         let unreleased_partitions = group.members.iter().filter(|member| member.step == "to_release");
         let mut findings: Vec<Finding> = unreleased_partitions
             .map(|member| {
@@ -146,7 +146,7 @@ impl Diagnosis<'_> {
     }
 
     fn awaited(&self, since: &str) -> Vec<Finding> {
-        let group = &self.standing.group;
+        let group = &self.status.group;
         let missing = group.members.iter().filter(|member| member.step == "to_join");
         let mut findings: Vec<Finding> = missing
             .map(|member| {
@@ -187,7 +187,7 @@ impl Diagnosis<'_> {
 
     /// Reports consumers that have nothing to read.
     fn idle_members(&self) -> Vec<Finding> {
-        let GroupStatus { group, shares, .. } = self.standing;
+        let GroupStatus { group, shares, .. } = self.status;
         let busy: BTreeSet<&String> = shares.iter().filter_map(|share| share.member.as_ref()).collect();
         let idle = group.members.len().saturating_sub(busy.len());
         if idle == 0 || group.protocol_type.as_deref() != Some("consumer") {
@@ -212,7 +212,7 @@ impl Diagnosis<'_> {
 
     /// Reports absent static members whose partitions are still reserved for them.
     fn silent(&self) -> Vec<Finding> {
-        let members = self.standing.group.members.iter();
+        let members = self.status.group.members.iter();
         let silent =
             members.filter(|member| member.instance.is_some() && member.silent_ms >= SILENT_AFTER_MS);
         let finding = |member: &GroupMemberDescription| {
@@ -230,7 +230,7 @@ impl Diagnosis<'_> {
 
     /// Reports assigned partitions for which the group has never committed an offset.
     fn uncommitted(&self) -> Option<Finding> {
-        let shares = self.standing.shares.iter();
+        let shares = self.status.shares.iter();
         let uncommitted_records: Vec<i64> = shares
             .filter(|share| share.committed.is_none())
             .map(Share::stored)
@@ -250,10 +250,10 @@ impl Diagnosis<'_> {
 
     /// Reports frequent rebalances, unless the group's consumers have read everything and left.
     fn rebalances(&self) -> Vec<Finding> {
-        if self.standing.group.state == "Empty" && self.lag() == 0 {
+        if self.status.group.state == "Empty" && self.lag() == 0 {
             return Vec::new();
         }
-        let recent = self.standing.group.rebalances.iter().filter(|it| self.since(it.at) < CHURN_WINDOW_MS);
+        let recent = self.status.group.rebalances.iter().filter(|it| self.since(it.at) < CHURN_WINDOW_MS);
         let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
         recent.for_each(|rebalance| *causes.entry(&rebalance.cause).or_default() += 1);
         let count: usize = causes.values().sum();
@@ -263,7 +263,7 @@ impl Diagnosis<'_> {
         let Some((cause, times)) = causes.into_iter().max_by_key(|&(_, times)| times) else {
             return Vec::new();
         };
-        let last = self.standing.group.rebalances.iter().rev().find(|rebalance| rebalance.cause == cause);
+        let last = self.status.group.rebalances.iter().rev().find(|rebalance| rebalance.cause == cause);
         let member = last.map_or("", |last| &last.member);
         let reason =
             last.and_then(|last| last.reason.as_ref()).map_or(String::new(), |reason| format!(" ({reason})"));
@@ -285,9 +285,9 @@ impl Diagnosis<'_> {
     }
 
     fn partitions(&self) -> Vec<Finding> {
-        let shares = &self.standing.shares;
+        let shares = &self.status.shares;
         let mut findings: Vec<Finding> = shares.iter().filter_map(|share| self.partition(share)).collect();
-        let has_members = !self.standing.group.members.is_empty();
+        let has_members = !self.status.group.members.is_empty();
         if findings.is_empty() && has_members {
             findings.extend(self.late());
         }
@@ -297,7 +297,7 @@ impl Diagnosis<'_> {
     /// Returns the problem with one partition, if any.
     fn partition(&self, share: &Share) -> Option<Finding> {
         let Share { topic, partition, .. } = share;
-        let name = &self.standing.name;
+        let name = &self.status.name;
         let Some(ends) = share.ends else {
             let what = format!(
                 "the offsets of {topic}/{partition} are unknown: it has no leader, or the topic was deleted"
@@ -340,7 +340,7 @@ impl Diagnosis<'_> {
                 "if that lasts, see whose it is: ringmain txn list --open",
             ));
         }
-        let group = &self.standing.group;
+        let group = &self.status.group;
         if group.state != "Stable" {
             return None;
         }
@@ -375,7 +375,7 @@ impl Diagnosis<'_> {
 
     /// Reports a group that makes progress, but too slowly.
     fn late(&self) -> Option<Finding> {
-        let GroupStatus { group, shares, .. } = self.standing;
+        let GroupStatus { group, shares, .. } = self.status;
         let late = |share: &&Share| share.waits_since.is_some_and(|since| self.since(since) > LATE_AFTER_MS);
         let late: Vec<&Share> = shares.iter().filter(late).collect();
         let oldest = late.iter().filter_map(|share| share.waits_since).min()?;
@@ -419,7 +419,7 @@ impl Diagnosis<'_> {
     }
 
     fn well(&self) -> Finding {
-        let group = &self.standing.group;
+        let group = &self.status.group;
         let what = match (group.members.len(), self.lag()) {
             (0, _) => "it has read everything, and has no consumer now".to_owned(),
             (members, 0) => {

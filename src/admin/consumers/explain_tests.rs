@@ -8,12 +8,12 @@ fn ago(ms: i64) -> TimestampMs {
     TimestampMs(NOW.get() - ms)
 }
 
-fn standing(state: &str, members: &[&str]) -> GroupStatus {
-    let mut standing = GroupStatus { name: "billing".to_owned(), ..GroupStatus::default() };
-    standing.group.state = state.to_owned();
-    standing.group.since = ago(90_000);
-    standing.group.protocol_type = Some("consumer".to_owned());
-    standing.group.members = members
+fn status(state: &str, members: &[&str]) -> GroupStatus {
+    let mut status = GroupStatus { name: "billing".to_owned(), ..GroupStatus::default() };
+    status.group.state = state.to_owned();
+    status.group.since = ago(90_000);
+    status.group.protocol_type = Some("consumer".to_owned());
+    status.group.members = members
         .iter()
         .map(|&member| GroupMemberDescription {
             member: member.to_owned(),
@@ -23,7 +23,7 @@ fn standing(state: &str, members: &[&str]) -> GroupStatus {
             ..GroupMemberDescription::default()
         })
         .collect();
-    standing
+    status
 }
 
 /// Builds a partition with `lag` unread records after offset 100. The last commit is `committed_ms` old, and the records have waited
@@ -40,13 +40,13 @@ fn share(partition: u32, lag: i64, member: Option<&str>, committed_ms: i64, wait
     }
 }
 
-fn codes(standing: &GroupStatus) -> Vec<&'static str> {
-    explain(standing, NOW).iter().map(|finding| finding.code).collect()
+fn codes(status: &GroupStatus) -> Vec<&'static str> {
+    explain(status, NOW).iter().map(|finding| finding.code).collect()
 }
 
 #[test]
 fn group_without_consumers_is_distinguished_from_one_that_has_caught_up() {
-    let mut empty = standing("Empty", &[]);
+    let mut empty = status("Empty", &[]);
     empty.shares = vec![share(0, 0, None, 5, 0)];
     assert_eq!(codes(&empty), ["well"]);
     empty.shares = vec![share(0, 7, None, 5, 5)];
@@ -57,14 +57,14 @@ fn group_without_consumers_is_distinguished_from_one_that_has_caught_up() {
 
 #[test]
 fn group_ahead_of_the_log_end_needs_an_offset_reset() {
-    let mut ahead = standing("Empty", &[]);
+    let mut ahead = status("Empty", &[]);
     ahead.shares = vec![share(0, -70, None, 5, 0)];
     assert_eq!(codes(&ahead), ["beyond_end"]);
 }
 
 #[test]
 fn rebalance_names_the_members_it_waits_for() {
-    let mut waiting = standing("PreparingRebalance", &["a", "b"]);
+    let mut waiting = status("PreparingRebalance", &["a", "b"]);
     waiting.group.members[0].step = "joined".to_owned();
     waiting.group.members[1].step = "to_join".to_owned();
     let findings = explain(&waiting, NOW);
@@ -73,14 +73,14 @@ fn rebalance_names_the_members_it_waits_for() {
     assert!(findings[0].what.ends_with("goes on in 3 min"), "{}", findings[0].what);
     waiting.group.members.pop();
     assert_eq!(codes(&waiting), ["gathers", "well"]);
-    let mut sharing = standing("CompletingRebalance", &["a"]);
+    let mut sharing = status("CompletingRebalance", &["a"]);
     sharing.group.leader = Some("a".to_owned());
     assert!(explain(&sharing, NOW)[0].what.contains("for a at 10.0.0.7 to share"));
 }
 
 #[test]
 fn member_that_does_not_revoke_is_named() {
-    let mut moving = standing("Reconciling", &["a", "b"]);
+    let mut moving = status("Reconciling", &["a", "b"]);
     assert_eq!(codes(&moving), ["moves", "well"]);
     moving.group.members[1].step = "to_release".to_owned();
     let findings = explain(&moving, NOW);
@@ -94,7 +94,7 @@ fn member_that_does_not_revoke_is_named() {
 
 #[test]
 fn poison_record_is_shown_with_a_way_to_skip_it() {
-    let mut stuck = standing("Stable", &["a"]);
+    let mut stuck = status("Stable", &["a"]);
     stuck.shares = vec![share(0, 0, Some("a"), 9, 0), share(3, 50, Some("a"), 300_000, 300_000)];
     let findings = explain(&stuck, NOW);
     assert_eq!((findings.len(), findings[0].code), (1, "stands_still"));
@@ -113,10 +113,10 @@ fn poison_record_is_shown_with_a_way_to_skip_it() {
 #[test]
 fn lag_suggests_more_consumers_more_partitions_or_other_keys() {
     let late = |partition, lag, member| share(partition, lag, Some(member), 3_000, 30_000);
-    let mut slow = standing("Stable", &["a"]);
+    let mut slow = status("Stable", &["a"]);
     slow.shares = vec![late(0, 500, "a"), late(1, 600, "a")];
     assert!(explain(&slow, NOW)[0].advice.starts_with("start more consumers: 2 can"));
-    let mut slow = standing("Stable", &["a", "b"]);
+    let mut slow = status("Stable", &["a", "b"]);
     slow.shares = vec![late(0, 500, "a"), late(1, 600, "b")];
     assert!(explain(&slow, NOW)[0].advice.contains("add-partitions orders --partitions 4"));
     slow.shares = vec![late(0, 5, "a"), late(1, 900, "b"), late(2, 5, "a"), late(3, 6, "b")];
@@ -136,7 +136,7 @@ fn lag_suggests_more_consumers_more_partitions_or_other_keys() {
 
 #[test]
 fn a_consumer_that_is_expected_back_is_no_broken_one() {
-    let mut gone = standing("Stable", &["a"]);
+    let mut gone = status("Stable", &["a"]);
     gone.shares = vec![share(0, 50, Some("a"), 300_000, 300_000)];
     let member = &mut gone.group.members[0];
     (member.instance, member.silent_ms, member.session_timeout_ms) = (Some("i".into()), 90_000, 600_000);
@@ -151,7 +151,7 @@ fn a_consumer_that_is_expected_back_is_no_broken_one() {
 
 #[test]
 fn partitions_without_a_commit_are_named() {
-    let mut fresh = standing("Stable", &["a"]);
+    let mut fresh = status("Stable", &["a"]);
     fresh.shares =
         vec![share(0, 0, Some("a"), 5, 0), Share { committed: None, ..share(1, 7, Some("a"), 5, 5) }];
     assert_eq!(codes(&fresh), ["uncommitted", "well"]);
@@ -162,7 +162,7 @@ fn partitions_without_a_commit_are_named() {
 
 #[test]
 fn partitions_that_nobody_reads_or_that_lost_records_are_named() {
-    let mut odd = standing("Stable", &["a"]);
+    let mut odd = status("Stable", &["a"]);
     let mut gone = share(2, 9, Some("a"), 5, 5);
     gone.ends = Some(PartitionEnds::new(Offset(130), Offset(150)));
     odd.shares = vec![share(0, 9, None, 5, 5), Share { ends: None, ..share(1, 9, Some("a"), 5, 5) }, gone];
@@ -174,7 +174,7 @@ fn partitions_that_nobody_reads_or_that_lost_records_are_named() {
 
 #[test]
 fn records_after_an_open_transaction_count_as_lag_and_may_have_been_read() {
-    let mut held = standing("Stable", &["a"]);
+    let mut held = status("Stable", &["a"]);
     held.shares = vec![share(0, 50, Some("a"), 600_000, 0)];
     held.shares[0].ends.as_mut().unwrap().end = Offset(100);
     assert_eq!((held.shares[0].lag(), codes(&held)), (Some(50), vec!["held_by_transaction"]));
@@ -184,7 +184,7 @@ fn records_after_an_open_transaction_count_as_lag_and_may_have_been_read() {
 
 #[test]
 fn constantly_rebalancing_group_gets_an_explanation() {
-    let mut restless = standing("Stable", &["a", "b"]);
+    let mut restless = status("Stable", &["a", "b"]);
     restless.shares = vec![share(0, 0, Some("a"), 5, 0)];
     assert_eq!(codes(&restless), ["idle_members", "well"]);
     let idle = explain(&restless, NOW).remove(0).what;

@@ -30,7 +30,7 @@ use tokio::sync::Semaphore;
 use self::exposition::{Exposition, Kind, label};
 use self::groups::Groups;
 use self::latest::Latest;
-use self::replicas::{Replicas, Standing, is_alone};
+use self::replicas::{Replicas, ReplicationStatus, is_alone};
 use super::App;
 use super::broker::REQUEST_TIMEOUT;
 use super::callers::RequestCaller;
@@ -61,7 +61,7 @@ pub(super) struct Scrapes {
 #[derive(Debug, Default)]
 struct Partitions {
     ends: BTreeMap<PartitionId, PartitionEnds>,
-    standings: BTreeMap<PartitionId, Standing>,
+    statuses: BTreeMap<PartitionId, ReplicationStatus>,
 }
 
 impl Default for Scrapes {
@@ -105,7 +105,7 @@ pub(super) async fn scrape(
     let partitions = partitions.get(until, lookup).await.unwrap_or_default();
     let lookup = find_groups(Arc::clone(&app), Arc::clone(&topics), Arc::clone(&partitions));
     let groups = groups.get(until, lookup).await.unwrap_or_default();
-    let replicas = Replicas::new(&cluster.nodes, &partitions.standings);
+    let replicas = Replicas::new(&cluster.nodes, &partitions.statuses);
     topics::write(&mut exposition, &topics, &replicas, &partitions.ends, left_out);
     groups::write(&mut exposition, &groups, now_ms());
     Ok(([("content-type", CONTENT_TYPE)], exposition.finish()).into_response())
@@ -118,12 +118,12 @@ async fn find_partitions(
 ) -> Result<Partitions, ClientError> {
     if is_alone {
         let ends = app.node.here.client().await?.ends(&topics).await?;
-        return Ok(Partitions { ends, standings: BTreeMap::new() });
+        return Ok(Partitions { ends, statuses: BTreeMap::new() });
     }
     // Both come from the leaders.
     let others = app.node.broker.client().await?;
-    let (ends, standings) = tokio::join!(others.ends(&topics), replicas::find(others, &topics));
-    Ok(Partitions { ends: ends?, standings })
+    let (ends, statuses) = tokio::join!(others.ends(&topics), replicas::find(others, &topics));
+    Ok(Partitions { ends: ends?, statuses })
 }
 
 async fn find_groups(

@@ -14,7 +14,7 @@ const CONCURRENT_QUERIES_MAX: usize = 64;
 
 /// The replication state of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct ReplicationStatus {
     /// `None` while no leader is known.
     pub(super) leader: Option<NodeId>,
     pub(super) replicas: usize,
@@ -27,17 +27,20 @@ pub(super) struct Replicas<'a> {
     /// The number of reachable nodes.
     pub(super) nodes: usize,
     /// `None` on a single node.
-    pub(super) standings: Option<&'a BTreeMap<PartitionId, Standing>>,
+    pub(super) statuses: Option<&'a BTreeMap<PartitionId, ReplicationStatus>>,
 }
 
 impl<'a> Replicas<'a> {
     /// Combines the cluster's nodes with the states that the leaders reported.
-    pub(super) fn new(nodes: &[NodeDescription], standings: &'a BTreeMap<PartitionId, Standing>) -> Self {
+    pub(super) fn new(
+        nodes: &[NodeDescription],
+        statuses: &'a BTreeMap<PartitionId, ReplicationStatus>,
+    ) -> Self {
         if is_alone(nodes) {
-            return Self { nodes: 1, standings: None };
+            return Self { nodes: 1, statuses: None };
         }
         let reachable = nodes.iter().filter(|node| node.reachable).count();
-        Self { nodes: reachable, standings: Some(standings) }
+        Self { nodes: reachable, statuses: Some(statuses) }
     }
 }
 
@@ -47,8 +50,11 @@ pub(super) const fn is_alone(nodes: &[NodeDescription]) -> bool {
 }
 
 /// Queries the leaders for the state of all partitions of these topics.
-pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<PartitionId, Standing> {
-    let mut standings = BTreeMap::new();
+pub(super) async fn find(
+    client: &Client,
+    topics: &[TopicMetadata],
+) -> BTreeMap<PartitionId, ReplicationStatus> {
+    let mut statuses = BTreeMap::new();
     for topics in topics.chunks(CONCURRENT_QUERIES_MAX) {
         let mut requests = JoinSet::new();
         for topic in topics {
@@ -57,9 +63,9 @@ pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<
         }
         // Skip topics that were deleted meanwhile.
         for response in requests.join_all().await.into_iter().flatten() {
-            standings.extend(response.partitions.iter().map(|partition| {
+            statuses.extend(response.partitions.iter().map(|partition| {
                 let leader = Some(partition.leader).filter(|&leader| leader != NO_NODE);
-                let standing = Standing {
+                let status = ReplicationStatus {
                     leader,
                     replicas: partition.replicas.len(),
                     in_sync: partition
@@ -68,9 +74,9 @@ pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<
                         .filter(|replica: &&ReplicaStatus| replica.in_sync)
                         .count(),
                 };
-                (PartitionId::new(response.id, partition.index), standing)
+                (PartitionId::new(response.id, partition.index), status)
             }));
         }
     }
-    standings
+    statuses
 }

@@ -8,7 +8,7 @@ use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::messages::{PartitionMetadata, TopicMetadata};
 
 use super::exposition::{Exposition, Kind, label};
-use super::replicas::{Replicas, Standing};
+use super::replicas::{Replicas, ReplicationStatus};
 
 /// Maximum number of partitions with their own series. More would cost the scraper more than they are worth.
 const PARTITIONS_MAX: usize = 20_000;
@@ -18,14 +18,14 @@ struct Row {
     labels: String,
     ends: Option<PartitionEnds>,
     /// `None` if the cluster has not reported it.
-    replication: Option<Standing>,
+    replication: Option<ReplicationStatus>,
     is_alone: bool,
 }
 
 /// Returns the state of a partition on a single node.
-fn standalone_state(partition: &PartitionMetadata) -> Standing {
+fn standalone_state(partition: &PartitionMetadata) -> ReplicationStatus {
     let leader = Some(partition.leader).filter(|&leader| leader != NO_NODE);
-    Standing { leader, replicas: 1, in_sync: 1 }
+    ReplicationStatus { leader, replicas: 1, in_sync: 1 }
 }
 
 /// Keeps whole topics, in name order, while they fit the partition limit. Also returns the number of omitted partitions.
@@ -66,11 +66,11 @@ pub(super) fn write(
             rows.push(Row {
                 labels: format!("{},{}", label("partition", partition.index), of_topic),
                 ends,
-                replication: match replicas.standings {
+                replication: match replicas.statuses {
                     None => Some(standalone_state(partition)),
-                    Some(standings) => standings.get(&id).copied(),
+                    Some(statuses) => statuses.get(&id).copied(),
                 },
-                is_alone: replicas.standings.is_none(),
+                is_alone: replicas.statuses.is_none(),
             });
         }
         // Omit the sums if an end offset is unknown: a decreasing counter would look like a reset.
@@ -110,7 +110,7 @@ fn write_partitions(exposition: &mut Exposition, rows: &[Row]) {
         ("replicas", "Replicas of the partition.", |row| Some(row.replication?.replicas as i64)),
         ("in_sync_replica", "Replicas that are in sync.", |row| Some(row.replication?.in_sync as i64)),
         ("under_replicated_partition", "1 if a replica is not in sync.", |row| {
-            let Standing { replicas, in_sync, .. } = row.replication?;
+            let ReplicationStatus { replicas, in_sync, .. } = row.replication?;
             Some((in_sync < replicas).into())
         }),
     ];
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_partition_whose_ends_are_unknown_has_no_offsets() {
         let mut exposition = Exposition::default();
-        let alone = Replicas { nodes: 1, standings: None };
+        let alone = Replicas { nodes: 1, statuses: None };
         write(&mut exposition, &[topic(1, 1)], &alone, &BTreeMap::new(), 0);
         let text = exposition.finish();
         assert!(
@@ -166,7 +166,7 @@ mod tests {
         let ends = BTreeMap::from([(first, PartitionEnds::new(Offset(2), Offset(7)))]);
         let text_of = |partitions| {
             let mut exposition = Exposition::default();
-            let alone = Replicas { nodes: 1, standings: None };
+            let alone = Replicas { nodes: 1, statuses: None };
             write(&mut exposition, &[topic(1, partitions)], &alone, &ends, 0);
             exposition.finish()
         };
@@ -180,10 +180,10 @@ mod tests {
     #[test]
     fn in_a_cluster_leaders_and_replicas_are_those_that_it_reports() {
         let id = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
-        let replication = Standing { leader: Some(NodeId(2)), replicas: 3, in_sync: 2 };
-        let leaderless = Standing { leader: None, in_sync: 0, ..replication };
-        let standings = BTreeMap::from([(id(0), replication), (id(1), leaderless)]);
-        let replicas = Replicas { nodes: 2, standings: Some(&standings) };
+        let replication = ReplicationStatus { leader: Some(NodeId(2)), replicas: 3, in_sync: 2 };
+        let leaderless = ReplicationStatus { leader: None, in_sync: 0, ..replication };
+        let statuses = BTreeMap::from([(id(0), replication), (id(1), leaderless)]);
+        let replicas = Replicas { nodes: 2, statuses: Some(&statuses) };
         let mut exposition = Exposition::default();
         write(&mut exposition, &[topic(1, 3)], &replicas, &BTreeMap::new(), 0);
         let text = exposition.finish();

@@ -10,7 +10,7 @@ use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::Standing;
+use ringmain_wire::peer::MembershipStatus;
 use ringmain_wire::plural::agreeing;
 use tracing::{info, warn};
 
@@ -22,7 +22,7 @@ use crate::host::components::ShardState;
 pub(super) struct Founding {
     pub(super) me: ReplicaId,
     nodes: SortedSet<NodeId>,
-    pub(super) heard: SortedMap<NodeId, Standing>,
+    pub(super) heard: SortedMap<NodeId, MembershipStatus>,
     /// The last problem that was logged.
     reported: Option<String>,
     /// A cluster has admitted this node, so it never founds one.
@@ -69,7 +69,7 @@ impl Founding {
         if node == self.me.node {
             return Some(self.me);
         }
-        self.heard.get(&node).map(|standing| ReplicaId { node, copy: standing.copy })
+        self.heard.get(&node).map(|status| ReplicaId { node, copy: status.copy })
     }
 
     fn verdict(&self, has_data: bool) -> FoundingDecision {
@@ -79,31 +79,31 @@ impl Founding {
         }
         // An existing cluster may have different nodes by now.
         let differs =
-            |standing: &Standing| standing.cluster.is_none() && !standing.nodes.iter().eq(&self.nodes);
-        if let Some((node, standing)) = self.heard.iter().find(|(_, standing)| differs(standing)) {
-            let (theirs, ours) = (list(&standing.nodes), list(&self.nodes));
+            |status: &MembershipStatus| status.cluster.is_none() && !status.nodes.iter().eq(&self.nodes);
+        if let Some((node, status)) = self.heard.iter().find(|(_, status)| differs(status)) {
+            let (theirs, ours) = (list(&status.nodes), list(&self.nodes));
             return FoundingDecision::Blocked(format!(
                 "node {node} was started with the nodes {theirs} in --peers, this one with {ours}; give all nodes the same \
                  --peers"
             ));
         }
-        let in_cluster = self.heard.iter().find(|(_, standing)| standing.cluster.is_some());
+        let in_cluster = self.heard.iter().find(|(_, status)| status.cluster.is_some());
         if let Some((node, _)) = in_cluster.filter(|_| has_data) {
             return FoundingDecision::Blocked(format!(
                 "node {node} is in one already, which cannot take over what this node has from running alone; start this one with an \
                  empty data directory"
             ));
         }
-        let heard: Option<Vec<&Standing>> = others().map(|node| self.heard.get(node)).collect();
+        let heard: Option<Vec<&MembershipStatus>> = others().map(|node| self.heard.get(node)).collect();
         let Some(heard) = heard else { return FoundingDecision::Wait };
-        if heard.iter().any(|standing| standing.cluster.is_some()) {
+        if heard.iter().any(|status| status.cluster.is_some()) {
             return FoundingDecision::Wait;
         }
         let with_data: Vec<NodeId> = self
             .nodes
             .iter()
             .copied()
-            .filter(|node| self.heard.get(node).map_or(has_data, |standing| standing.has_data))
+            .filter(|node| self.heard.get(node).map_or(has_data, |status| status.has_data))
             .collect();
         if with_data.len() > 1 {
             let nodes = list(&with_data);
@@ -165,7 +165,7 @@ impl ShardHost {
         }
         let unheard = founding.nodes.iter().filter(|node| founding.replica_id(**node).is_none());
         let unheard = list(unheard);
-        let members = founding.heard.iter().filter(|(_, standing)| standing.cluster.is_some());
+        let members = founding.heard.iter().filter(|(_, status)| status.cluster.is_some());
         let members = list(members.map(|(node, _)| node));
         Some(if founding.is_admitted && members.is_empty() {
             "the node has been admitted to its cluster, and has yet to hear from the controller".to_owned()
@@ -224,21 +224,21 @@ impl ShardState {
         let is_replica = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
         let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
         let Some(founding) = cluster.founding.as_ref().filter(|_| peer.shard == ShardId(0)) else { return };
-        let standing = Standing {
+        let status = MembershipStatus {
             cluster: self.catalog.cluster().or(is_replica.then_some([0; 16])),
             nodes: founding.nodes.iter().copied().collect(),
             copy: cluster.me.copy,
             has_data,
         };
         // If this connection is lost, the next one resends it.
-        let _ = links.send(peer, encode(Kind::Standing, &standing, []));
+        let _ = links.send(peer, encode(Kind::Membership, &status, []));
     }
 
     /// Handles a peer's cluster status.
     pub(super) fn handle_cluster_status(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(standing) = frame::decode::<Standing>(frame.body) else { return };
+        let Ok(status) = frame::decode::<MembershipStatus>(frame.body) else { return };
         if let Some(founding) = self.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()) {
-            founding.heard.insert(from.node, standing);
+            founding.heard.insert(from.node, status);
         }
     }
 
@@ -313,13 +313,13 @@ mod tests {
         let mut founding =
             Founding::new(me, [1, 2, 3].into_iter().map(NodeId).filter(|peer| *peer != me.node));
         for &(node, is_member, has_data) in heard {
-            let standing = Standing {
+            let status = MembershipStatus {
                 cluster: is_member.then_some([1; 16]),
                 nodes: vec![NodeId(1), NodeId(2), NodeId(3)],
                 copy: 7,
                 has_data,
             };
-            founding.heard.insert(NodeId(node), standing);
+            founding.heard.insert(NodeId(node), status);
         }
         founding
     }

@@ -38,7 +38,7 @@ pub(crate) struct Watch {
     checked_at: Option<Mono>,
     clock_sent: Option<Mono>,
     clocks: SortedMap<NodeId, PeerClock>,
-    standing: SortedMap<Condition, ConditionState>,
+    status: SortedMap<Condition, ConditionState>,
     pub(super) reports: SyncReports,
 }
 
@@ -113,17 +113,17 @@ impl Watch {
     /// Updates the current problems. Returns the messages to log now, and how many previously logged problems have ended.
     fn handle(&mut self, now: Mono, wrong: Vec<(Condition, String)>) -> (Vec<String>, usize) {
         let is_wrong = |condition: &Condition| wrong.iter().any(|(other, _)| other == condition);
-        let over = self.standing.extract_if(.., |condition, _| !is_wrong(condition));
-        let over = over.filter(|(_, standing)| standing.reported.is_some()).count();
+        let over = self.status.extract_if(.., |condition, _| !is_wrong(condition));
+        let over = over.filter(|(_, status)| status.reported.is_some()).count();
         let due = wrong.into_iter().filter(|&(condition, _)| {
-            let standing =
-                self.standing.entry(condition).or_insert(ConditionState { since: now, reported: None });
-            let is_due = match standing.reported {
-                None => now.since(standing.since) >= REPORT_AFTER,
+            let status =
+                self.status.entry(condition).or_insert(ConditionState { since: now, reported: None });
+            let is_due = match status.reported {
+                None => now.since(status.since) >= REPORT_AFTER,
                 Some(reported) => now.since(reported) >= REPEAT_INTERVAL,
             };
             if is_due {
-                standing.reported = Some(now);
+                status.reported = Some(now);
             }
             is_due
         });
@@ -165,7 +165,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         let (due, over) = cluster.watch.handle(now.mono, wrong);
         due.iter().for_each(|words| warn!("{words}"));
-        if over > 0 && cluster.watch.standing.is_empty() {
+        if over > 0 && cluster.watch.status.is_empty() {
             info!("shard {shard}: all partitions have their leaders and replicas again");
         }
     }

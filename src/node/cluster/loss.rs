@@ -52,8 +52,8 @@ impl Founding {
     /// Whether only this node has data of its cluster: all other members report that they are in no cluster, on unknown disks.
     fn is_sole_survivor(&self, members: &[ReplicaId]) -> bool {
         let is_new = |member: &ReplicaId| {
-            self.heard.get(&member.node).is_some_and(|standing| {
-                standing.copy != member.copy && standing.cluster.is_none() && !standing.has_data
+            self.heard.get(&member.node).is_some_and(|status| {
+                status.copy != member.copy && status.cluster.is_none() && !status.has_data
             })
         };
         members.len() > 1
@@ -65,9 +65,9 @@ impl Founding {
     fn surviving_replicas(&self, members: &[ReplicaId]) -> Option<Voters> {
         let mut surviving_replicas = vec![self.me];
         for member in members.iter().filter(|member| member.node != self.me.node) {
-            let standing = self.heard.get(&member.node)?;
-            if standing.cluster.is_some() || standing.has_data {
-                surviving_replicas.push(ReplicaId { node: member.node, copy: standing.copy });
+            let status = self.heard.get(&member.node)?;
+            if status.cluster.is_some() || status.has_data {
+                surviving_replicas.push(ReplicaId { node: member.node, copy: status.copy });
             }
         }
         Some(Voters(surviving_replicas))
@@ -257,7 +257,7 @@ mod tests {
     use ringmain_shard::replica::LeaderChange;
     use ringmain_shard::replica::message::{Body, Message};
     use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
-    use ringmain_wire::peer::Standing;
+    use ringmain_wire::peer::MembershipStatus;
 
     use super::*;
     use crate::cluster::Cluster;
@@ -283,14 +283,14 @@ mod tests {
 
     /// Records that `node` has reported a new disk, and whether it is nevertheless a cluster member.
     fn hear(host: &mut ShardHost, node: u32, is_member: bool) {
-        let standing = Standing {
+        let status = MembershipStatus {
             cluster: is_member.then_some([1; 16]),
             nodes: [1, 2, 3].map(NodeId).to_vec(),
             copy: 7,
             has_data: is_member,
         };
         let founding = host.state.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()).unwrap();
-        founding.heard.insert(NodeId(node), standing);
+        founding.heard.insert(NodeId(node), status);
     }
 
     /// Returns whether a node whose peers have new disks ends up leading its cluster and admitting them. The peers may have stopped since

@@ -216,7 +216,7 @@ impl ShardHost {
         }
         match frame.kind {
             Kind::Replication => self.handle_replication_frame(now.mono, from, frame, effects),
-            Kind::Standing => self.state.handle_cluster_status(from, frame),
+            Kind::Membership => self.state.handle_cluster_status(from, frame),
             Kind::Produce => self.handle_forwarded_produce(now, from, frame, effects),
             Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),
             Kind::Decide => self.handle_decide(from, frame),

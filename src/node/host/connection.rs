@@ -19,7 +19,7 @@ pub use super::phase::Phase;
 pub use super::protocol::Protocol;
 pub use super::response::{Answer, Segment};
 use crate::host::frame_budget::{FrameBudget, buffer_bytes};
-use ringmain_access::quotas::connection_state::Standing;
+use ringmain_access::quotas::connection_state::QuotaState;
 use ringmain_access::session::Admission;
 use ringmain_scheduling::stages::ProduceTimes;
 
@@ -112,7 +112,7 @@ pub struct Connection {
     /// See [`partial_request`](super::partial_request).
     pub(super) partial_request: Option<Box<dyn core::any::Any + Send + Sync>>,
     /// The connection's quota state.
-    pub(crate) standing: Standing,
+    pub(crate) quota_state: QuotaState,
     /// The connection holds, or is waiting for, frame budget.
     has_requested_budget: bool,
     /// The frame that the budget was for has been processed, and the buffer holds the next one.
@@ -148,7 +148,7 @@ impl Connection {
             denied_shares: None,
             admission: Admission::default(),
             partial_request: None,
-            standing: Standing::default(),
+            quota_state: QuotaState::default(),
             has_requested_budget: false,
             has_next_frame: false,
             close_requested: false,
@@ -184,7 +184,7 @@ impl Connection {
     pub fn has_credit(&self) -> bool {
         self.phase != Phase::Closing
             && self.long_request.is_none()
-            && self.standing.muted_until.is_none()
+            && self.quota_state.muted_until.is_none()
             && self.responses.len() < PENDING_RESPONSES_MAX
             && self.ready_bytes < RESPONSE_BYTES_MAX
     }

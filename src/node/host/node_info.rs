@@ -8,7 +8,7 @@ use ringmain_shard::encryption::Keyring;
 use ringmain_shard::event::Listener;
 use ringmain_shard::store::{self, MemoryOwner};
 use ringmain_shard::tls::{TlsCounters, TlsMemory};
-use ringmain_tls::Standing;
+use ringmain_tls::CertificateStatus;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::Counter;
 
@@ -19,7 +19,7 @@ use crate::host::components::AccessControl;
 #[derive(Debug)]
 pub struct EncryptionStats {
     /// The status of the node's certificate.
-    pub certificate: Standing,
+    pub certificate: CertificateStatus,
     /// The node's TLS handshake counters.
     pub handshakes: Arc<TlsCounters>,
     /// The TLS memory of this shard only.

@@ -45,7 +45,7 @@ impl ShardHost {
         self.data.congestion.forget(id);
         crate::queues::handle_disconnect(self, id);
         self.data.chunked_produces.requests.remove(&id);
-        self.throttling.forget(id, connection.standing.muted_until);
+        self.throttling.forget(id, connection.quota_state.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
         let queued: Vec<_> =
             connection.unsent_answers().map(|segment| (segment.owner, segment.bytes)).collect();

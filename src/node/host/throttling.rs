@@ -102,7 +102,12 @@ impl ShardHost {
         let connection =
             self.clients.connections.get_mut(&id).filter(|connection| !connection.client().is_node_itself)?;
         let user = connection.client().user.clone();
-        connection.standing.account(self.state.catalog.quotas(), self.state.identity.seed, user.as_ref(), key)
+        connection.quota_state.account(
+            self.state.catalog.quotas(),
+            self.state.identity.seed,
+            user.as_ref(),
+            key,
+        )
     }
 
     /// Charges a connection's usage, and returns how long the clients that share its quota must wait.
@@ -123,10 +128,10 @@ impl ShardHost {
     /// `None`.
     pub fn admit_fetch(&mut self, now: Mono, id: ConnectionId) -> Option<usize> {
         let Some(account) = self.account(id, Key::Consume) else { return Some(usize::MAX) };
-        let standing = &mut self.clients.connections.get_mut(&id)?.standing;
+        let quota_state = &mut self.clients.connections.get_mut(&id)?.quota_state;
         let wait = self.throttling.meters.wait(now, account);
-        standing.has_waited_for_fetch = !standing.has_waited_for_fetch && !wait.is_zero();
-        if standing.has_waited_for_fetch {
+        quota_state.has_waited_for_fetch = !quota_state.has_waited_for_fetch && !wait.is_zero();
+        if quota_state.has_waited_for_fetch {
             self.mute(now, id, wait);
             return None;
         }
@@ -163,7 +168,7 @@ impl ShardHost {
     /// Stops reading from a connection for `wait`, which may be zero.
     pub(crate) fn mute(&mut self, now: Mono, id: ConnectionId, wait: Duration) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        connection.standing.wait = wait;
+        connection.quota_state.wait = wait;
         if !wait.is_zero() {
             self.throttling.throttled += 1;
             self.throttling.waited += wait;
@@ -174,7 +179,7 @@ impl ShardHost {
     /// Stops reading from a connection until at least `until`.
     pub(crate) fn mute_until(&mut self, id: ConnectionId, until: Mono) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        let (throttling, muted_until) = (&mut self.throttling, &mut connection.standing.muted_until);
+        let (throttling, muted_until) = (&mut self.throttling, &mut connection.quota_state.muted_until);
         let until = muted_until.map_or(until, |before| before.max(until));
         throttling.forget(id, muted_until.replace(until));
         if throttling.muted.is_empty() {
@@ -191,8 +196,8 @@ impl ShardHost {
         let Some(connection) = may_wait.then(|| self.clients.connections.get(&id)).flatten() else {
             return 0;
         };
-        let for_quota = if self.state.has_quotas() { connection.standing.wait } else { Duration::ZERO };
-        let muted_until = connection.standing.muted_until.filter(|_| self.hot.is_throttling_hot());
+        let for_quota = if self.state.has_quotas() { connection.quota_state.wait } else { Duration::ZERO };
+        let muted_until = connection.quota_state.muted_until.filter(|_| self.hot.is_throttling_hot());
         let left = muted_until.map_or(Duration::ZERO, |until| until.since(self.stages.event_began()));
         i32::try_from(for_quota.as_nanos().div_ceil(1_000_000).max(left.as_millis())).unwrap_or(i32::MAX)
     }
@@ -206,7 +211,7 @@ impl ShardHost {
             self.clients
                 .connections
                 .entry(id)
-                .and_modify(|connection| connection.standing.muted_until = None);
+                .and_modify(|connection| connection.quota_state.muted_until = None);
             self.clients.resumed.push(id);
         }
     }
@@ -239,6 +244,6 @@ impl ShardState {
 impl Clients {
     /// Sets the client ID of a connection.
     pub fn set_client_id(&mut self, id: ConnectionId, name: &str) {
-        self.connections.entry(id).and_modify(|connection| connection.standing.set_client_id(name));
+        self.connections.entry(id).and_modify(|connection| connection.quota_state.set_client_id(name));
     }
 }

@@ -150,7 +150,7 @@ pub fn push_back(host: &mut ShardHost, now: Mono, id: ConnectionId, partition: P
         return;
     }
     let Some(connection) = host.clients.connections.get_mut(&id) else { return };
-    let wait = host.hot.pacing.charge(now, partition, bytes, &mut connection.standing.hot_work);
+    let wait = host.hot.pacing.charge(now, partition, bytes, &mut connection.quota_state.hot_work);
     if !wait.is_zero() {
         host.hot.pushed_back += 1;
         host.hot.waited += wait;

@@ -388,7 +388,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
                 .with_tokens(provider.as_ref().map(|provider| Arc::clone(provider.verifier())))
                 .with_bypass(setup.bypasses_auth)
                 .with_lifetime(setup.login_lifetime),
-            certificate: tls.as_ref().map(|tls| tls.standing()),
+            certificate: tls.as_ref().map(|tls| tls.status()),
             reserves_disk_space: reserves.is_some(),
             hot_share: setup.hot_share,
             data_path: data_path.clone(),

@@ -22,7 +22,7 @@ use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::Mailbox;
 use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
 use ringmain_shard::tls::{TlsConfig, TlsHost, TlsMemory};
-use ringmain_tls::Standing;
+use ringmain_tls::CertificateStatus;
 use ringmain_traces::SpanSink;
 use ringmain_wire::ids::TimestampMs;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -55,7 +55,7 @@ pub(super) struct Shard {
     /// The client authentication state.
     pub(super) logins: Logins,
     /// The status of the TLS certificate, if there is one.
-    pub(super) certificate: Option<Standing>,
+    pub(super) certificate: Option<CertificateStatus>,
     /// Whether disk space is reserved in the data directory.
     pub(super) reserves_disk_space: bool,
     pub(super) hot_share: Option<u8>,

@@ -6,8 +6,8 @@ use ringmain_wire::native::queues::*;
 use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::queues::{ShareRequest, ShareResponse};
 use ringmain_wire::peer::{
-    AskTransaction, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, ProduceOn, ProducedOn, ReadOn,
-    RecordsOn, Refusal, Replication, Standing, TransactionAnswered, Welcome,
+    AskTransaction, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, MembershipStatus, ProduceOn,
+    ProducedOn, ReadOn, RecordsOn, Refusal, Replication, TransactionAnswered, Welcome,
 };
 
 use super::targets::{
@@ -48,7 +48,7 @@ pub const TARGETS: &[Target] = &[
     body::<Welcome>("body-peer-welcome"),
     body::<Refusal>("body-peer-refusal"),
     body::<Replication>("body-peer-copies"),
-    body::<Standing>("body-peer-standing"),
+    body::<MembershipStatus>("body-peer-standing"),
     body::<ProduceOn>("body-peer-produce"),
     body::<ProducedOn>("body-peer-produced"),
     body::<Decide>("body-peer-decide"),

@@ -47,22 +47,22 @@ fn the_circuit_breaker_opens_while_the_broker_is_away_and_closes_when_it_is_back
     send(&patient, "before").unwrap();
     broker.stop().unwrap();
     wait(|| client.metrics().connections, |connections| *connections == 0);
-    let standing = || (client.metrics().circuit, client.metrics().circuit_opened);
+    let status = || (client.metrics().circuit, client.metrics().circuit_opened);
     let is_refused = |error: &ClientError| matches!(error, ClientError::CircuitOpen { .. });
     for expected in [(CircuitState::Closed, 0), (CircuitState::Open, 1)] {
         assert!(!is_refused(&send(&hasty, "fails").unwrap_err()));
-        assert_eq!(standing(), expected);
+        assert_eq!(status(), expected);
     }
     // After the pause, one trial request fails and reopens the circuit.
     wait(|| send(&hasty, "tries").unwrap_err(), |error| !is_refused(error));
-    assert_eq!(standing(), (CircuitState::Open, 2));
+    assert_eq!(status(), (CircuitState::Open, 2));
     let trial = wait(|| patient.send("orders", &ProduceRecord::new("after")), Result::is_ok).unwrap();
     let refused = send(&hasty, "refused").unwrap_err();
     assert!(is_refused(&refused) && !refused.may_have_happened(), "{refused}");
-    assert_eq!(standing(), (CircuitState::HalfOpen, 2));
+    assert_eq!(status(), (CircuitState::HalfOpen, 2));
     broker.restart().unwrap();
     trial.wait().unwrap();
-    assert_eq!(standing(), (CircuitState::Closed, 2));
+    assert_eq!(status(), (CircuitState::Closed, 2));
     assert_eq!(read(&client, "orders", 0, 2), [(0, "before".to_owned()), (1, "after".to_owned())]);
 }
 

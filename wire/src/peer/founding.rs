@@ -4,9 +4,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::NodeId;
 
-/// Body of [`Kind::Standing`](super::Kind::Standing): a node's cluster membership state.
+/// Body of [`Kind::MembershipStatus`](super::Kind::Standing): a node's cluster membership state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct Standing {
+pub struct MembershipStatus {
     /// The ID of its cluster; `None` if it has never had a peer.
     pub cluster: Option<[u8; 16]>,
     /// All nodes that it was given, including itself, in order.

@@ -42,7 +42,7 @@ use core::fmt;
 use bytes::Bytes;
 
 pub use self::clients::{Leads, Listens, RunsOn, ShardPorts};
-pub use self::founding::Standing;
+pub use self::founding::MembershipStatus;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
 pub use self::identity::{Identify, Identity, Instance};
@@ -143,8 +143,8 @@ pub enum Kind {
     Alive = KINDS_FROM + 3,
     /// Replication messages between replicas: [`Replication`].
     Replication = KINDS_FROM + 4,
-    /// The sender's cluster membership state: [`Standing`].
-    Standing = KINDS_FROM + 5,
+    /// The sender's cluster membership state: [`Membership`].
+    Membership = KINDS_FROM + 5,
     /// A batch for a partition that the receiver leads: [`ProduceOn`].
     Produce = KINDS_FROM + 6,
     /// The result of a forwarded batch: [`ProducedOn`].
@@ -255,7 +255,7 @@ impl Kind {
         Self::Refusal,
         Self::Alive,
         Self::Replication,
-        Self::Standing,
+        Self::Membership,
         Self::Produce,
         Self::Produced,
         Self::Decide,

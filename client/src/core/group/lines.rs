@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::loans::Standing;
+use super::loans::LoanStatus;
 use super::positions::Partition;
 
 /// The records of one partition that have the same key. A record without a key forms its own line.
@@ -60,17 +60,17 @@ impl<T> KeyedQueue<T> {
     ///
     /// In a partition that is being revoked, only records that precede an already started one are returned: a commit is a single offset, so
     /// the next member would otherwise repeat the started record. The others are dropped.
-    pub(crate) fn poll(&mut self, standing: impl Fn(&T) -> Standing) -> Option<(Line, T)> {
+    pub(crate) fn poll(&mut self, status: impl Fn(&T) -> LoanStatus) -> Option<(Line, T)> {
         while let Some((number, (line, record))) = self.ready.pop_first() {
             self.waiting -= 1;
             let is_passed = self.last_started.get(&line.partition).is_some_and(|&last| number < last);
-            match standing(&record) {
-                Standing::Held | Standing::Revoking if is_passed => return Some((line, record)),
-                Standing::Held => {
+            match status(&record) {
+                LoanStatus::Held | LoanStatus::Revoking if is_passed => return Some((line, record)),
+                LoanStatus::Held => {
                     self.last_started.insert(line.partition.clone(), number);
                     return Some((line, record));
                 }
-                Standing::Revoking | Standing::Stale => self.finish(line),
+                LoanStatus::Revoking | LoanStatus::Stale => self.finish(line),
             }
         }
         None
@@ -105,18 +105,18 @@ mod tests {
         lines
     }
 
-    fn begin_all(lines: &mut KeyedQueue<usize>, standing: Standing) -> Vec<usize> {
-        core::iter::from_fn(|| lines.poll(|_| standing)).map(|(_, offset)| offset).collect()
+    fn begin_all(lines: &mut KeyedQueue<usize>, status: LoanStatus) -> Vec<usize> {
+        core::iter::from_fn(|| lines.poll(|_| status)).map(|(_, offset)| offset).collect()
     }
 
     #[test]
     fn records_wait_only_for_records_of_the_same_key() {
         let mut lines = lines("aab--ab");
-        assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2, 3, 4]);
+        assert_eq!(begin_all(&mut lines, LoanStatus::Held), [0, 2, 3, 4]);
         "b-a".chars().for_each(|key| lines.finish(line(key)));
-        assert_eq!(begin_all(&mut lines, Standing::Held), [1, 6]);
+        assert_eq!(begin_all(&mut lines, LoanStatus::Held), [1, 6]);
         "ab".chars().for_each(|key| lines.finish(line(key)));
-        assert_eq!(begin_all(&mut lines, Standing::Held), [5]);
+        assert_eq!(begin_all(&mut lines, LoanStatus::Held), [5]);
         lines.finish(line('a'));
         assert!(lines.waiting() == 0 && lines.behind.is_empty(), "{lines:?}");
     }
@@ -124,18 +124,18 @@ mod tests {
     #[test]
     fn before_revocation_gaps_are_completed_and_no_later_record_starts() {
         let mut lines = lines("aabab");
-        assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
+        assert_eq!(begin_all(&mut lines, LoanStatus::Held), [0, 2]);
         "ab".chars().for_each(|key| lines.finish(line(key)));
-        assert_eq!(begin_all(&mut lines, Standing::Revoking), [1]);
+        assert_eq!(begin_all(&mut lines, LoanStatus::Revoking), [1]);
         lines.finish(line('a'));
-        assert_eq!((begin_all(&mut lines, Standing::Revoking), lines.waiting()), (vec![], 0));
+        assert_eq!((begin_all(&mut lines, LoanStatus::Revoking), lines.waiting()), (vec![], 0));
     }
 
     #[test]
     fn no_record_of_a_lost_partition_starts() {
         let mut lines = lines("aab");
-        assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
+        assert_eq!(begin_all(&mut lines, LoanStatus::Held), [0, 2]);
         lines.finish(line('a'));
-        assert_eq!((begin_all(&mut lines, Standing::Stale), lines.waiting()), (vec![], 0));
+        assert_eq!((begin_all(&mut lines, LoanStatus::Stale), lines.waiting()), (vec![], 0));
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Lease {
 
 /// The status of a record that a member has handed to the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum LoanStatus {
     /// Its partition is still being read.
     Held,
     /// Its partition is released once the record is finished.

@@ -20,7 +20,7 @@ use ringmain_wire::ids::Offset;
 use super::{ClientCore, ConsumerKey, RequestId};
 
 pub(crate) use self::lines::{KeyedQueue, Line};
-pub(crate) use self::loans::{Lease, Standing};
+pub(crate) use self::loans::{Lease, LoanStatus};
 pub use self::member::LeaveError;
 pub(crate) use self::member::{Member, MemberSettings, PartitionCounts, SideTask, Task};
 pub use self::positions::Uncommitted;

@@ -11,7 +11,7 @@ use futures_core::Stream;
 use ringmain_wire::native::errors::ErrorCode;
 
 use super::{Committer, GroupConsumer, State, behind, member_state};
-use crate::core::group::{Lease, Member, Standing};
+use crate::core::group::{Lease, LoanStatus, Member};
 use crate::core::{Fetched, Record};
 use crate::error::ClientError;
 
@@ -126,7 +126,10 @@ impl GroupConsumer {
             let is_first = |&at: &usize| at == 0 || jobs[at].lease.partition != jobs[at - 1].lease.partition;
             firsts.extend((seen..jobs.len()).filter(is_first));
             seen = jobs.len();
-            firsts.iter().any(|&first| jobs[first].lease_status_in(state) != Standing::Held).then_some(Ok(()))
+            firsts
+                .iter()
+                .any(|&first| jobs[first].lease_status_in(state) != LoanStatus::Held)
+                .then_some(Ok(()))
         };
         shared.wait_for(check).await
     }
@@ -182,10 +185,10 @@ impl Job {
     /// Returns whether the member has lost the partition or left, so that another member gets the record regardless of what happens here.
     /// Long-running work can check this and stop early.
     pub fn is_lost(&self) -> bool {
-        self.standing() == Standing::Stale
+        self.status() == LoanStatus::Stale
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn status(&self) -> LoanStatus {
         self.lease_status_in(&self.member.client.shared().lock())
     }
 
@@ -197,8 +200,8 @@ impl Job {
         }
     }
 
-    fn lease_status_in(&self, state: &State) -> Standing {
-        state.members.get(&self.member.key).map_or(Standing::Stale, |it| it.member.standing(&self.lease))
+    fn lease_status_in(&self, state: &State) -> LoanStatus {
+        state.members.get(&self.member.key).map_or(LoanStatus::Stale, |it| it.member.status(&self.lease))
     }
 }
 

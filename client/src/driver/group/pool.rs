@@ -13,7 +13,7 @@ use tokio::task::{Id, JoinError, JoinSet};
 
 use super::{GroupConsumer, Job};
 use crate::core::Record;
-use crate::core::group::{KeyedQueue, LeaveError, Line, Member, Standing};
+use crate::core::group::{KeyedQueue, LeaveError, Line, LoanStatus, Member};
 use crate::error::ClientError;
 
 /// The default number of queued records per task.
@@ -123,7 +123,7 @@ impl WorkerPool {
         }
         let (mut stop, mut taken) = (pin!(stop), Vec::new());
         while pool.failure.is_none() && pool.panic.is_none() {
-            pool.begin(self.tasks, &mut work, Job::standing);
+            pool.begin(self.tasks, &mut work, Job::status);
             let capacity = self.ahead.max(1).saturating_sub(pool.lines.waiting());
             tokio::select! {
                 biased;
@@ -153,10 +153,10 @@ impl WorkerPool {
         E: Send + 'static,
     {
         let stopped_at = member.client.shared().now();
-        let standing = |job: &Job| if job.is_lost() { Standing::Stale } else { Standing::Revoking };
+        let status = |job: &Job| if job.is_lost() { LoanStatus::Stale } else { LoanStatus::Revoking };
         let drained = async {
             loop {
-                pool.begin(self.tasks, &mut work, standing);
+                pool.begin(self.tasks, &mut work, status);
                 let Some(ended) = pool.tasks.join_next_with_id().await else { return };
                 pool.finish(ended);
             }
@@ -182,12 +182,12 @@ impl WorkerPool {
 
 impl<E: Send + 'static> PoolState<E> {
     /// Starts records until `tasks` tasks are running.
-    fn begin<F>(&mut self, tasks: usize, work: &mut impl FnMut(Record) -> F, standing: fn(&Job) -> Standing)
+    fn begin<F>(&mut self, tasks: usize, work: &mut impl FnMut(Record) -> F, status: fn(&Job) -> LoanStatus)
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
     {
         while self.running.len() < tasks
-            && let Some((line, job)) = self.lines.poll(standing)
+            && let Some((line, job)) = self.lines.poll(status)
         {
             job.set_begun(true);
             let task = self.tasks.spawn(work(Record::clone(&job)));

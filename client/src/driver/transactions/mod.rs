@@ -35,13 +35,13 @@ pub struct TransactionalProducer {
     line: Line,
     config: ProducerConfig,
     holder: Incarnation,
-    standing: Standing,
+    status: TransactionStatus,
     runtime: Handle,
 }
 
 /// The state of the last transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum TransactionStatus {
     Ended,
     /// It will be aborted unless it is committed.
     Open,
@@ -72,7 +72,7 @@ impl Client {
             line,
             config,
             holder,
-            standing: Standing::Ended,
+            status: TransactionStatus::Ended,
             runtime: Handle::current(),
         })
     }
@@ -91,7 +91,7 @@ impl TransactionalProducer {
     /// Those of [`TransactionalProducer::resolve`].
     pub async fn begin(&mut self) -> Result<Transaction<'_>, ClientError> {
         self.resolve().await?;
-        self.standing = Standing::Open;
+        self.status = TransactionStatus::Open;
         Ok(Transaction::new(self))
     }
 
@@ -101,10 +101,10 @@ impl TransactionalProducer {
     /// # Errors
     /// Those of [`Transaction::commit`] if the outcome of a commit was not yet reported, otherwise those of [`Transaction::abort`].
     pub async fn resolve(&mut self) -> Result<(), ClientError> {
-        match self.standing {
-            Standing::Ended => Ok(()),
-            Standing::Open => self.abort().await,
-            Standing::Uncommitted => {
+        match self.status {
+            TransactionStatus::Ended => Ok(()),
+            TransactionStatus::Open => self.abort().await,
+            TransactionStatus::Uncommitted => {
                 self.abort().await?;
                 let message = Some(
                     "the transaction is aborted: its commit was abandoned before it was requested".to_owned(),
@@ -115,23 +115,24 @@ impl TransactionalProducer {
                     message,
                 })
             }
-            Standing::InDoubt => self.commit().await,
+            TransactionStatus::InDoubt => self.commit().await,
         }
     }
 
     async fn abort(&mut self) -> Result<(), ClientError> {
         self.holder = self.line.abort(self.holder).await?;
-        self.standing = Standing::Ended;
+        self.status = TransactionStatus::Ended;
         Ok(())
     }
 
     async fn commit(&mut self) -> Result<(), ClientError> {
-        let mut was_requested = std::mem::replace(&mut self.standing, Standing::InDoubt) == Standing::InDoubt;
+        let mut was_requested =
+            std::mem::replace(&mut self.status, TransactionStatus::InDoubt) == TransactionStatus::InDoubt;
         let mut attempts = self.line.attempts();
         let refusal = loop {
             match self.line.end(self.holder, true, attempts.timeout()).await {
                 Ok(holder) => {
-                    (self.holder, self.standing) = (holder, Standing::Ended);
+                    (self.holder, self.status) = (holder, TransactionStatus::Ended);
                     return Ok(());
                 }
                 Err(error) if error.fault() == Fault::Caller && error != ClientError::Closed => break error,
@@ -140,7 +141,7 @@ impl TransactionalProducer {
             was_requested = true;
         };
         if !was_requested {
-            self.standing = Standing::Uncommitted;
+            self.status = TransactionStatus::Uncommitted;
         }
         // An earlier attempt may have been executed before another producer took the ID. A successful abort proves that none was.
         match self.abort().await {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::line::Line;
-use super::{Standing, TransactionalProducer};
+use super::{TransactionStatus, TransactionalProducer};
 use crate::core::producer::outbox::{Outbox, PendingBatch};
 use crate::core::{AppendError, ProduceRecord, Topic};
 use crate::driver::spans::SendSpan;
@@ -111,12 +111,12 @@ impl<'a> Transaction<'a> {
     /// nothing is committed and the transaction is aborted.
     pub fn commit(mut self) -> impl Future<Output = Result<(), ClientError>> + use<'a> {
         // Set this here, because the future may be dropped before it is polled.
-        self.producer.standing = Standing::Uncommitted;
+        self.producer.status = TransactionStatus::Uncommitted;
         async move {
             let outcome = self.flush_and_commit().await;
-            if self.producer.standing == Standing::Uncommitted {
+            if self.producer.status == TransactionStatus::Uncommitted {
                 // The failure is reported now; the next transaction only waits for the abort.
-                self.producer.standing = Standing::Open;
+                self.producer.status = TransactionStatus::Open;
             }
             outcome
         }
@@ -140,7 +140,7 @@ impl<'a> Transaction<'a> {
             return Err(failure);
         }
         if !self.has_begun {
-            self.producer.standing = Standing::Ended;
+            self.producer.status = TransactionStatus::Ended;
             return Ok(());
         }
         self.producer.commit().await
@@ -215,7 +215,9 @@ impl<'a> Transaction<'a> {
 
 impl Drop for Transaction<'_> {
     fn drop(&mut self) {
-        if self.has_begun && matches!(self.producer.standing, Standing::Open | Standing::Uncommitted) {
+        if self.has_begun
+            && matches!(self.producer.status, TransactionStatus::Open | TransactionStatus::Uncommitted)
+        {
             // Readers wait for the transaction to end. If this request arrives late, its epoch is stale and it has no effect.
             let (line, holder) = (self.producer.line.clone(), self.producer.holder);
             self.producer.runtime.spawn(async move {

@@ -11,7 +11,7 @@ use ringmain_wire::native::layout::{DecommissionRequest, PartitionMove, Reassign
 
 use super::clients::TOPIC;
 use super::faults::Ending;
-use super::joining::Standing;
+use super::joining::EntryMode;
 use super::node::Node;
 use super::plan::{Fault, Plan};
 use super::topics::OPERATOR;
@@ -117,7 +117,7 @@ impl World {
     /// Schedules the non-founding nodes to start at random times, mostly before the first fault.
     pub(super) fn begin_growth(&mut self, growth: Growth) {
         for node in growth.founders..growth.nodes {
-            self.nodes[node].standing = Standing::Unborn;
+            self.nodes[node].entry_mode = EntryMode::Unborn;
             let until = if self.random.chance(600) { QUIET } else { QUIET + self.plan.active };
             let at = self.random.between(SECOND, until);
             self.after(at, SimEvent::Birth { node });
@@ -126,7 +126,7 @@ impl World {
     }
 
     pub(super) fn birth(&mut self, node: usize) {
-        self.nodes[node].standing = Standing::Joiner;
+        self.nodes[node].entry_mode = EntryMode::Joiner;
         self.after(0, SimEvent::Boot { node });
     }
 
@@ -222,7 +222,7 @@ impl World {
     /// Returns whether all other nodes are running and each of their partitions has at least three voters.
     pub(super) fn others_suffice(&self, node: usize) -> bool {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != node);
-        let mut members = others.filter(|(_, other)| !matches!(other.standing, Standing::Unborn));
+        let mut members = others.filter(|(_, other)| !matches!(other.entry_mode, EntryMode::Unborn));
         let has_enough = |other: &Node| {
             let mut replicas = other.shards.iter().flat_map(|shard| shard.host.inner().store().partitions());
             !other.is_down()
@@ -241,7 +241,7 @@ impl World {
             self.report("node has left", [node as u64 + 1, 0, 0]);
             self.end(node, Ending::Process, 0);
             self.nodes[node].is_given_up = true;
-            self.nodes[node].standing = Standing::Unborn;
+            self.nodes[node].entry_mode = EntryMode::Unborn;
             self.changes.leaver = None;
         } else if !is_leaving && self.now > self.changes.asks_until && self.nodes[node].is_given_up {
             self.nodes[node].is_given_up = false;

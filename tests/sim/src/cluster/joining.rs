@@ -24,7 +24,7 @@ const ASKED_EVERY: u64 = 700 * MILLISECOND;
 
 /// How a node enters the cluster.
 #[derive(Debug)]
-pub(super) enum Standing {
+pub(super) enum EntryMode {
     Founder,
     /// The node has not been started yet.
     Unborn,
@@ -47,12 +47,12 @@ impl World {
     #[expect(clippy::option_option, reason = "it may start without having been told anything")]
     pub(super) fn admission(&mut self, node: usize, new_disk: &mut [u8; 16]) -> Option<Option<Admission>> {
         let found = &mut self.nodes[node];
-        match core::mem::replace(&mut found.standing, Standing::Joiner) {
-            Standing::Admitted { disk, admission } => {
+        match core::mem::replace(&mut found.entry_mode, EntryMode::Joiner) {
+            EntryMode::Admitted { disk, admission } => {
                 *new_disk = disk;
                 Some(Some(admission))
             }
-            Standing::Joiner => {
+            EntryMode::Joiner => {
                 let is_new =
                     owner(&mut SimDirectory::new(&mut found.disk, &mut self.random, None, 0)).is_none();
                 if is_new {
@@ -61,8 +61,8 @@ impl World {
                 (!is_new).then_some(None)
             }
             other => {
-                let starts = matches!(other, Standing::Founder);
-                found.standing = other;
+                let starts = matches!(other, EntryMode::Founder);
+                found.entry_mode = other;
                 starts.then_some(None)
             }
         }
@@ -73,7 +73,7 @@ impl World {
         let disk =
             ReplicaId { node: booted.superblock.node_id, copy: replica_id_of(booted.superblock.disk_id) };
         let asks =
-            !booted.catalog.shows_the_way(disk) && matches!(self.nodes[node].standing, Standing::Joiner);
+            !booted.catalog.shows_the_way(disk) && matches!(self.nodes[node].entry_mode, EntryMode::Joiner);
         if asks {
             self.apply(node, booted.superblock.disk_id);
         }
@@ -97,13 +97,13 @@ impl World {
 
     fn apply(&mut self, node: usize, disk: [u8; 16]) {
         self.nodes[node].is_off = false;
-        self.nodes[node].standing = Standing::RequestKind { disk, wire: None, answer: BytesMut::new() };
+        self.nodes[node].entry_mode = EntryMode::RequestKind { disk, wire: None, answer: BytesMut::new() };
         self.after(0, SimEvent::Apply { node });
     }
 
     /// Abandons the pending join request and tries any other member.
     pub(super) fn request_to_join(&mut self, node: usize) {
-        let Standing::RequestKind { wire, .. } = &mut self.nodes[node].standing else { return };
+        let EntryMode::RequestKind { wire, .. } = &mut self.nodes[node].entry_mode else { return };
         if let Some(wire) = wire.take() {
             self.cut(wire);
         }
@@ -117,7 +117,8 @@ impl World {
 
     pub(super) fn applicant_connected(&mut self, node: usize, made: u64) {
         let host = self.flags(node).host.unwrap_or_default();
-        let Standing::RequestKind { disk, wire: wire @ None, answer } = &mut self.nodes[node].standing else {
+        let EntryMode::RequestKind { disk, wire: wire @ None, answer } = &mut self.nodes[node].entry_mode
+        else {
             return self.cut(made);
         };
         *wire = Some(made);
@@ -129,12 +130,12 @@ impl World {
     }
 
     pub(super) fn applicant_received(&mut self, node: usize, bytes: &[u8]) {
-        let Standing::RequestKind { disk, answer, .. } = &mut self.nodes[node].standing else { return };
+        let EntryMode::RequestKind { disk, answer, .. } = &mut self.nodes[node].entry_mode else { return };
         answer.extend_from_slice(bytes);
         let Ok(Some((frame, _))) = frame::split(answer, u32::MAX) else { return };
         if Kind::from_number(frame.header.api) == Some(Kind::Admitted) {
             let admission = frame::decode(frame.body).expect("nodes say what can be read");
-            self.nodes[node].standing = Standing::Admitted { disk: *disk, admission };
+            self.nodes[node].entry_mode = EntryMode::Admitted { disk: *disk, admission };
             self.report("node admitted", [node as u64 + 1, 0, 0]);
             self.after(10 * MILLISECOND, SimEvent::Boot { node });
         }

@@ -21,7 +21,7 @@ use super::arrival::Arrival;
 use super::faults::Ending;
 use super::files::{Trouble, Work};
 use super::identity::Flags;
-use super::joining::Standing;
+use super::joining::EntryMode;
 use super::plan::{MEMORY_BYTES, Plan};
 use super::shards;
 use super::transactions::KAFKA_PORT;
@@ -65,7 +65,7 @@ pub(super) struct Node {
     /// Whether the node has permanently refused to start, with a stated reason.
     pub(super) is_given_up: bool,
     /// How the node enters the cluster.
-    pub(super) standing: Standing,
+    pub(super) entry_mode: EntryMode,
     /// If the node was asked to stop, the delay before it is restarted.
     pub(super) stopping: Option<u64>,
     peer_ports: Vec<u16>,
@@ -158,7 +158,7 @@ impl Node {
             is_corrupt: false,
             is_on_older_copy: false,
             is_given_up: false,
-            standing: Standing::Founder,
+            entry_mode: EntryMode::Founder,
             stopping: None,
             peer_ports: Vec::new(),
             works: BTreeMap::new(),

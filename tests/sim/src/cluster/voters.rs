@@ -18,12 +18,12 @@ use crate::checker::Violation;
 pub(super) struct VoterChanges {
     /// The newest epoch whose start was ever durable on the node's disk.
     durable: BTreeMap<(usize, PartitionId), LeaderEpoch>,
-    standing: BTreeMap<(usize, PartitionId), Standing>,
+    status: BTreeMap<(usize, PartitionId), LeaderStatus>,
 }
 
 /// The state of a leader at the moment it became a candidate again.
 #[derive(Debug)]
-struct Standing {
+struct LeaderStatus {
     epoch: LeaderEpoch,
     voters: Voters,
     is_committed: bool,
@@ -36,8 +36,8 @@ impl VoterChanges {
         let durable = self.durable.entry((node, id)).or_default();
         *durable = replica.durable().epoch.max(*durable);
         let Some(voters) = replica.voters().filter(|_| replica.is_led_here()) else { return Ok(()) };
-        if self.standing.get(&(node, id)).is_some_and(|standing| standing.epoch == led)
-            && let Some(before) = self.standing.remove(&(node, id))
+        if self.status.get(&(node, id)).is_some_and(|status| status.epoch == led)
+            && let Some(before) = self.status.remove(&(node, id))
             && before.voters != *voters
         {
             met.push(Met::OtherVoters);
@@ -49,12 +49,13 @@ impl VoterChanges {
                 return Err(Violation { invariant: "voters", what });
             }
         }
-        if voted > led && self.standing.get(&(node, id)).is_none_or(|standing| standing.epoch != voted) {
+        if voted > led && self.status.get(&(node, id)).is_none_or(|status| status.epoch != voted) {
             let has_start = |voter: &&ReplicaId| {
                 self.durable.get(&(voter.node.get() as usize - 1, id)).is_some_and(|&epoch| epoch >= led)
             };
             let is_committed = voters.0.iter().filter(has_start).count() * 2 > voters.0.len();
-            self.standing.insert((node, id), Standing { epoch: voted, voters: voters.clone(), is_committed });
+            self.status
+                .insert((node, id), LeaderStatus { epoch: voted, voters: voters.clone(), is_committed });
         }
         Ok(())
     }

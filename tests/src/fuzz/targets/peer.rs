@@ -4,8 +4,8 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionInde
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::{
-    Decide, DecidedOn, FindOn, FoundOn, LogPosition, Outcome, ProduceOn, ProducedOn, Question, ReadOn,
-    RecordsOn, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart, Sought, Standing,
+    Decide, DecidedOn, FindOn, FoundOn, LogPosition, MembershipStatus, Outcome, ProduceOn, ProducedOn,
+    Question, ReadOn, RecordsOn, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart, Sought,
 };
 
 use super::bodies::Sample;
@@ -45,7 +45,7 @@ impl Sample for Replication {
     }
 }
 
-impl Sample for Standing {
+impl Sample for MembershipStatus {
     fn sample() -> Self {
         let nodes = vec![NodeId(1), NodeId(2), NodeId(3)];
         Self { cluster: Some([3; 16]), nodes, copy: 9, has_data: true }

@@ -9,7 +9,7 @@ use ringmain_wire::ids::Offset;
 
 use super::{Member, Phase};
 use crate::core::Record;
-use crate::core::group::loans::{Lease, Standing};
+use crate::core::group::loans::{Lease, LoanStatus};
 use crate::core::group::positions::Partition;
 
 /// Loan state that persists across generations.
@@ -35,14 +35,14 @@ impl Member {
         &self.lending.paused
     }
 
-    pub(crate) fn standing(&self, loan: &Lease) -> Standing {
+    pub(crate) fn status(&self, loan: &Lease) -> LoanStatus {
         let is_in_progress =
             self.places.loans(&loan.partition).is_some_and(|loans| loans.is_in_progress(loan));
         match self.phase {
-            Phase::Releasing { is_lost: true } | Phase::Ended => Standing::Stale,
-            _ if !is_in_progress => Standing::Stale,
-            _ if self.is_deliverable(&loan.partition) && !self.is_leaving() => Standing::Held,
-            _ => Standing::Revoking,
+            Phase::Releasing { is_lost: true } | Phase::Ended => LoanStatus::Stale,
+            _ if !is_in_progress => LoanStatus::Stale,
+            _ if self.is_deliverable(&loan.partition) && !self.is_leaving() => LoanStatus::Held,
+            _ => LoanStatus::Revoking,
         }
     }
 
@@ -92,7 +92,7 @@ impl Member {
     /// Completes a loan: the record is either finished or returned as `unfinished`. Call once per loan. Returns whether the member may have
     /// been waiting for this.
     pub(crate) fn settle(&mut self, loan: &Lease, unfinished: Option<Record>) -> bool {
-        let is_awaited = self.standing(loan) != Standing::Held;
+        let is_awaited = self.status(loan) != LoanStatus::Held;
         self.lending.outstanding -= 1;
         self.lending.is_stuck &= self.lending.outstanding > 0;
         self.lending.has_returned |= unfinished.is_some();

@@ -6,7 +6,7 @@ mod world;
 use ringmain_wire::ids::Offset;
 
 use self::world::{PARTITIONS, SECOND, World, partition, record};
-use super::{Standing, Uncommitted};
+use super::{LoanStatus, Uncommitted};
 use crate::error::ClientError;
 
 /// Creates a group of `workers` workers with all partitions assigned.
@@ -171,7 +171,7 @@ fn a_record_that_takes_too_long_goes_to_others_and_its_member_stays_out_until_it
     let mut world = idle_worker();
     world.workers[0].take(world.now, 0, 400 * SECOND);
     world.run(301 * SECOND);
-    assert_eq!(world.workers[0].member.standing(&world.workers[0].jobs[0].0), Standing::Stale);
+    assert_eq!(world.workers[0].member.status(&world.workers[0].jobs[0].0), LoanStatus::Stale);
     world.run(90 * SECOND);
     assert_eq!(world.shares(), [0]);
     world.run(20 * SECOND);

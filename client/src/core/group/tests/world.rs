@@ -10,7 +10,7 @@ use super::coordinator::Coordinator;
 use crate::core::Record;
 use crate::core::backoff::Jitter;
 use crate::core::group::{
-    Lease, LeaveError, Member, MemberSettings, Partition, SideTask, Standing, StartOffset, Task,
+    Lease, LeaveError, LoanStatus, Member, MemberSettings, Partition, SideTask, StartOffset, Task,
 };
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -152,7 +152,7 @@ impl Worker {
         let open: Vec<u32> = self.positions.keys().copied().collect();
         if self.takes && self.member.is_reading() && self.jobs.len() < TASKS && !open.is_empty() {
             self.take(now, open[dice.next() as usize % open.len()], STEP * (dice.next() % 12) as u32);
-            assert_eq!(self.member.standing(&self.jobs.last().unwrap().0), Standing::Held);
+            assert_eq!(self.member.status(&self.jobs.last().unwrap().0), LoanStatus::Held);
         }
     }
 

@@ -8,7 +8,7 @@ use super::{Flags, name_of, peer};
 use crate::SECOND;
 use crate::checker::Violation;
 use crate::cluster::faults::Ending;
-use crate::cluster::joining::Standing;
+use crate::cluster::joining::EntryMode;
 use crate::cluster::node::Node;
 use crate::cluster::{NODES, NODES_MAX, SimEvent, Step, World};
 
@@ -42,7 +42,7 @@ impl World {
             let mut disk = self.nodes[self.original_of(host)].disk.clone();
             disk.handle_power_loss(&mut self.random);
             let spare = &mut self.nodes[host];
-            (spare.disk, spare.standing, spare.is_given_up) = (disk, Standing::Founder, false);
+            (spare.disk, spare.entry_mode, spare.is_given_up) = (disk, EntryMode::Founder, false);
             self.after(0, SimEvent::Boot { node: host });
         }
     }

@@ -8,7 +8,7 @@ use ringmain_server::boot::{Booted, Claim};
 use crate::MILLISECOND;
 use crate::checker::Violation;
 use crate::cluster::faults::Ending;
-use crate::cluster::joining::Standing;
+use crate::cluster::joining::EntryMode;
 use crate::cluster::{SimEvent, Step, World, stuck};
 use crate::directory::SimDirectory;
 use crate::disk::Disk;
@@ -48,7 +48,7 @@ impl World {
     pub(super) fn rejoin_founder(&mut self) {
         if self.identity.founder.take().is_some() {
             self.wipe_founder(0);
-            self.nodes[FOUNDER].standing = Standing::Joiner;
+            self.nodes[FOUNDER].entry_mode = EntryMode::Joiner;
             self.after(0, SimEvent::Boot { node: FOUNDER });
         }
     }

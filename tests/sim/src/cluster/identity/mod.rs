@@ -10,7 +10,7 @@ mod founder;
 use ringmain_peer::PeerAddress;
 use ringmain_wire::ids::NodeId;
 
-use super::joining::Standing;
+use super::joining::EntryMode;
 use super::node::{Node, PEER_PORT};
 use super::plan::Fault;
 use super::{ClusterOutcome, NODES, NODES_MAX, SimEvent, World, evaluation, finish};
@@ -85,7 +85,7 @@ impl World {
     pub(super) fn begin_identity_faults(&mut self) -> bool {
         if self.identity.is_enabled {
             for node in self.plan.founders()..NODES {
-                self.nodes[node].standing = Standing::Unborn;
+                self.nodes[node].entry_mode = EntryMode::Unborn;
                 let at = self.random.between(SECOND / 2, 2 * SECOND);
                 self.after(at, SimEvent::Birth { node });
             }
@@ -114,7 +114,7 @@ impl World {
             let peers = (0..founders).filter(|_| node < founders).map(|node| peer(node, node)).collect();
             return Flags { peers, host: Some(name_of(node)), ..Flags::default() };
         }
-        let joins = !matches!(self.nodes[node].standing, Standing::Founder);
+        let joins = !matches!(self.nodes[node].entry_mode, EntryMode::Founder);
         Flags {
             seeds: (0..NODES).filter(|_| joins).map(|seed| (name_of(seed), PEER_PORT)).collect(),
             name: self.identity.advertises.then(|| name_of(node)),
