@@ -52,7 +52,7 @@ pub struct ConnectionPermits {
 
 /// A connection permit. The connection is counted until this is dropped.
 #[derive(Debug)]
-pub struct Seat {
+pub struct ConnectionPermit {
     permits: Arc<ConnectionPermits>,
     slot: Option<usize>,
 }
@@ -81,14 +81,14 @@ impl ConnectionPermits {
     ///
     /// # Errors
     /// Returns an error if the connection would exceed a limit.
-    pub fn take(self: &Arc<Self>, address: Option<IpAddr>) -> Result<Seat, Full> {
+    pub fn take(self: &Arc<Self>, address: Option<IpAddr>) -> Result<ConnectionPermit, Full> {
         // Check the address first: one that is at its limit must not hold the node's last permit, even briefly.
         let slot = match address.zip(self.limits.of_address) {
             Some((address, limit)) => self.count_address(address, limit)?,
             None => None,
         };
         let before = self.taken.fetch_add(1, SeqCst);
-        let permit = Seat { permits: Arc::clone(self), slot };
+        let permit = ConnectionPermit { permits: Arc::clone(self), slot };
         match self.limits.of_node {
             Some(limit) if before >= limit.get().into() => Err(Full::Node(limit)),
             _ => Ok(permit),
@@ -122,7 +122,7 @@ impl ConnectionPermits {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.permits.taken.fetch_sub(1, SeqCst);
         if let Some(index) = self.slot {
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn without_limits_everybody_is_counted_and_nobody_refused() {
         let permits = permits(0, 0, 2);
-        let taken: Vec<Seat> = (0..5).map(|_| permits.take(address(1)).unwrap()).collect();
+        let taken: Vec<ConnectionPermit> = (0..5).map(|_| permits.take(address(1)).unwrap()).collect();
         assert_eq!((permits.taken(), permits.limit()), (5, 2));
         drop(taken);
         assert_eq!(permits.taken(), 0);
@@ -172,7 +172,7 @@ mod tests {
     fn each_of_many_addresses_has_its_own_count() {
         let permits = permits(0, 2, 10_000);
         for _ in 0..2 {
-            let taken: Vec<Seat> =
+            let taken: Vec<ConnectionPermit> =
                 (0..4_000).map(|number| permits.take(address(number / 2)).unwrap()).collect();
             assert!((0..2_000).all(|number| matches!(permits.take(address(number)), Err(Full::Address(..)))));
             assert_eq!(permits.taken(), taken.len() as u64);

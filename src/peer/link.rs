@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_falls_at_once_does_not_start_the_pauses_anew() {
+    fn a_connection_that_falls_at_once_does_not_start_the_pauses_again() {
         let mut events = VecDeque::new();
         let now = Mono(0);
         let mut link = Link::new(TO, now);

@@ -142,7 +142,7 @@ impl Follower {
         self.asked = ProbeState::No;
     }
 
-    pub(super) fn begin_anew(&mut self) {
+    pub(super) fn start_over(&mut self) {
         self.said = None;
         self.go_back(self.sent_before());
     }

@@ -53,11 +53,11 @@ impl LeaderState {
     }
 
     /// Resets the followers on `node`, because messages to them may be lost. Returns `false` if there are none.
-    pub(super) fn begin_anew(&mut self, node: NodeId) -> bool {
+    pub(super) fn start_over(&mut self, node: NodeId) -> bool {
         // The node may have restarted, and its log may have lost more.
         self.unheard.retain(|damaged, _| damaged.node != node);
         let followers = self.followers.iter_mut().filter(|follower| follower.id.node == node);
-        followers.map(Follower::begin_anew).count() > 0
+        followers.map(Follower::start_over).count() > 0
     }
 
     /// Probes the followers on `node`, which may lack what they were sent or not know this leader.

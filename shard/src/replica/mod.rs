@@ -301,7 +301,7 @@ impl Replicas {
     pub fn handle_connected(&mut self, peer: Peer) {
         for (&id, replica) in &mut self.local_replicas {
             if let Role::Leader(leading) = &mut replica.role
-                && leading.begin_anew(peer.node)
+                && leading.start_over(peer.node)
             {
                 self.due.insert(id);
             }

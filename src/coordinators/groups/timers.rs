@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timer_that_is_set_anew_is_due_once_and_one_taken_back_never() {
+    fn a_timer_that_is_set_again_is_due_once_and_one_taken_back_never() {
         let mut timers = Timers::default();
         timers.set(Timer::Retention, Mono(5));
         timers.set(Timer::Topics, Mono(6));

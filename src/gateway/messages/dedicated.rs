@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rush_gets_a_way_and_keeps_it_while_it_is_slowed_down_and_a_trickle_gets_none() {
+    fn a_spike_gets_a_way_and_keeps_it_while_it_is_slowed_down_and_a_trickle_gets_none() {
         let (ways, began) = (DedicatedConnections::default(), traffic::now());
         let choose = |ms, topic| ways.choose(began + Duration::from_millis(ms), topic, 100, &common());
         assert!((0..100).all(|request| choose(request * 100, "trickle").is_none()));

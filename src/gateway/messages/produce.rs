@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn records_go_to_the_topic_that_somebody_has_made_anew() {
+    fn records_go_to_the_topic_that_somebody_has_made_again() {
         let stand = Stand::start();
         let send = |key: Option<&str>| {
             let mut request = Request::new(Body::from(r#"{"value":"tea"}"#));

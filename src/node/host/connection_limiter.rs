@@ -6,7 +6,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use ringmain_access::connection_permits::{ConnectionPermits, Full, Seat};
+use ringmain_access::connection_permits::{ConnectionPermit, ConnectionPermits, Full};
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
@@ -33,7 +33,7 @@ pub struct ConnectionLimiter {
     permits: Arc<ConnectionPermits>,
     /// This shard's own connection limit, regardless of the settings; 0 if unknown.
     room: u64,
-    permitted: SortedMap<ConnectionId, Seat>,
+    permitted: SortedMap<ConnectionId, ConnectionPermit>,
     /// Connections over the limit, with the reason and the time at which they are closed.
     over_limit: SortedMap<ConnectionId, (Full, Mono)>,
     ends: SortedSet<(Mono, ConnectionId)>,
@@ -54,7 +54,12 @@ pub(crate) enum AdmitOutcome {
 }
 
 impl ConnectionLimiter {
-    fn place(&mut self, now: Mono, from: &Requester, acquire_permit: Result<Seat, Full>) -> AdmitOutcome {
+    fn place(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        acquire_permit: Result<ConnectionPermit, Full>,
+    ) -> AdmitOutcome {
         match acquire_permit {
             Ok(acquire_permit) => {
                 self.permitted.insert(from.connection, acquire_permit);

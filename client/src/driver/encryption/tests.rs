@@ -71,8 +71,8 @@ async fn untrusted_broker_is_refused_with_the_reason() {
     let tls = trusting(&authority);
     let showing = |shown: &Issued| Some(Authority::acceptor(shown, None, &BOTH));
     // This CA has the same name but another key, as when all certificates are regenerated.
-    let anew = Authority::new().issue(HOST, NOW);
-    assert_eq!(refused(showing(&anew), &tls).await, TlsProblem::Untrusted);
+    let again = Authority::new().issue(HOST, NOW);
+    assert_eq!(refused(showing(&again), &tls).await, TlsProblem::Untrusted);
     let others = authority.issue(&["localhost", "10.0.0.1"], NOW);
     let names = vec!["localhost".to_owned(), "10.0.0.1".to_owned()];
     assert_eq!(refused(showing(&others), &tls).await, TlsProblem::WrongName { names });

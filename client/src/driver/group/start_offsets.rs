@@ -65,8 +65,8 @@ fn assign(
     let mut known = Vec::with_capacity(begun.len());
     for StartOffset { partition: (name, index), .. } in &begun {
         let topic = core.topic(name)?.filter(|topic| topics.get(name) == Some(&topic.id));
-        let anew = || Prerequisite::Metadata(Some(name)).timed_out();
-        let topic = topic.ok_or_else(anew)?;
+        let again = || Prerequisite::Metadata(Some(name)).timed_out();
+        let topic = topic.ok_or_else(again)?;
         topic.partition(*index)?;
         known.push(topic);
     }

@@ -18,7 +18,7 @@ fn bytes(node: &Node) -> u64 {
 }
 
 /// Resets a damaged replica and refills it, as its leader would.
-pub(super) fn fill_anew(node: &mut Node, id: PartitionId) {
+pub(super) fn fill_again(node: &mut Node, id: PartitionId) {
     let (epoch, replication) = (LeaderEpoch(100), Some(ReplicationState::default()));
     let state = PartitionState { replication, ..PartitionState::default() };
     let mut effects: Effects<()> = Vec::new();
@@ -162,7 +162,7 @@ fn damaged_replica_reports_it_and_is_compacted_again_after_a_reset() {
     assert_eq!(node.store.poll_damaged(), Some(id()));
     let counters = node.store.counters();
     assert_eq!((counters.compactions, counters.compactions_failed), (0, 1));
-    fill_anew(&mut node, id());
+    fill_again(&mut node, id());
     assert!(node.store.counters().compactions > 0);
 }
 
@@ -178,7 +178,7 @@ fn has_deletion(node: &mut Node) -> bool {
 
 #[test]
 fn tombstone_stays_if_a_replica_is_reset_during_its_removal() {
-    for begins_anew in [false, true] {
+    for starts_over in [false, true] {
         let mut node = Node::new(flush_config(), 45);
         let compaction =
             CompactionLimits { dirty_parts: 0, delete_retention_ms: 1_000, ..CompactionLimits::default() };
@@ -209,12 +209,12 @@ fn tombstone_stays_if_a_replica_is_reset_during_its_removal() {
         node.rest(1);
         assert!(node.store.compaction.works_on(id(), None));
         let compactions = node.store.counters().compactions;
-        if begins_anew {
+        if starts_over {
             node.store.note_fully_replicated(id(), Offset::ZERO);
         }
         node.holds_compactions = false;
         node.rest(5);
         assert!(node.store.counters().compactions > compactions);
-        assert_eq!(has_deletion(&mut node), begins_anew);
+        assert_eq!(has_deletion(&mut node), starts_over);
     }
 }

@@ -3,7 +3,7 @@
 use ringmain_wal::names::index_file_name;
 use ringmain_wire::batch::HEADER_BYTES;
 
-use super::compaction::fill_anew;
+use super::compaction::fill_again;
 use super::*;
 
 /// Longer than the interval between two scrub passes.
@@ -97,7 +97,7 @@ fn damage_is_cleared_when_the_partition_is_deleted_or_reset() {
         if is_deleted {
             node.remove(id);
         } else {
-            fill_anew(&mut node, id);
+            fill_again(&mut node, id);
             let segments = node.store.partition(id).unwrap().segments();
             assert!(segments.based(first.base).is_some(), "the new one has the same name");
         }

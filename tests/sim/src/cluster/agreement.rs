@@ -66,7 +66,7 @@ pub(super) enum Met {
     /// A replica truncated many records at once.
     LargeTruncation,
     /// A replica was reset to another replica's log start.
-    Anew,
+    Reset,
     /// A leader was elected while another replica was being filled.
     LeaderWhileFilling,
     /// A leader stepped down while a request was waiting for uncommitted records.
@@ -82,7 +82,7 @@ impl Met {
             Self::Leader(_) => "leader elected",
             Self::Cut => "log cut",
             Self::LargeTruncation => "ten records cut at once",
-            Self::Anew => "copy begun anew",
+            Self::Reset => "copy begun anew",
             Self::LeaderWhileFilling => "leader elected while a copy is filled",
             Self::StepDownWithWaiting => "leader steps down while producers wait",
             Self::OtherVoters => "voters changed",
@@ -236,7 +236,7 @@ impl Agreement {
                 met.push(Met::LargeTruncation);
             }
             if replica.log_start() > before.end {
-                met.push(Met::Anew);
+                met.push(Met::Reset);
                 begins = true;
             }
             if before.is_led && !marks.is_led && marks.high_watermark < before.end {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     /// Resets the replica to an offset, with a vote in `epoch`.
-    fn begin_anew(store: &mut Store, at: i64, epoch: LeaderEpoch) {
+    fn start_over(store: &mut Store, at: i64, epoch: LeaderEpoch) {
         let (_, mut state) = store.partition(ID).unwrap().beginning(Offset(at));
         state.replication.as_mut().unwrap().vote = Vote { epoch, candidate: None };
         let mut effects: Effects<()> = Vec::new();
@@ -305,12 +305,12 @@ mod tests {
     fn data_of_a_topic_being_deleted_need_not_persist() {
         for is_leaving in [false, true] {
             let (mut store, mut agreement) = (store(), Agreement::default());
-            begin_anew(&mut store, 100, LeaderEpoch(1));
+            start_over(&mut store, 100, LeaderEpoch(1));
             assert_eq!(agreement.watch(0, &store, &mut Vec::new()), Ok(()));
             if is_leaving {
                 agreement.let_go(ID.topic);
             }
-            begin_anew(&mut store, 0, LeaderEpoch(1));
+            start_over(&mut store, 0, LeaderEpoch(1));
             assert_eq!(agreement.watch(0, &store, &mut Vec::new()).is_ok(), is_leaving);
         }
     }
@@ -319,9 +319,9 @@ mod tests {
     fn a_replica_exposes_fewer_records_only_while_it_is_refilled() {
         for (epoch, is_allowed) in [(LeaderEpoch(i32::MAX - 1), true), (LeaderEpoch(1), false)] {
             let (mut store, mut agreement) = (store(), Agreement::default());
-            begin_anew(&mut store, 100, LeaderEpoch(1));
+            start_over(&mut store, 100, LeaderEpoch(1));
             assert_eq!(agreement.watch(0, &store, &mut Vec::new()), Ok(()));
-            begin_anew(&mut store, 0, epoch);
+            start_over(&mut store, 0, epoch);
             assert_eq!(agreement.watch(0, &store, &mut Vec::new()).is_ok(), is_allowed, "{epoch}");
         }
     }

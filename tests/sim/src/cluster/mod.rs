@@ -7,7 +7,7 @@
 //! `agreement` checks commits as they happen, and `voters` checks voter changes. At the end `evaluation` compares the replicas, and the
 //! [history](crate::history) is checked. Some runs create and delete `topics`, `growth` adds and removes nodes and replicas, and
 //! `transactions` adds transactional clients. `scenarios` replay known data losses of other systems; one of them needs a `recovery`. A
-//! `rush` makes a partition hot. In `identity` runs, addresses change and disks are copied. `probes` query stale nodes for
+//! `spike` makes a partition hot. In `identity` runs, addresses change and disks are copied. `probes` query stale nodes for
 //! `deleted_topics`, and for `access` that the cluster has forbidden. `queues` adds the workers of a share group.
 
 mod access;
@@ -34,10 +34,10 @@ mod probes;
 mod queues;
 mod recovery;
 mod replacement;
-#[cfg(test)]
-mod rush;
 pub mod scenarios;
 mod shards;
+#[cfg(test)]
+mod spike;
 mod tier;
 mod topics;
 mod transactions;
@@ -314,7 +314,7 @@ pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
     let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
     let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
     let often = often.chain([deleted_topics::CHECKED, access::REFUSED, access::USER_REFUSED]);
-    let consequences = [Met::Cut, Met::LargeTruncation, Met::Anew, Met::LeaderWhileFilling].map(Met::name);
+    let consequences = [Met::Cut, Met::LargeTruncation, Met::Reset, Met::LeaderWhileFilling].map(Met::name);
     let seldom = consequences.into_iter().chain([
         "topic undeleted",
         "node has stopped",

@@ -428,8 +428,8 @@ fn leader_reassigns_when_a_topic_was_recreated() {
     let mut desk = Desk::new(settings());
     desk.read();
     let Task::Count(_) = desk.next() else { panic!("it does not look") };
-    let anew = SortedMap::from([("orders".to_owned(), (TopicId([2; 16]), 2))]);
-    desk.member.handle_partition_counts(desk.now, Ok(anew));
+    let again = SortedMap::from([("orders".to_owned(), (TopicId([2; 16]), 2))]);
+    desk.member.handle_partition_counts(desk.now, Ok(again));
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
 }
 

@@ -17,7 +17,7 @@ enum State {
 }
 
 #[derive(Debug)]
-struct Seat {
+struct Slot {
     request: JoinGroupRequest,
     has_joined: bool,
     heard_at: Duration,
@@ -31,7 +31,7 @@ pub(super) struct Coordinator {
     pub(super) generation: i32,
     pub(super) protocol: String,
     pub(super) leader: String,
-    seats: SortedMap<String, Seat>,
+    slots: SortedMap<String, Slot>,
     newcomers: SortedSet<String>,
     ids: u64,
     pub(super) committed: SortedMap<u32, i64>,
@@ -53,16 +53,16 @@ impl Coordinator {
     /// Handles a join, and returns the id under which the response is [polled](Self::poll_joined).
     pub(super) fn join(&mut self, now: Duration, request: JoinGroupRequest) -> String {
         let id = request.member.clone();
-        let seat = self.seats.get(&id);
-        if seat.is_none() && !self.newcomers.remove(&id) {
+        let slot = self.slots.get(&id);
+        if slot.is_none() && !self.newcomers.remove(&id) {
             return id;
         }
-        let is_same = seat.is_some_and(|seat| seat.request.protocols == request.protocols);
+        let is_same = slot.is_some_and(|slot| slot.request.protocols == request.protocols);
         let is_current = is_same && (self.state == State::Syncing || self.is_stable() && id != self.leader);
-        let assignment = seat.map(|seat| seat.assignment.clone()).unwrap_or_default();
+        let assignment = slot.map(|slot| slot.assignment.clone()).unwrap_or_default();
         let joined = is_current.then(|| self.joined(&id));
-        self.seats
-            .insert(id.clone(), Seat { request, has_joined: !is_current, heard_at: now, joined, assignment });
+        self.slots
+            .insert(id.clone(), Slot { request, has_joined: !is_current, heard_at: now, joined, assignment });
         if !is_current {
             self.state = State::Joining;
         }
@@ -72,7 +72,7 @@ impl Coordinator {
     pub(super) fn poll_joined(&mut self, id: &str) -> Option<JoinGroupResponse> {
         let unknown =
             JoinGroupResponse { error: GroupErrorCode::UnknownMember.number(), ..Default::default() };
-        self.seats.get_mut(id).map_or(Some(unknown), |seat| seat.joined.take())
+        self.slots.get_mut(id).map_or(Some(unknown), |slot| slot.joined.take())
     }
 
     /// Handles a sync request. The caller repeats it until there is a response.
@@ -86,11 +86,11 @@ impl Coordinator {
         }
         if self.state == State::Syncing && request.from.member == self.leader {
             for reported in &request.assignments {
-                self.seats.get_mut(&reported.member).unwrap().assignment.clone_from(&reported.assignment);
+                self.slots.get_mut(&reported.member).unwrap().assignment.clone_from(&reported.assignment);
             }
             self.state = State::Stable;
         }
-        let assignment = self.seats[&request.from.member].assignment.clone();
+        let assignment = self.slots[&request.from.member].assignment.clone();
         self.is_stable().then_some(SyncGroupResponse { error: 0, assignment })
     }
 
@@ -107,42 +107,42 @@ impl Coordinator {
     }
 
     pub(super) fn leave(&mut self, id: &str) {
-        if self.seats.remove(id).is_some() {
+        if self.slots.remove(id).is_some() {
             self.state = State::Joining;
         }
     }
 
     /// Expires sessions, and starts the next generation once all members have joined it.
     pub(super) fn turn(&mut self, now: Duration) {
-        let is_silent = |seat: &Seat| {
-            !seat.has_joined
-                && now > seat.heard_at + Duration::from_millis(seat.request.session_timeout_ms.into())
+        let is_silent = |slot: &Slot| {
+            !slot.has_joined
+                && now > slot.heard_at + Duration::from_millis(slot.request.session_timeout_ms.into())
         };
         let silent: Vec<String> =
-            self.seats.iter().filter(|(_, seat)| is_silent(seat)).map(|(id, _)| id.clone()).collect();
+            self.slots.iter().filter(|(_, slot)| is_silent(slot)).map(|(id, _)| id.clone()).collect();
         silent.iter().for_each(|id| self.leave(id));
-        if self.state != State::Joining || !self.seats.values().all(|seat| seat.has_joined) {
+        if self.state != State::Joining || !self.slots.values().all(|slot| slot.has_joined) {
             return;
         }
-        let Some((first, seat)) = self.seats.first_key_value() else { return };
-        let knows = |seat: &Seat, name: &str| seat.request.protocols.iter().any(|it| it.name == name);
+        let Some((first, slot)) = self.slots.first_key_value() else { return };
+        let knows = |slot: &Slot, name: &str| slot.request.protocols.iter().any(|it| it.name == name);
         let common =
-            seat.request.protocols.iter().find(|it| self.seats.values().all(|seat| knows(seat, &it.name)));
+            slot.request.protocols.iter().find(|it| self.slots.values().all(|slot| knows(slot, &it.name)));
         self.protocol = common.unwrap().name.clone();
-        if !self.seats.contains_key(&self.leader) {
+        if !self.slots.contains_key(&self.leader) {
             self.leader = first.clone();
         }
         (self.generation, self.state) = (self.generation + 1, State::Syncing);
-        for id in self.seats.keys().cloned().collect::<Vec<_>>() {
+        for id in self.slots.keys().cloned().collect::<Vec<_>>() {
             let joined = Some(self.joined(&id));
-            let seat = self.seats.get_mut(&id).unwrap();
-            (seat.joined, seat.has_joined, seat.heard_at) = (joined, false, now);
+            let slot = self.slots.get_mut(&id).unwrap();
+            (slot.joined, slot.has_joined, slot.heard_at) = (joined, false, now);
         }
     }
 
     fn joined(&self, id: &str) -> JoinGroupResponse {
-        let member = |(id, seat): (&String, &Seat)| {
-            let protocol = seat.request.protocols.iter().find(|it| it.name == self.protocol).unwrap();
+        let member = |(id, slot): (&String, &Slot)| {
+            let protocol = slot.request.protocols.iter().find(|it| it.name == self.protocol).unwrap();
             JoinedGroupMember { member: id.clone(), instance: None, metadata: protocol.metadata.clone() }
         };
         JoinGroupResponse {
@@ -150,19 +150,19 @@ impl Coordinator {
             protocol: Some(self.protocol.clone()),
             leader: self.leader.clone(),
             member: id.to_owned(),
-            members: self.seats.iter().filter(|_| id == self.leader).map(member).collect(),
+            members: self.slots.iter().filter(|_| id == self.leader).map(member).collect(),
             ..JoinGroupResponse::default()
         }
     }
 
     fn check(&mut self, now: Duration, from: &GroupCaller, refusing: State) -> u16 {
-        let Some(seat) = self.seats.get_mut(&from.member) else {
+        let Some(slot) = self.slots.get_mut(&from.member) else {
             return GroupErrorCode::UnknownMember.number();
         };
         if from.generation != self.generation {
             return GroupErrorCode::StaleGeneration.number();
         }
-        seat.heard_at = now;
+        slot.heard_at = now;
         if self.state == refusing { GroupErrorCode::Rebalancing.number() } else { 0 }
     }
 }

@@ -61,11 +61,11 @@ impl World {
             is_done: false,
         });
         let index = all.producers.len() - 1;
-        self.begin_anew(index);
+        self.start_over(index);
     }
 
     /// Has a producer discard its transaction and reinitialise its id.
-    fn begin_anew(&mut self, index: usize) {
+    fn start_over(&mut self, index: usize) {
         let short = *self.random.pick(&[300, 1_000, 3_000]);
         let timeout_ms = if self.is_active() { short } else { LONG_TIMEOUT_MS };
         let producer = &mut self.transactions.producers[index];
@@ -132,7 +132,7 @@ impl World {
     fn plan_transaction(&mut self, index: usize) {
         let Producer { dialect, holder: by, has_strays, .. } = self.transactions.producers[index];
         if has_strays {
-            return self.begin_anew(index);
+            return self.start_over(index);
         }
         let is_older = dialect == Dialect::OlderKafka;
         let (commits, has_offsets) = (!self.is_active() || self.random.chance(700), self.random.chance(600));
@@ -231,7 +231,7 @@ impl World {
                     )?;
                 }
                 self.report(if is_zombie { "zombie fenced" } else { "producer fenced" }, [id as u64, 0, 0]);
-                self.begin_anew(index);
+                self.start_over(index);
                 return Ok(());
             }
             (ask, Reply::Holder(incarnation)) => {
@@ -257,7 +257,7 @@ impl World {
             }
             (_, Reply::Done) => {}
             (_, Reply::Refused(_)) if self.transactions.habits.is_careless => {
-                self.begin_anew(index);
+                self.start_over(index);
                 return Ok(());
             }
             (_, reply) => return Err(broken(format!("{} is answered with {reply:?}", describe(&call)))),

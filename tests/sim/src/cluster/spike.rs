@@ -29,12 +29,12 @@ const RECORD_TAKES: Duration = Duration::from_millis(3);
 /// Longer than a run takes.
 const ACTIVE: u64 = 120 * SECOND;
 
-struct Rush {
+struct Spike {
     world: World,
     partition: Partition,
 }
 
-impl Rush {
+impl Spike {
     /// Sets up a cluster in which only the node `strict` throttles to protect itself. Without one, all nodes have the default settings.
     fn begin(seed: u64, strict: Option<usize>) -> Self {
         let mut world = World::new(seed, None);
@@ -53,19 +53,19 @@ impl Rush {
         world.begin();
         let through = |index| Client::through_node(index, FORWARDER, seed + index as u64, BUFFER_BYTES);
         world.clients.extend((CLIENTS..BUYERS.end).map(through));
-        let mut rush = Self { world, partition: 0 };
-        rush.pass(QUIET);
+        let mut spike = Self { world, partition: 0 };
+        spike.pass(QUIET);
         for buyer in BUYERS {
-            rush.world.clients[buyer].core.refresh_topic(TOPIC);
-            rush.world.wake_client(buyer, 0);
+            spike.world.clients[buyer].core.refresh_topic(TOPIC);
+            spike.world.wake_client(buyer, 0);
         }
-        while [LEADER, FORWARDER].iter().any(|&node| rush.led_by(node).len() < 4) {
-            assert!(rush.world.now < ACTIVE / 2, "the nodes do not come to lead a third each");
-            rush.pass(SECOND / 10);
+        while [LEADER, FORWARDER].iter().any(|&node| spike.led_by(node).len() < 4) {
+            assert!(spike.world.now < ACTIVE / 2, "the nodes do not come to lead a third each");
+            spike.pass(SECOND / 10);
         }
-        rush.pass(SECOND / 2);
-        rush.partition = rush.led_by(LEADER)[0];
-        rush
+        spike.pass(SECOND / 2);
+        spike.partition = spike.led_by(LEADER)[0];
+        spike
     }
 
     fn led_by(&self, node: usize) -> Vec<Partition> {
@@ -127,38 +127,38 @@ impl Rush {
 
 #[test]
 fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_nothing_is_lost() {
-    let mut rush = Rush::begin(0, Some(LEADER));
-    let unhindered = rush.push_back();
-    rush.world.strike(Fault::Kill, LEADER, LEADER, ACTIVE);
-    rush.buy(6 * SECOND);
-    let later = rush.buy(SECOND / 2);
+    let mut spike = Spike::begin(0, Some(LEADER));
+    let unhindered = spike.push_back();
+    spike.world.strike(Fault::Kill, LEADER, LEADER, ACTIVE);
+    spike.buy(6 * SECOND);
+    let later = spike.buy(SECOND / 2);
     assert!(later > unhindered / 2, "{later} of {unhindered}: its pace has outlived it");
-    rush.evaluate();
+    spike.evaluate();
 }
 
 #[test]
 fn a_forwarding_node_throttles_a_spike_and_nothing_is_lost_when_it_is_killed() {
-    let mut rush = Rush::begin(1, Some(FORWARDER));
-    rush.push_back();
-    rush.world.strike(Fault::Kill, FORWARDER, FORWARDER, SECOND / 2);
-    rush.buy(SECOND / 2);
-    rush.evaluate();
+    let mut spike = Spike::begin(1, Some(FORWARDER));
+    spike.push_back();
+    spike.world.strike(Fault::Kill, FORWARDER, FORWARDER, SECOND / 2);
+    spike.buy(SECOND / 2);
+    spike.evaluate();
 }
 
 #[test]
 fn by_default_a_bulk_load_keeps_its_rate_and_nothing_is_lost_when_its_leader_is_killed() {
     let rates = [Some(LEADER), None].map(|strict| {
-        let mut rush = Rush::begin(2, strict);
-        rush.buy(SECOND / 4);
+        let mut spike = Spike::begin(2, strict);
+        spike.buy(SECOND / 4);
         // Throttling begins after a second, windows after a quarter of one.
         if strict.is_some() {
-            return rush.buy(SECOND / 2);
+            return spike.buy(SECOND / 2);
         }
-        rush.buy(2 * SECOND);
-        let rate = rush.buy(SECOND);
-        rush.world.strike(Fault::Kill, LEADER, LEADER, SECOND / 2);
-        rush.buy(SECOND / 2);
-        rush.evaluate();
+        spike.buy(2 * SECOND);
+        let rate = spike.buy(SECOND);
+        spike.world.strike(Fault::Kill, LEADER, LEADER, SECOND / 2);
+        spike.buy(SECOND / 2);
+        spike.evaluate();
         rate
     });
     assert!(10 * rates[1] >= 7 * rates[0], "{rates:?}");
