@@ -11,7 +11,7 @@ use super::Links;
 
 impl Links {
     /// Returns the local shard that sends to `peer` on this one's behalf: this shard itself if they are connected.
-    pub fn carrier_to(&self, peer: Peer) -> ShardId {
+    pub fn sending_shard(&self, peer: Peer) -> ShardId {
         if self.is_partner(peer) { self.this.shard } else { ShardId(peer.shard.get() % self.local_shards()) }
     }
 

@@ -15,23 +15,23 @@ use crate::error::ClientError;
 /// A member of a consumer group; see [`driver::GroupConsumer`].
 #[derive(Debug)]
 pub struct GroupConsumer {
-    // Declared before `carrier`, so that it is dropped while the runtime is still running.
+    // Declared before `io_thread`, so that it is dropped while the runtime is still running.
     pub(super) member: driver::GroupConsumer,
-    pub(super) carrier: Arc<IoThread>,
+    pub(super) io_thread: Arc<IoThread>,
 }
 
 /// Commits for a member from any thread; see [`driver::Committer`].
 #[derive(Clone, Debug)]
 pub struct Committer {
     committer: driver::Committer,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 /// Sends records that cannot be processed to a dead-letter topic; see [`driver::DeadLetters`].
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
     dead_letters: driver::DeadLetters,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 impl Client {
@@ -45,8 +45,8 @@ impl Client {
         topics: &[&str],
         config: GroupConfig,
     ) -> Result<GroupConsumer, ClientError> {
-        let member = self.carrier.wait(self.client.subscribe(group, topics, config))?;
-        Ok(GroupConsumer { member, carrier: Arc::clone(&self.carrier) })
+        let member = self.io_thread.wait(self.client.subscribe(group, topics, config))?;
+        Ok(GroupConsumer { member, io_thread: Arc::clone(&self.io_thread) })
     }
 }
 
@@ -57,7 +57,7 @@ impl GroupConsumer {
     /// Fails in the same cases as the async method.
     #[expect(clippy::should_implement_trait, reason = "it ends with an error, never with None")]
     pub fn next(&mut self) -> Result<Fetched, ClientError> {
-        self.carrier.wait(self.member.next())
+        self.io_thread.wait(self.member.next())
     }
 
     /// See [`driver::GroupConsumer::next_record`].
@@ -65,7 +65,7 @@ impl GroupConsumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn next_record(&mut self) -> Result<Record, ClientError> {
-        self.carrier.wait(self.member.next_record())
+        self.io_thread.wait(self.member.next_record())
     }
 
     /// See [`driver::GroupConsumer::next_chunk`]. Its jobs may be processed on any thread.
@@ -73,12 +73,12 @@ impl GroupConsumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn next_chunk(&mut self, max: usize, wait: Duration) -> Result<Chunk, ClientError> {
-        self.carrier.wait(self.member.next_chunk(max, wait))
+        self.io_thread.wait(self.member.next_chunk(max, wait))
     }
 
     /// See [`driver::GroupConsumer::committer`].
     pub fn committer(&self) -> Committer {
-        Committer { committer: self.member.committer(), carrier: Arc::clone(&self.carrier) }
+        Committer { committer: self.member.committer(), io_thread: Arc::clone(&self.io_thread) }
     }
 
     /// See [`driver::GroupConsumer::pause`].
@@ -101,7 +101,7 @@ impl GroupConsumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn commit(&self) -> Result<(), ClientError> {
-        self.carrier.wait(self.member.commit())
+        self.io_thread.wait(self.member.commit())
     }
 
     /// See [`driver::GroupConsumer::commit_upto`].
@@ -114,7 +114,7 @@ impl GroupConsumer {
         partition: PartitionIndex,
         next: Offset,
     ) -> Result<(), ClientError> {
-        self.carrier.wait(self.member.commit_upto(topic, partition, next))
+        self.io_thread.wait(self.member.commit_upto(topic, partition, next))
     }
 
     /// See [`driver::GroupConsumer::seek`].
@@ -127,7 +127,7 @@ impl GroupConsumer {
         partition: PartitionIndex,
         start: Start,
     ) -> Result<Offset, ClientError> {
-        self.carrier.wait(self.member.seek(topic, partition, start))
+        self.io_thread.wait(self.member.seek(topic, partition, start))
     }
 
     /// See [`driver::GroupConsumer::assignment`].
@@ -150,8 +150,8 @@ impl GroupConsumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn leave(self) -> Result<(), ClientError> {
-        let Self { member, carrier } = self;
-        carrier.wait(member.leave())
+        let Self { member, io_thread } = self;
+        io_thread.wait(member.leave())
     }
 
     /// See [`driver::GroupConsumer::leave_within`].
@@ -159,8 +159,8 @@ impl GroupConsumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn leave_within(self, within: Duration) -> Result<(), LeaveError> {
-        let Self { member, carrier } = self;
-        carrier.wait(member.leave_within(within))
+        let Self { member, io_thread } = self;
+        io_thread.wait(member.leave_within(within))
     }
 
     /// See [`driver::GroupConsumer::abandon`].
@@ -168,8 +168,8 @@ impl GroupConsumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn abandon(self) -> Result<(), ClientError> {
-        let Self { member, carrier } = self;
-        carrier.wait(member.abandon())
+        let Self { member, io_thread } = self;
+        io_thread.wait(member.abandon())
     }
 }
 
@@ -179,7 +179,7 @@ impl Committer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn commit(&self) -> Result<(), ClientError> {
-        self.carrier.wait(self.committer.commit())
+        self.io_thread.wait(self.committer.commit())
     }
 
     /// See [`driver::Committer::commit_upto`].
@@ -187,7 +187,7 @@ impl Committer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn commit_upto(&self, offsets: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
-        self.carrier.wait(self.committer.commit_upto(offsets))
+        self.io_thread.wait(self.committer.commit_upto(offsets))
     }
 }
 
@@ -196,7 +196,7 @@ impl DeadLetters {
     pub fn new(producer: Producer, topic: &str, group: &str) -> Self {
         Self {
             dead_letters: driver::DeadLetters::new(producer.producer, topic, group),
-            carrier: producer.carrier,
+            io_thread: producer.io_thread,
         }
     }
 
@@ -205,6 +205,6 @@ impl DeadLetters {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn send(&self, record: &Record, reason: impl Display) -> Result<Delivered, ClientError> {
-        self.carrier.wait(self.dead_letters.send(record, reason))
+        self.io_thread.wait(self.dead_letters.send(record, reason))
     }
 }

@@ -12,7 +12,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn layout(&self, with_topics: bool) -> Result<LayoutResponse, ClientError> {
-        self.carrier.wait(self.client.layout(with_topics))
+        self.io_thread.wait(self.client.layout(with_topics))
     }
 
     /// See [`driver::Client::hot_partitions`](crate::Client::hot_partitions).
@@ -20,7 +20,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn hot_partitions(&self, request: HotRequest) -> Result<HotResponse, ClientError> {
-        self.carrier.wait(self.client.hot_partitions(request))
+        self.io_thread.wait(self.client.hot_partitions(request))
     }
 
     /// See [`driver::Client::reassign`](crate::Client::reassign).
@@ -28,7 +28,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn reassign(&self, request: ReassignRequest) -> Result<(), ClientError> {
-        self.carrier.wait(self.client.reassign(request))
+        self.io_thread.wait(self.client.reassign(request))
     }
 
     /// See [`driver::Client::decommission`](crate::Client::decommission).
@@ -36,7 +36,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn decommission(&self, request: DecommissionRequest) -> Result<(), ClientError> {
-        self.carrier.wait(self.client.decommission(request))
+        self.io_thread.wait(self.client.decommission(request))
     }
 
     /// See [`driver::Client::recover`](crate::Client::recover).
@@ -44,6 +44,6 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn recover(&self, cluster_id: Option<[u8; 16]>) -> Result<RecoverResponse, ClientError> {
-        self.carrier.wait(self.client.recover(cluster_id))
+        self.io_thread.wait(self.client.recover(cluster_id))
     }
 }

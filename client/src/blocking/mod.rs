@@ -43,37 +43,37 @@ pub use self::transactions::{Transaction, TransactionalProducer};
 /// A client of one cluster; see [`driver::Client`].
 #[derive(Clone, Debug)]
 pub struct Client {
-    // Declared before `carrier`, so that it is dropped while the runtime is still running.
+    // Declared before `io_thread`, so that it is dropped while the runtime is still running.
     client: driver::Client,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 /// Sends records; see [`driver::Producer`].
 #[derive(Clone, Debug)]
 pub struct Producer {
     producer: driver::Producer,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 /// Reads partitions; see [`driver::Consumer`].
 #[derive(Clone, Debug)]
 pub struct Consumer {
     consumer: driver::Consumer,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 /// A blocking iterator over records, which ends when the range ends or the client is closed; see [`Consumer::records`].
 #[derive(Debug)]
 pub struct Records {
     records: driver::Records,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 /// A record whose delivery is in progress.
 #[derive(Debug)]
 pub struct PendingDelivery {
     pending: driver::PendingDelivery,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 impl Client {
@@ -94,31 +94,31 @@ impl Client {
         config: ClientConfig,
         security: impl Into<Security>,
     ) -> Result<Self, ClientError> {
-        let carrier = Arc::new(IoThread::start()?);
-        let client = carrier.wait(driver::Client::connect_with(brokers, config, security))?;
-        Ok(Self { client, carrier })
+        let io_thread = Arc::new(IoThread::start()?);
+        let client = io_thread.wait(driver::Client::connect_with(brokers, config, security))?;
+        Ok(Self { client, io_thread })
     }
 
     /// See [`driver::Client::through_one_node`].
     #[must_use]
     pub fn through_one_node(self) -> Self {
-        Self { client: self.client.through_one_node(), carrier: self.carrier }
+        Self { client: self.client.through_one_node(), io_thread: self.io_thread }
     }
 
     /// See [`driver::Client::with_circuit_breaker`].
     #[must_use]
     pub fn with_circuit_breaker(self, breaker: crate::CircuitBreaker) -> Self {
-        Self { client: self.client.with_circuit_breaker(breaker), carrier: self.carrier }
+        Self { client: self.client.with_circuit_breaker(breaker), io_thread: self.io_thread }
     }
 
     /// See [`driver::Client::producer`].
     pub fn producer(&self, config: ProducerConfig) -> Producer {
-        Producer { producer: self.client.producer(config), carrier: Arc::clone(&self.carrier) }
+        Producer { producer: self.client.producer(config), io_thread: Arc::clone(&self.io_thread) }
     }
 
     /// See [`driver::Client::consumer`].
     pub fn consumer(&self, config: ConsumerConfig) -> Consumer {
-        Consumer { consumer: self.client.consumer(config), carrier: Arc::clone(&self.carrier) }
+        Consumer { consumer: self.client.consumer(config), io_thread: Arc::clone(&self.io_thread) }
     }
 
     /// See [`driver::Client::topic`].
@@ -126,7 +126,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn topic(&self, name: &str) -> Result<Arc<Topic>, ClientError> {
-        self.carrier.wait(self.client.topic(name))
+        self.io_thread.wait(self.client.topic(name))
     }
 
     /// See [`driver::Client::offset_of`].
@@ -139,7 +139,7 @@ impl Client {
         partition: PartitionIndex,
         start: Start,
     ) -> Result<Offset, ClientError> {
-        self.carrier.wait(self.client.offset_of(topic, partition, start))
+        self.io_thread.wait(self.client.offset_of(topic, partition, start))
     }
 
     /// See [`driver::Client::known_offset_of`].
@@ -152,7 +152,7 @@ impl Client {
         partition: PartitionIndex,
         start: Start,
     ) -> Result<Offset, ClientError> {
-        self.carrier.wait(self.client.known_offset_of(topic, partition, start))
+        self.io_thread.wait(self.client.known_offset_of(topic, partition, start))
     }
 
     /// See [`driver::Client::create_topic`].
@@ -160,7 +160,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn create_topic(&self, request: CreateTopicRequest) -> Result<TopicDescription, ClientError> {
-        self.carrier.wait(self.client.create_topic(request))
+        self.io_thread.wait(self.client.create_topic(request))
     }
 
     /// See [`driver::Client::create_topic_with_replicas`].
@@ -171,7 +171,7 @@ impl Client {
         &self,
         request: CreateTopicRequest,
     ) -> Result<TopicDescription, ClientError> {
-        self.carrier.wait(self.client.create_topic_with_replicas(request))
+        self.io_thread.wait(self.client.create_topic_with_replicas(request))
     }
 
     /// See [`driver::Client::list_topics`].
@@ -179,7 +179,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn list_topics(&self, internal: bool) -> Result<Vec<TopicSummary>, ClientError> {
-        self.carrier.wait(self.client.list_topics(internal))
+        self.io_thread.wait(self.client.list_topics(internal))
     }
 
     /// See [`driver::Client::stats`].
@@ -187,7 +187,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn stats(&self) -> Result<StatsResponse, ClientError> {
-        self.carrier.wait(self.client.stats())
+        self.io_thread.wait(self.client.stats())
     }
 
     /// See [`driver::Client::describe_cluster`].
@@ -195,7 +195,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
-        self.carrier.wait(self.client.describe_cluster())
+        self.io_thread.wait(self.client.describe_cluster())
     }
 
     /// See [`driver::Client::drivers`].
@@ -203,7 +203,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn drivers(&self) -> Result<Vec<NodeDriver>, ClientError> {
-        self.carrier.wait(self.client.drivers())
+        self.io_thread.wait(self.client.drivers())
     }
 
     /// See [`driver::Client::describe_replicas`].
@@ -211,7 +211,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn describe_replicas(&self, topic: &str) -> Result<TopicReplicas, ClientError> {
-        self.carrier.wait(self.client.describe_replicas(topic))
+        self.io_thread.wait(self.client.describe_replicas(topic))
     }
 
     /// See [`driver::Client::stages`].
@@ -219,7 +219,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn stages(&self) -> Result<StagesResponse, ClientError> {
-        self.carrier.wait(self.client.stages())
+        self.io_thread.wait(self.client.stages())
     }
 
     /// See [`driver::Client::describe_topic`].
@@ -227,7 +227,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn describe_topic(&self, name: &str) -> Result<TopicDescription, ClientError> {
-        self.carrier.wait(self.client.describe_topic(name))
+        self.io_thread.wait(self.client.describe_topic(name))
     }
 
     /// See [`driver::Client::alter_topic`].
@@ -235,7 +235,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn alter_topic(&self, request: AlterTopicRequest) -> Result<TopicDescription, ClientError> {
-        self.carrier.wait(self.client.alter_topic(request))
+        self.io_thread.wait(self.client.alter_topic(request))
     }
 
     /// See [`driver::Client::add_partitions`].
@@ -243,7 +243,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn add_partitions(&self, name: &str, partitions: u32) -> Result<TopicDescription, ClientError> {
-        self.carrier.wait(self.client.add_partitions(name, partitions))
+        self.io_thread.wait(self.client.add_partitions(name, partitions))
     }
 
     /// See [`driver::Client::delete_topic`].
@@ -251,7 +251,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn delete_topic(&self, name: &str) -> Result<TopicId, ClientError> {
-        self.carrier.wait(self.client.delete_topic(name))
+        self.io_thread.wait(self.client.delete_topic(name))
     }
 
     /// See [`driver::Client::metadata`].
@@ -259,7 +259,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn metadata(&self, topics: Option<Vec<String>>) -> Result<Vec<TopicMetadata>, ClientError> {
-        self.carrier.wait(self.client.metadata(topics))
+        self.io_thread.wait(self.client.metadata(topics))
     }
 
     /// See [`driver::Client::metrics`].
@@ -272,7 +272,7 @@ impl Client {
     /// # Panics
     /// Panics if `period` is zero.
     pub fn report_metrics(&self, period: Duration, report: impl FnMut(&ClientMetrics) + Send + 'static) {
-        let _runtime = self.carrier.handle.enter();
+        let _runtime = self.io_thread.handle.enter();
         self.client.report_metrics(period, report);
     }
 
@@ -286,7 +286,7 @@ impl Client {
         partition: PartitionIndex,
         timestamp: TimestampMs,
     ) -> Result<ListedOffset, ClientError> {
-        self.carrier.wait(self.client.list_offset(topic, partition, timestamp))
+        self.io_thread.wait(self.client.list_offset(topic, partition, timestamp))
     }
 }
 
@@ -297,13 +297,13 @@ impl Producer {
     /// Fails in the same cases as the async method.
     pub fn post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
         if self.producer.has_spans() {
-            return self.carrier.wait(self.producer.post(topic, record));
+            return self.io_thread.wait(self.producer.post(topic, record));
         }
         match self.producer.try_send_untracked(topic, record) {
             Ok(()) => Ok(()),
             Err(AppendError::Refused(error)) => Err(error),
             Err(AppendError::Full | AppendError::AwaitingMetadata) => {
-                self.carrier.wait(self.producer.post(topic, record))
+                self.io_thread.wait(self.producer.post(topic, record))
             }
         }
     }
@@ -314,17 +314,17 @@ impl Producer {
     /// Fails in the same cases as the async method.
     pub fn send(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<PendingDelivery, ClientError> {
         if self.producer.has_spans() {
-            let pending = self.carrier.wait(self.producer.send(topic, record))?;
-            return Ok(PendingDelivery { pending, carrier: Arc::clone(&self.carrier) });
+            let pending = self.io_thread.wait(self.producer.send(topic, record))?;
+            return Ok(PendingDelivery { pending, io_thread: Arc::clone(&self.io_thread) });
         }
         let pending = match self.producer.try_send(topic, record) {
             Ok(pending) => pending,
             Err(AppendError::Refused(error)) => return Err(error),
             Err(AppendError::Full | AppendError::AwaitingMetadata) => {
-                self.carrier.wait(self.producer.send(topic, record))?
+                self.io_thread.wait(self.producer.send(topic, record))?
             }
         };
-        Ok(PendingDelivery { pending, carrier: Arc::clone(&self.carrier) })
+        Ok(PendingDelivery { pending, io_thread: Arc::clone(&self.io_thread) })
     }
 
     /// See [`driver::Producer::flush`].
@@ -332,7 +332,7 @@ impl Producer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn flush(&self) -> Result<(), ClientError> {
-        self.carrier.wait(self.producer.flush())
+        self.io_thread.wait(self.producer.flush())
     }
 
     /// See [`driver::Producer::close`].
@@ -340,7 +340,7 @@ impl Producer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn close(&self) -> Result<(), ClientError> {
-        self.carrier.wait(self.producer.close())
+        self.io_thread.wait(self.producer.close())
     }
 }
 
@@ -352,7 +352,7 @@ impl PendingDelivery {
     pub fn wait(mut self) -> Result<Delivered, ClientError> {
         match self.pending.try_take() {
             Some(outcome) => outcome,
-            None => self.carrier.wait(self.pending),
+            None => self.io_thread.wait(self.pending),
         }
     }
 
@@ -373,7 +373,7 @@ impl Consumer {
         partition: PartitionIndex,
         start: Start,
     ) -> Result<Offset, ClientError> {
-        self.carrier.wait(self.consumer.assign(topic, partition, start))
+        self.io_thread.wait(self.consumer.assign(topic, partition, start))
     }
 
     /// See [`driver::Consumer::assign_all`].
@@ -385,7 +385,7 @@ impl Consumer {
         topic: &str,
         partitions: &[(PartitionIndex, Start)],
     ) -> Result<Vec<Offset>, ClientError> {
-        self.carrier.wait(self.consumer.assign_all(topic, partitions))
+        self.io_thread.wait(self.consumer.assign_all(topic, partitions))
     }
 
     /// See [`driver::Consumer::assign_topic`].
@@ -393,7 +393,7 @@ impl Consumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn assign_topic(&self, topic: &str, start: Start) -> Result<Vec<Offset>, ClientError> {
-        self.carrier.wait(self.consumer.assign_topic(topic, start))
+        self.io_thread.wait(self.consumer.assign_topic(topic, start))
     }
 
     /// See [`driver::Consumer::follow`].
@@ -406,7 +406,7 @@ impl Consumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn seek(&self, topic: &str, partition: PartitionIndex, start: Start) -> Result<Offset, ClientError> {
-        self.carrier.wait(self.consumer.seek(topic, partition, start))
+        self.io_thread.wait(self.consumer.seek(topic, partition, start))
     }
 
     /// See [`driver::Consumer::unassign`].
@@ -436,7 +436,7 @@ impl Consumer {
     pub fn next(&self) -> Result<Fetched, ClientError> {
         match self.consumer.try_next() {
             Some(fetched) => fetched,
-            None => self.carrier.wait(self.consumer.next()),
+            None => self.io_thread.wait(self.consumer.next()),
         }
     }
 
@@ -447,7 +447,7 @@ impl Consumer {
 
     /// Returns an iterator over the records. An error means that a partition is no longer read. See [`driver::Records`].
     pub fn records(&self) -> Records {
-        Records { records: self.consumer.records(), carrier: Arc::clone(&self.carrier) }
+        Records { records: self.consumer.records(), io_thread: Arc::clone(&self.io_thread) }
     }
 }
 
@@ -457,7 +457,7 @@ impl Iterator for Records {
     fn next(&mut self) -> Option<Self::Item> {
         match self.records.try_next() {
             Some(record) => Some(record),
-            None => self.carrier.wait(self.records.next()),
+            None => self.io_thread.wait(self.records.next()),
         }
     }
 }
@@ -514,15 +514,15 @@ mod tests {
 
     #[test]
     fn a_client_ends_while_a_name_is_looked_up() {
-        let carrier = IoThread::start().unwrap();
+        let io_thread = IoThread::start().unwrap();
         let ((begin, begun), (end, ended)) = (channel(), channel::<()>());
         // Name lookups run on such a blocking thread.
-        carrier.handle.spawn_blocking(move || {
+        io_thread.handle.spawn_blocking(move || {
             begin.send(()).unwrap();
             let _ = ended.recv_timeout(Duration::from_secs(10));
         });
         begun.recv().unwrap();
-        drop(carrier);
+        drop(io_thread);
         assert!(end.send(()).is_ok(), "it was waited for");
     }
 }

@@ -17,7 +17,7 @@ use crate::error::ClientError;
 #[derive(Debug)]
 pub struct QueueWorker {
     worker: driver::QueueWorker,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 /// A locked record; see [`driver::QueueJob`].
@@ -25,7 +25,7 @@ pub struct QueueWorker {
 #[must_use = "a job that is dropped is delivered again"]
 pub struct QueueJob {
     job: driver::QueueJob,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 impl Client {
@@ -39,8 +39,8 @@ impl Client {
         topics: &[&str],
         config: QueueConfig,
     ) -> Result<QueueWorker, ClientError> {
-        let worker = self.carrier.wait(self.client.queue_worker(group, topics, config))?;
-        Ok(QueueWorker { worker, carrier: Arc::clone(&self.carrier) })
+        let worker = self.io_thread.wait(self.client.queue_worker(group, topics, config))?;
+        Ok(QueueWorker { worker, io_thread: Arc::clone(&self.io_thread) })
     }
 
     /// See [`driver::Client::receive_jobs`].
@@ -55,7 +55,7 @@ impl Client {
         max: u32,
         wait: Duration,
     ) -> Result<ReceivedJobs, ClientError> {
-        self.carrier.wait(self.client.receive_jobs(group, member, topics, max, wait))
+        self.io_thread.wait(self.client.receive_jobs(group, member, topics, max, wait))
     }
 
     /// See [`driver::Client::acknowledge_jobs`].
@@ -65,7 +65,7 @@ impl Client {
         member: &str,
         jobs: &[(PartitionId, Offset, AcknowledgeType)],
     ) -> Vec<Result<(), ClientError>> {
-        self.carrier.wait(self.client.acknowledge_jobs(group, member, jobs))
+        self.io_thread.wait(self.client.acknowledge_jobs(group, member, jobs))
     }
 
     /// See [`driver::Client::describe_queue`].
@@ -73,7 +73,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn describe_queue(&self, group: &str) -> Result<QueueDescription, ClientError> {
-        self.carrier.wait(self.client.describe_queue(group))
+        self.io_thread.wait(self.client.describe_queue(group))
     }
 
     /// See [`driver::Client::alter_queue_offsets`].
@@ -85,7 +85,7 @@ impl Client {
         group: &str,
         offsets: Vec<(PartitionId, Offset)>,
     ) -> Result<(), ClientError> {
-        self.carrier.wait(self.client.alter_queue_offsets(group, offsets))
+        self.io_thread.wait(self.client.alter_queue_offsets(group, offsets))
     }
 
     /// See [`driver::Client::delete_queue_offsets`].
@@ -93,7 +93,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn delete_queue_offsets(&self, group: &str, topics: Vec<TopicId>) -> Result<(), ClientError> {
-        self.carrier.wait(self.client.delete_queue_offsets(group, topics))
+        self.io_thread.wait(self.client.delete_queue_offsets(group, topics))
     }
 }
 
@@ -103,7 +103,7 @@ impl QueueWorker {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn next(&self) -> Result<QueueJob, ClientError> {
-        self.carrier.wait(self.worker.next()).map(|job| self.wrap(job))
+        self.io_thread.wait(self.worker.next()).map(|job| self.wrap(job))
     }
 
     /// Like [`next`](Self::next), but returns `None` if no job arrives within `wait`.
@@ -111,7 +111,7 @@ impl QueueWorker {
     /// # Errors
     /// Fails in the same cases as `next`.
     pub fn next_within(&self, wait: Duration) -> Result<Option<QueueJob>, ClientError> {
-        let job = self.carrier.wait(async { tokio::time::timeout(wait, self.worker.next()).await });
+        let job = self.io_thread.wait(async { tokio::time::timeout(wait, self.worker.next()).await });
         Ok(job.ok().transpose()?.map(|job| self.wrap(job)))
     }
 
@@ -125,11 +125,11 @@ impl QueueWorker {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn close(self) -> Result<(), ClientError> {
-        self.carrier.wait(self.worker.close())
+        self.io_thread.wait(self.worker.close())
     }
 
     fn wrap(&self, job: driver::QueueJob) -> QueueJob {
-        QueueJob { job, carrier: Arc::clone(&self.carrier) }
+        QueueJob { job, io_thread: Arc::clone(&self.io_thread) }
     }
 }
 
@@ -144,7 +144,7 @@ impl QueueJob {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn ack(self) -> Result<(), ClientError> {
-        self.carrier.wait(self.job.ack())
+        self.io_thread.wait(self.job.ack())
     }
 
     /// See [`driver::QueueJob::retry`].
@@ -152,7 +152,7 @@ impl QueueJob {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn retry(self) -> Result<(), ClientError> {
-        self.carrier.wait(self.job.retry())
+        self.io_thread.wait(self.job.retry())
     }
 
     /// See [`driver::QueueJob::reject`].
@@ -160,7 +160,7 @@ impl QueueJob {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn reject(self) -> Result<(), ClientError> {
-        self.carrier.wait(self.job.reject())
+        self.io_thread.wait(self.job.reject())
     }
 }
 

@@ -13,7 +13,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn group_lag(&self, group: &str) -> Result<Vec<PartitionLag>, ClientError> {
-        self.carrier.wait(self.client.group_lag(group))
+        self.io_thread.wait(self.client.group_lag(group))
     }
 }
 
@@ -23,7 +23,7 @@ impl Consumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn assign_range(&self, topic: &str, range: Range<Start>) -> Result<Vec<Range<Offset>>, ClientError> {
-        self.carrier.wait(self.consumer.assign_range(topic, range))
+        self.io_thread.wait(self.consumer.assign_range(topic, range))
     }
 
     /// See [`driver::Consumer::lag`](crate::Consumer::lag).
@@ -31,7 +31,7 @@ impl Consumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
-        self.carrier.wait(self.consumer.lag())
+        self.io_thread.wait(self.consumer.lag())
     }
 }
 
@@ -41,6 +41,6 @@ impl GroupConsumer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
-        self.carrier.wait(self.member.lag())
+        self.io_thread.wait(self.member.lag())
     }
 }

@@ -10,7 +10,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn tier_status(&self) -> Result<Vec<NodeTier>, ClientError> {
-        self.carrier.wait(self.client.tier_status())
+        self.io_thread.wait(self.client.tier_status())
     }
 
     /// See [`driver::Client::claim_tier`](crate::Client::claim_tier).
@@ -18,7 +18,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn claim_tier(&self) -> Result<Vec<NodeTier>, ClientError> {
-        self.carrier.wait(self.client.claim_tier())
+        self.io_thread.wait(self.client.claim_tier())
     }
 
     /// See [`driver::Client::describe_topic_tier`](crate::Client::describe_topic_tier).
@@ -26,7 +26,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn describe_topic_tier(&self, topic: &str) -> Result<Vec<PartitionTier>, ClientError> {
-        self.carrier.wait(self.client.describe_topic_tier(topic))
+        self.io_thread.wait(self.client.describe_topic_tier(topic))
     }
 
     /// See [`driver::Client::list_backups`](crate::Client::list_backups).
@@ -34,7 +34,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn list_backups(&self) -> Result<Vec<TimestampMs>, ClientError> {
-        self.carrier.wait(self.client.list_backups())
+        self.io_thread.wait(self.client.list_backups())
     }
 
     /// See [`driver::Client::back_up`](crate::Client::back_up).
@@ -42,7 +42,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn back_up(&self) -> Result<BackupReport, ClientError> {
-        self.carrier.wait(self.client.back_up())
+        self.io_thread.wait(self.client.back_up())
     }
 
     /// See [`driver::Client::verify_backup`](crate::Client::verify_backup).
@@ -54,7 +54,7 @@ impl Client {
         at: Option<TimestampMs>,
         reads_objects: bool,
     ) -> Result<BackupReport, ClientError> {
-        self.carrier.wait(self.client.verify_backup(at, reads_objects))
+        self.io_thread.wait(self.client.verify_backup(at, reads_objects))
     }
 
     /// See [`driver::Client::restore_topic`](crate::Client::restore_topic).
@@ -67,7 +67,7 @@ impl Client {
         name: &str,
         at: Option<TimestampMs>,
     ) -> Result<BackupReport, ClientError> {
-        self.carrier.wait(self.client.restore_topic(topic, name, at))
+        self.io_thread.wait(self.client.restore_topic(topic, name, at))
     }
 
     /// Sends a request about mirrors. May change with any release.
@@ -76,6 +76,6 @@ impl Client {
     /// Fails in the same cases as the async method.
     #[doc(hidden)]
     pub fn mirror(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>, ClientError> {
-        self.carrier.wait(self.client.mirror(request))
+        self.io_thread.wait(self.client.mirror(request))
     }
 }

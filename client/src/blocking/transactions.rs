@@ -14,9 +14,9 @@ use crate::error::ClientError;
 /// Holds a transactional id; see [`driver::TransactionalProducer`].
 #[derive(Debug)]
 pub struct TransactionalProducer {
-    // Declared before `carrier`, so that it is dropped while the runtime is still running.
+    // Declared before `io_thread`, so that it is dropped while the runtime is still running.
     producer: driver::TransactionalProducer,
-    carrier: Arc<IoThread>,
+    io_thread: Arc<IoThread>,
 }
 
 /// Records and offsets that are committed atomically; see [`driver::Transaction`].
@@ -24,7 +24,7 @@ pub struct TransactionalProducer {
 #[must_use = "a transaction that is dropped is aborted"]
 pub struct Transaction<'a> {
     transaction: driver::Transaction<'a>,
-    carrier: &'a IoThread,
+    io_thread: &'a IoThread,
 }
 
 impl Client {
@@ -38,8 +38,8 @@ impl Client {
         timeout: Duration,
         config: ProducerConfig,
     ) -> Result<TransactionalProducer, ClientError> {
-        let producer = self.carrier.wait(self.client.transactional_producer(id, timeout, config))?;
-        Ok(TransactionalProducer { producer, carrier: Arc::clone(&self.carrier) })
+        let producer = self.io_thread.wait(self.client.transactional_producer(id, timeout, config))?;
+        Ok(TransactionalProducer { producer, io_thread: Arc::clone(&self.io_thread) })
     }
 
     /// See [`driver::Client::list_transactions`].
@@ -47,7 +47,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn list_transactions(&self, only_open: bool) -> Result<Vec<TransactionDescription>, ClientError> {
-        self.carrier.wait(self.client.list_transactions(only_open))
+        self.io_thread.wait(self.client.list_transactions(only_open))
     }
 
     /// See [`driver::Client::describe_transaction`].
@@ -55,7 +55,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn describe_transaction(&self, id: &str) -> Result<TransactionDescription, ClientError> {
-        self.carrier.wait(self.client.describe_transaction(id))
+        self.io_thread.wait(self.client.describe_transaction(id))
     }
 
     /// See [`driver::Client::abort_transaction`].
@@ -63,7 +63,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn abort_transaction(&self, id: &str) -> Result<(), ClientError> {
-        self.carrier.wait(self.client.abort_transaction(id))
+        self.io_thread.wait(self.client.abort_transaction(id))
     }
 }
 
@@ -78,8 +78,8 @@ impl TransactionalProducer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn begin(&mut self) -> Result<Transaction<'_>, ClientError> {
-        let transaction = self.carrier.wait(self.producer.begin())?;
-        Ok(Transaction { transaction, carrier: &self.carrier })
+        let transaction = self.io_thread.wait(self.producer.begin())?;
+        Ok(Transaction { transaction, io_thread: &self.io_thread })
     }
 
     /// See [`driver::TransactionalProducer::resolve`].
@@ -87,7 +87,7 @@ impl TransactionalProducer {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn resolve(&mut self) -> Result<(), ClientError> {
-        self.carrier.wait(self.producer.resolve())
+        self.io_thread.wait(self.producer.resolve())
     }
 }
 
@@ -97,7 +97,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn send(&mut self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
-        self.carrier.wait(self.transaction.send(topic, record))
+        self.io_thread.wait(self.transaction.send(topic, record))
     }
 
     /// See [`driver::Transaction::commit_consumed`].
@@ -105,7 +105,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn commit_consumed(&mut self, consumer: &GroupConsumer) -> Result<(), ClientError> {
-        self.carrier.wait(self.transaction.commit_consumed(&consumer.member))
+        self.io_thread.wait(self.transaction.commit_consumed(&consumer.member))
     }
 
     /// See [`driver::Transaction::commit_offsets`].
@@ -113,7 +113,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn commit_offsets(&mut self, group: &str, offsets: Vec<GroupOffset>) -> Result<(), ClientError> {
-        self.carrier.wait(self.transaction.commit_offsets(group, offsets))
+        self.io_thread.wait(self.transaction.commit_offsets(group, offsets))
     }
 
     /// See [`driver::Transaction::flush`].
@@ -121,7 +121,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn flush(&mut self) -> Result<(), ClientError> {
-        self.carrier.wait(self.transaction.flush())
+        self.io_thread.wait(self.transaction.flush())
     }
 
     /// See [`driver::Transaction::commit`].
@@ -129,7 +129,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn commit(self) -> Result<(), ClientError> {
-        self.carrier.wait(self.transaction.commit())
+        self.io_thread.wait(self.transaction.commit())
     }
 
     /// See [`driver::Transaction::abort`].
@@ -137,6 +137,6 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn abort(self) -> Result<(), ClientError> {
-        self.carrier.wait(self.transaction.abort())
+        self.io_thread.wait(self.transaction.abort())
     }
 }

@@ -13,7 +13,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn list_deleted_topics(&self) -> Result<Vec<DeletedTopic>, ClientError> {
-        self.carrier.wait(self.client.list_deleted_topics())
+        self.io_thread.wait(self.client.list_deleted_topics())
     }
 
     /// See [`crate::Client::undelete_topic`].
@@ -21,7 +21,7 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn undelete_topic(&self, id: TopicId, name: &str) -> Result<TopicDescription, ClientError> {
-        self.carrier.wait(self.client.undelete_topic(id, name))
+        self.io_thread.wait(self.client.undelete_topic(id, name))
     }
 
     /// See [`crate::Client::purge_topic`].
@@ -29,6 +29,6 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn purge_topic(&self, id: TopicId) -> Result<(), ClientError> {
-        self.carrier.wait(self.client.purge_topic(id))
+        self.io_thread.wait(self.client.purge_topic(id))
     }
 }

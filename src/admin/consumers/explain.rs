@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_client::{GroupMemberDescription, TimestampMs};
 use ringmain_wire::plural::{agreeing, counted};
 
-use super::{GroupStatus, Share};
+use super::{ConsumedPartition, GroupStatus};
 
 /// A partition is stalled if its group has committed nothing for this long although records are waiting.
 const STALLED_AFTER_MS: i64 = 60_000;
@@ -86,7 +86,7 @@ impl Diagnosis<'_> {
     }
 
     fn lag(&self) -> i64 {
-        self.status.shares.iter().filter_map(Share::lag).sum()
+        self.status.shares.iter().filter_map(ConsumedPartition::lag).sum()
     }
 
     /// Reports a group that has no members or is waiting for one.
@@ -233,7 +233,7 @@ impl Diagnosis<'_> {
         let shares = self.status.shares.iter();
         let uncommitted_records: Vec<i64> = shares
             .filter(|share| share.committed.is_none())
-            .map(Share::stored)
+            .map(ConsumedPartition::stored)
             .filter(|&stored| stored > 0)
             .collect();
         let what = format!(
@@ -295,8 +295,8 @@ impl Diagnosis<'_> {
     }
 
     /// Returns the problem with one partition, if any.
-    fn partition(&self, share: &Share) -> Option<Finding> {
-        let Share { topic, partition, .. } = share;
+    fn partition(&self, share: &ConsumedPartition) -> Option<Finding> {
+        let ConsumedPartition { topic, partition, .. } = share;
         let name = &self.status.name;
         let Some(ends) = share.ends else {
             let what = format!(
@@ -376,8 +376,10 @@ impl Diagnosis<'_> {
     /// Reports a group that makes progress, but too slowly.
     fn late(&self) -> Option<Finding> {
         let GroupStatus { group, shares, .. } = self.status;
-        let late = |share: &&Share| share.waits_since.is_some_and(|since| self.since(since) > LATE_AFTER_MS);
-        let late: Vec<&Share> = shares.iter().filter(late).collect();
+        let late = |share: &&ConsumedPartition| {
+            share.waits_since.is_some_and(|since| self.since(since) > LATE_AFTER_MS)
+        };
+        let late: Vec<&ConsumedPartition> = shares.iter().filter(late).collect();
         let oldest = late.iter().filter_map(|share| share.waits_since).min()?;
         let lag: i64 = late.iter().filter_map(|share| share.lag()).sum();
         let what = format!(
@@ -387,7 +389,7 @@ impl Diagnosis<'_> {
         );
         let most = shares.iter().max_by_key(|share| share.lag())?;
         if shares.len() >= SKEW_PARTITIONS_MIN && most.lag()? > lag / 2 {
-            let Share { topic, partition, .. } = most;
+            let ConsumedPartition { topic, partition, .. } = most;
             let what = format!("{what}; most of them are in {topic}/{partition}");
             let of_topic = shares.iter().filter(|share| share.topic == *topic);
             let (stored, partitions) =

@@ -103,7 +103,7 @@ mod tests {
     use ringmain_client::{Offset, PartitionId, PartitionIndex, TopicId};
 
     use super::*;
-    use crate::consumers::Share;
+    use crate::consumers::ConsumedPartition;
 
     #[test]
     fn each_cause_of_waiting_has_its_finding() {
@@ -120,7 +120,10 @@ mod tests {
                 problem: None,
             };
             change(&mut queue);
-            let shares = vec![Share { waits_since: Some(TimestampMs(0)), ..Share::of_queue(queue, None) }];
+            let shares = vec![ConsumedPartition {
+                waits_since: Some(TimestampMs(0)),
+                ..ConsumedPartition::of_queue(queue, None)
+            }];
             let findings = explain(&GroupStatus { shares, ..GroupStatus::default() }, TimestampMs(age_ms));
             findings.iter().map(|finding| finding.code).collect::<Vec<_>>()
         };

@@ -28,8 +28,14 @@ fn status(state: &str, members: &[&str]) -> GroupStatus {
 
 /// Builds a partition with `lag` unread records after offset 100. The last commit is `committed_ms` old, and the records have waited
 /// `waits_ms`.
-fn share(partition: u32, lag: i64, member: Option<&str>, committed_ms: i64, waits_ms: i64) -> Share {
-    Share {
+fn share(
+    partition: u32,
+    lag: i64,
+    member: Option<&str>,
+    committed_ms: i64,
+    waits_ms: i64,
+) -> ConsumedPartition {
+    ConsumedPartition {
         queue: None,
         topic: "orders".to_owned(),
         partition: PartitionIndex(partition),
@@ -152,8 +158,10 @@ fn a_consumer_that_is_expected_back_is_no_broken_one() {
 #[test]
 fn partitions_without_a_commit_are_named() {
     let mut fresh = status("Stable", &["a"]);
-    fresh.shares =
-        vec![share(0, 0, Some("a"), 5, 0), Share { committed: None, ..share(1, 7, Some("a"), 5, 5) }];
+    fresh.shares = vec![
+        share(0, 0, Some("a"), 5, 0),
+        ConsumedPartition { committed: None, ..share(1, 7, Some("a"), 5, 5) },
+    ];
     assert_eq!(codes(&fresh), ["uncommitted", "well"]);
     let findings = explain(&fresh, NOW);
     assert_eq!(findings[0].what, "it has committed nothing in 1 partition, where there are 107 records");
@@ -165,7 +173,8 @@ fn partitions_that_nobody_reads_or_that_lost_records_are_named() {
     let mut odd = status("Stable", &["a"]);
     let mut gone = share(2, 9, Some("a"), 5, 5);
     gone.ends = Some(PartitionEnds::new(Offset(130), Offset(150)));
-    odd.shares = vec![share(0, 9, None, 5, 5), Share { ends: None, ..share(1, 9, Some("a"), 5, 5) }, gone];
+    odd.shares =
+        vec![share(0, 9, None, 5, 5), ConsumedPartition { ends: None, ..share(1, 9, Some("a"), 5, 5) }, gone];
     assert_eq!(codes(&odd), ["partition_without_member", "partition_unavailable", "records_lost"]);
     assert!(explain(&odd, NOW)[2].what.starts_with("30 records of orders/2 were deleted"));
     odd.shares[2].ends = Some(PartitionEnds::new(Offset(101), Offset(150)));

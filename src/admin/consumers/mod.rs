@@ -38,7 +38,7 @@ pub struct GroupStatus {
     /// The coordinator's description of the group.
     pub group: DescribeGroupResponse,
     /// The partitions with committed offsets or assigned to members, ordered by topic and index.
-    pub shares: Vec<Share>,
+    pub shares: Vec<ConsumedPartition>,
 }
 
 impl GroupStatus {
@@ -50,7 +50,7 @@ impl GroupStatus {
 
 /// A partition that a group reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Share {
+pub struct ConsumedPartition {
     /// The topic name.
     pub topic: String,
     /// The partition index.
@@ -67,7 +67,7 @@ pub struct Share {
     pub queue: Option<QueuePartition>,
 }
 
-impl Share {
+impl ConsumedPartition {
     /// Returns the number of stored records that the group has not read.
     pub fn lag(&self) -> Option<i64> {
         if let Some(queue) = &self.queue {
@@ -110,18 +110,23 @@ async fn shares(
     client: &Client,
     offsets: Vec<GroupOffset>,
     group: &DescribeGroupResponse,
-) -> Result<Vec<Share>, ClientError> {
-    let mut shares: BTreeMap<(String, PartitionIndex), Share> = BTreeMap::new();
+) -> Result<Vec<ConsumedPartition>, ClientError> {
+    let mut shares: BTreeMap<(String, PartitionIndex), ConsumedPartition> = BTreeMap::new();
     for offset in offsets {
         let GroupOffset { topic, partition, offset, committed_at, .. } = offset;
         let committed = Some((offset, committed_at));
-        let share = Share { topic: topic.clone(), partition, committed, ..Share::default() };
+        let share =
+            ConsumedPartition { topic: topic.clone(), partition, committed, ..ConsumedPartition::default() };
         shares.insert((topic, partition), share);
     }
     for member in &group.members {
         for (topic, partition) in assigned_partitions(member).unwrap_or_default() {
             let share = shares.entry((topic.clone(), partition));
-            let share = share.or_insert_with(|| Share { topic, partition, ..Share::default() });
+            let share = share.or_insert_with(|| ConsumedPartition {
+                topic,
+                partition,
+                ..ConsumedPartition::default()
+            });
             share.member = Some(member.member.clone());
         }
     }
@@ -133,7 +138,7 @@ async fn shares(
     let topics = client.metadata(Some(topics)).await?;
     let ends = client.ends(&topics).await?;
     let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
-    let mut shares: Vec<Share> = shares.into_values().collect();
+    let mut shares: Vec<ConsumedPartition> = shares.into_values().collect();
     for share in &mut shares {
         let id = ids.get(share.topic.as_str()).map(|&id| PartitionId::new(id, share.partition));
         share.ends = id.and_then(|id| ends.get(&id).copied());
@@ -150,7 +155,7 @@ mod tests {
         let lag = |committed, start, end| {
             let committed = Some((Offset(committed), TimestampMs(0)));
             let ends = Some(PartitionEnds::new(Offset(start), Offset(end)));
-            Share { committed, ends, ..Share::default() }.lag()
+            ConsumedPartition { committed, ends, ..ConsumedPartition::default() }.lag()
         };
         assert_eq!(lag(10, 0, 30), Some(20));
         assert_eq!(lag(10, 25, 30), Some(5));

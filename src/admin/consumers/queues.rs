@@ -9,7 +9,7 @@ use ringmain_client::{
 use ringmain_wire::consumer_protocol::encode_assignment;
 use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
 
-use super::{GroupStatus, Share};
+use super::{ConsumedPartition, GroupStatus};
 
 /// Describes the queue with this name, if there is one.
 pub(crate) async fn find(client: &Client, group: &str) -> Result<Option<QueueDescription>, ClientError> {
@@ -32,7 +32,7 @@ pub(crate) fn topics_of(queue: &QueueDescription) -> Vec<String> {
     topics
 }
 
-impl Share {
+impl ConsumedPartition {
     /// Converts a queue's progress. Its start offset takes the place of the committed offset, without a commit time.
     pub fn of_queue(queue: QueuePartition, ends: Option<PartitionEnds>) -> Self {
         Self {
@@ -64,9 +64,9 @@ pub(crate) async fn status(
     };
     let share = |queue: QueuePartition| {
         let ends = ends.get(&queue.partition).copied();
-        Share::of_queue(queue, ends)
+        ConsumedPartition::of_queue(queue, ends)
     };
-    let mut shares: Vec<Share> = queue.partitions.into_iter().map(share).collect();
+    let mut shares: Vec<ConsumedPartition> = queue.partitions.into_iter().map(share).collect();
     shares.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
     Ok(GroupStatus { name: name.to_owned(), group, shares })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ringmain_client::{Client, ConsumerConfig, Fetched, Offset, PartitionIndex, Start, TimestampMs};
 use tokio::time::timeout;
 
-use super::Share;
+use super::ConsumedPartition;
 
 /// Maximum number of partitions to sample, those with the most unread records first. Each costs the read of a batch.
 const SAMPLED_MAX: usize = 200;
@@ -28,7 +28,7 @@ pub struct Unread {
 
 impl Unread {
     /// Returns the first unread record of a partition, if there is one.
-    pub fn of(share: &Share) -> Option<Self> {
+    pub fn of(share: &ConsumedPartition) -> Option<Self> {
         let lag = share.lag().filter(|&lag| lag > 0)?;
         // Records that retention has deleted have no timestamp to read.
         let offset = share.committed?.0.max(share.ends?.start);

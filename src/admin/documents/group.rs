@@ -6,7 +6,7 @@ use ringmain_client::{
 
 use super::answers;
 use super::queue::QueuePartitionDocument;
-use crate::consumers::{Finding, GroupStatus, Move, Share};
+use crate::consumers::{ConsumedPartition, Finding, GroupStatus, Move};
 
 answers! {
     /// Consumer groups by name.
@@ -161,7 +161,7 @@ impl GroupDocument {
             protocol_type: group.protocol_type.clone(),
             protocol: group.protocol.clone(),
             leader: group.leader.clone(),
-            lag: shares.iter().filter_map(Share::lag).sum(),
+            lag: shares.iter().filter_map(ConsumedPartition::lag).sum(),
             members: group.members.iter().map(GroupMemberDocument::new).collect(),
             partitions: shares.iter().map(GroupPartitionDocument::new).collect(),
             rebalances: group.rebalances.iter().map(RebalanceDocument::new).collect(),
@@ -190,7 +190,7 @@ impl GroupMemberDocument {
 }
 
 impl GroupPartitionDocument {
-    fn new(share: &Share) -> Self {
+    fn new(share: &ConsumedPartition) -> Self {
         Self {
             topic: share.topic.clone(),
             partition: share.partition.get(),

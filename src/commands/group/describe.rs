@@ -1,7 +1,7 @@
 //! `group describe`: shows the state, offsets and members of a consumer group or a queue.
 
 use clap::Args;
-use ringmain_admin::consumers::{GroupStatus, Share, age, look};
+use ringmain_admin::consumers::{ConsumedPartition, GroupStatus, age, look};
 use ringmain_admin::documents::GroupDocument;
 
 use super::unknown;
@@ -39,7 +39,7 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
 
 fn render(status: &GroupStatus, now_ms: i64) -> String {
     let GroupStatus { name, group, shares } = status;
-    let lag: i64 = shares.iter().filter_map(Share::lag).sum();
+    let lag: i64 = shares.iter().filter_map(ConsumedPartition::lag).sum();
     let mut text = format!(
         "name       {name}\nstate      {}\nconsumers  {}\nassignor   {}\nlag        {lag}\n",
         group.state,
@@ -83,7 +83,7 @@ fn render(status: &GroupStatus, now_ms: i64) -> String {
 fn render_queue(GroupStatus { name, group, shares }: &GroupStatus, now_ms: i64) -> String {
     let lag = shares
         .iter()
-        .map(Share::lag)
+        .map(ConsumedPartition::lag)
         .sum::<Option<i64>>()
         .map_or("unknown".to_owned(), |lag| lag.to_string());
     let (state, workers) = (&group.state, group.members.len());
@@ -148,7 +148,7 @@ mod tests {
             silent_ms: 1_200,
             ..GroupMemberDescription::default()
         }];
-        let share = Share {
+        let share = ConsumedPartition {
             topic: "orders".to_owned(),
             partition: PartitionIndex(1),
             committed: Some((Offset(3), TimestampMs(1))),
@@ -157,7 +157,7 @@ mod tests {
             waits_since: Some(TimestampMs(1_000)),
             queue: None,
         };
-        let silent = Share { topic: "quiet".to_owned(), ..Share::default() };
+        let silent = ConsumedPartition { topic: "quiet".to_owned(), ..ConsumedPartition::default() };
         status.shares = vec![share, silent];
         assert_eq!(
             render(&status, 61_000),

@@ -122,6 +122,7 @@ impl Links {
             /// listens.
             pub const fn poll_claim(&mut self) -> Option<String>;
             /// Returns the local shard that sends to `peer` on this one's behalf: this shard itself if they are connected.
+            #[call(sending_shard)]
             pub fn carrier_to(&self, peer: Peer) -> ShardId;
             /// Returns the shard of the peer's node whose connection shows this shard whether that node is up.
             pub fn nearest_to(&self, peer: Peer) -> Peer;

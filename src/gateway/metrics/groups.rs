@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_admin::consumers::{Share, Unread, first_unread};
+use ringmain_admin::consumers::{ConsumedPartition, Unread, first_unread};
 use ringmain_client::{
     Client, ClientError, GroupListing, GroupOffset, PartitionEnds, PartitionIndex, TimestampMs,
 };
@@ -24,7 +24,7 @@ const CONCURRENT_QUERIES_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     listed: Vec<GroupListing>,
-    shares: Vec<(String, Share)>,
+    shares: Vec<(String, ConsumedPartition)>,
     oldest_unread: BTreeMap<(String, PartitionIndex, i64), TimestampMs>,
     omitted: usize,
     queues: Queues,
@@ -63,7 +63,10 @@ pub(super) async fn find(
                 let id = ids.get(topic.as_str()).map(|&id| PartitionId::new(id, partition));
                 let ends = id.and_then(|id| ends.get(&id).copied());
                 let committed = Some((offset, committed_at));
-                (name.clone(), Share { topic, partition, committed, ends, ..Share::default() })
+                (
+                    name.clone(),
+                    ConsumedPartition { topic, partition, committed, ends, ..ConsumedPartition::default() },
+                )
             }));
         }
     }
@@ -79,7 +82,7 @@ pub(super) async fn find(
 /// the one furthest behind is looked up.
 async fn oldest_unread(
     client: &Client,
-    shares: &[(String, Share)],
+    shares: &[(String, ConsumedPartition)],
 ) -> BTreeMap<(String, PartitionIndex, i64), TimestampMs> {
     let mut furthest: BTreeMap<(String, PartitionIndex), Unread> = BTreeMap::new();
     for unread in shares.iter().filter_map(|(_, share)| Unread::of(share)) {
@@ -111,16 +114,16 @@ pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
             group.members,
         );
     }
-    type Value<'a> = &'a dyn Fn(&Share) -> Option<f64>;
-    let seconds = |share: &Share| match share.lag()? {
+    type Value<'a> = &'a dyn Fn(&ConsumedPartition) -> Option<f64>;
+    let seconds = |share: &ConsumedPartition| match share.lag()? {
         0 => Some(0.0),
         lag => {
             let since = oldest_unread.get(&(share.topic.clone(), share.partition, lag))?;
             Some((now_ms - since.get()).max(0) as f64 / 1e3)
         }
     };
-    let lag = |share: &Share| share.lag().map(|lag| lag as f64);
-    let offset = |share: &Share| share.committed.map(|(offset, _)| offset.get() as f64);
+    let lag = |share: &ConsumedPartition| share.lag().map(|lag| lag as f64);
+    let offset = |share: &ConsumedPartition| share.committed.map(|(offset, _)| offset.get() as f64);
     let families: [(&str, &str, &str, Value<'_>); 4] = [
         (
             "kafka_consumergroup_current_offset",
@@ -154,7 +157,7 @@ pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
 }
 
 /// Writes the sums by group and topic.
-fn write_sums(exposition: &mut Exposition, shares: &[(String, Share)]) {
+fn write_sums(exposition: &mut Exposition, shares: &[(String, ConsumedPartition)]) {
     let mut sums: BTreeMap<(&str, &str), (i64, Option<i64>)> = BTreeMap::new();
     for (group, share) in shares {
         let sum = sums.entry((group, &share.topic)).or_insert((0, Some(0)));
@@ -191,12 +194,12 @@ mod tests {
 
     #[test]
     fn lag_is_reported_in_records_and_seconds_under_all_its_names() {
-        let share = |partition, committed, end| Share {
+        let share = |partition, committed, end| ConsumedPartition {
             topic: "orders".to_owned(),
             partition: PartitionIndex(partition),
             committed: Some((Offset(committed), TimestampMs(0))),
             ends: Some(PartitionEnds::new(Offset(0), Offset(end))),
-            ..Share::default()
+            ..ConsumedPartition::default()
         };
         let listed = GroupListing { group: "billing".to_owned(), members: 2, ..GroupListing::default() };
         let groups = Groups {
@@ -206,7 +209,7 @@ mod tests {
                 ("billing".to_owned(), share(1, 5, 5)),
                 ("billing".to_owned(), share(2, 0, 9)),
                 ("shipping".to_owned(), share(0, 10, 17)),
-                ("shipping".to_owned(), Share { ends: None, ..share(1, 5, 5) }),
+                ("shipping".to_owned(), ConsumedPartition { ends: None, ..share(1, 5, 5) }),
             ],
             oldest_unread: [(("orders".to_owned(), PartitionIndex(0), 7), TimestampMs(1_000))].into(),
             omitted: 3,

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ringmain_admin::consumers::{Share, Unread, first_unread};
+use ringmain_admin::consumers::{ConsumedPartition, Unread, first_unread};
 use ringmain_client::{Client, GroupListing, PartitionEnds, PartitionId};
 use tokio::task::JoinSet;
 
@@ -18,7 +18,7 @@ const SAMPLES_PER_PARTITION_MAX: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     listed: Vec<GroupListing>,
-    shares: Vec<(String, Share)>,
+    shares: Vec<(String, ConsumedPartition)>,
     pub(super) omitted: usize,
 }
 
@@ -42,7 +42,7 @@ pub(super) async fn find(
             }
             shares.extend(queue.partitions.into_iter().map(|it| {
                 let ends = ends.get(&it.partition).copied();
-                (name.clone(), Share::of_queue(it, ends))
+                (name.clone(), ConsumedPartition::of_queue(it, ends))
             }));
         }
     }
@@ -51,7 +51,7 @@ pub(super) async fn find(
 }
 
 /// Reads the timestamps of the oldest jobs, in each partition for the queues with the most jobs.
-async fn add_timestamps(client: &Client, shares: &mut [(String, Share)]) {
+async fn add_timestamps(client: &Client, shares: &mut [(String, ConsumedPartition)]) {
     shares.sort_by_key(|(_, share)| Reverse(share.lag()));
     let mut partitions: BTreeMap<_, Vec<(usize, Unread)>> = BTreeMap::new();
     for (index, (_, share)) in shares.iter().enumerate() {
@@ -85,7 +85,7 @@ pub(super) fn write(exposition: &mut Exposition, queues: &Queues, now_ms: i64) {
     for queue in &queues.listed {
         exposition.sample("ringmain_queue_workers", &label("group", &queue.group), queue.members);
     }
-    let mut family = |name, help, value: &dyn Fn(&Share) -> Option<f64>| {
+    let mut family = |name, help, value: &dyn Fn(&ConsumedPartition) -> Option<f64>| {
         exposition.family(name, Kind::Gauge, help);
         // Without a lag, the leader has not responded and nothing is known.
         for (group, share) in queues.shares.iter().filter(|(_, share)| share.lag().is_some()) {

@@ -51,7 +51,7 @@ impl ShardHost {
     /// Sends a frame to any shard of another node. Returns false if there is no route.
     pub(crate) fn send_to_any(&mut self, to: Peer, request: Option<(u64, Mono)>, frame: Vec<Bytes>) -> bool {
         let Some(links) = &mut self.state.links else { return false };
-        let carrier = links.carrier_to(to);
+        let carrier = links.sending_shard(to);
         if carrier == self.state.identity.shard {
             return links.send(to, frame).is_ok();
         }

@@ -47,13 +47,13 @@ impl ShardHost {
         &mut self,
         now: Mono,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         request: FetchRequest,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let mut sub_fetches: SortedMap<ShardId, Vec<(u32, FetchPart)>> = SortedMap::new();
         let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
-        let (api, mut has_refused) = (form.native_api(), false);
+        let (api, mut has_refused) = (context.native_api(), false);
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         connection.fetch_order.begin(&request.parts);
         for place in self.clients.connections[&from.connection].fetch_order.indexes() {
@@ -69,7 +69,7 @@ impl ShardHost {
             }
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), form };
+        let reply = Reply { key: connection.reserve_answer(), context };
         if sub_fetches.is_empty() {
             reply.respond(self, Response::Fetched(parts));
             return Flow::Next;

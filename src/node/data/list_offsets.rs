@@ -94,13 +94,13 @@ impl ShardHost {
     pub fn list_offsets(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         wanted: Vec<OffsetLookup>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let here = self.state.identity.shard;
         let mut parts: Vec<Listed> = vec![Err(Reason::TimedOut); wanted.len()];
-        let api = form.native_api();
+        let api = context.native_api();
         let mut sub_requests: SortedMap<ShardId, Vec<(u32, OffsetLookup)>> = SortedMap::new();
         for (place, part) in (0_u32..).zip(wanted) {
             let refused = api.and_then(|api| {
@@ -118,7 +118,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), form };
+        let reply = Reply { key: connection.reserve_answer(), context };
         if missing == 0 {
             reply.respond(self, Response::Offsets(parts));
             return Flow::Next;

@@ -169,7 +169,7 @@ impl ShardHost {
     pub fn run_partition_tasks(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         tasks: Vec<(PartitionId, PartitionTask)>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
@@ -185,7 +185,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), form };
+        let reply = Reply { key: connection.reserve_answer(), context };
         let change = PendingChange::begin(self, from, || describe(&self.state.catalog, &tasks));
         let number = self.requests.insert(Waiting::Tasks(TaskGather {
             reply,

@@ -67,13 +67,13 @@ pub(crate) struct Begun {
 }
 
 impl ShardHost {
-    /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form` they are a
+    /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `context` they are a
     /// chunk of a larger request, see [`ChunkedProduces`](super::chunks::ChunkedProduces).
     pub fn produce<'a>(
         &mut self,
         now: Now,
         from: &Requester,
-        form: Option<ResponseContext>,
+        context: Option<ResponseContext>,
         acks: Acks,
         parts: impl Iterator<Item = ProducePart<'a>> + Clone,
         effects: &mut Effects<Mail>,
@@ -101,7 +101,7 @@ impl ShardHost {
             self.peers.stall(owner, lane, from.connection);
             return Flow::Wait;
         }
-        let is_chunk = form.is_none();
+        let is_chunk = context.is_none();
         let may_wait = !(is_chunk && self.data.chunked_produces.is_wait_exhausted(now.mono, from.connection));
         let own = parts.clone().filter(|part| may_wait && self.state.owner(part.partition) == here);
         let demand = Demand::of(self, own.map(|part| (part.partition, part.batch)));
@@ -113,10 +113,10 @@ impl ShardHost {
         if !is_chunk {
             self.stages.handle_request(now.mono, arrived);
         }
-        let is_for_leader = form.as_ref().is_some_and(ResponseContext::is_for_leader);
-        let api = form.as_ref().and_then(ResponseContext::native_api);
-        let form = form.filter(|_| acks != Acks::None);
-        let reply = form.map(|form| Reply { key: connection.reserve_answer(), form });
+        let is_for_leader = context.as_ref().is_some_and(ResponseContext::is_for_leader);
+        let api = context.as_ref().and_then(ResponseContext::native_api);
+        let context = context.filter(|_| acks != Acks::None);
+        let reply = context.map(|context| Reply { key: connection.reserve_answer(), context });
         let missing = parts.clone().count();
         let number = self.requests.insert(Waiting::Produce(ProduceGather {
             connection: from.connection,

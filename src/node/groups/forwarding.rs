@@ -108,8 +108,8 @@ impl ShardHost {
         else {
             return false;
         };
-        let OriginalRequest { form, body } = original;
-        let ask = AskGroup { request: remote_number, api: form.api, correlation: form.correlation };
+        let OriginalRequest { header, body } = original;
+        let ask = AskGroup { request: remote_number, api: header.api, correlation: header.correlation };
         let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
         let due = now.mono + if waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { RESPONSE_TIMEOUT };
         let is_sent =
@@ -135,12 +135,12 @@ impl ShardHost {
             // The request is from a later version.
             return self.state.respond_to_node(from, request, Bytes::new());
         };
-        let form = NativeHeader { api, correlation };
-        let sender = RequestSender::Node { peer: from, request, form };
+        let header = NativeHeader { api, correlation };
+        let sender = RequestSender::Node { peer: from, request, header };
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (ask, partitions) {
             (Request::List(ListGroups { prefix, .. }), _) => {
-                self.begin_list(now, Recipient::Node { peer: from, request, form }, prefix, None);
+                self.begin_list(now, Recipient::Node { peer: from, request, header }, prefix, None);
             }
             (ask, Some(partitions)) => {
                 let partition = ask.group().map(|group| PartitionIndex(partition_of(group, partitions)));

@@ -63,7 +63,7 @@ pub(super) enum Recipient {
     /// A client of this shard.
     Client(Reply),
     /// Another node, for a client that expects the groups of this shard in this form.
-    Node { peer: Peer, request: u64, form: NativeHeader },
+    Node { peer: Peer, request: u64, header: NativeHeader },
 }
 
 /// A listing in progress.
@@ -188,7 +188,7 @@ impl GroupList {
 
     fn report(&mut self, group: Listed) {
         if let (Recipient::Client(reply), Listed::Local(group)) = (&mut self.reader, &group)
-            && reply.form.encoder.add_group(group)
+            && reply.context.encoder.add_group(group)
         {
             return;
         }
@@ -307,8 +307,8 @@ impl ShardHost {
                     self.clients.turns.postpone(key.connection);
                 }
             }
-            Recipient::Node { peer, request, form } => {
-                self.state.respond_to_node(peer, request, native::encode_listing(form, listed_groups));
+            Recipient::Node { peer, request, header } => {
+                self.state.respond_to_node(peer, request, native::encode_listing(header, listed_groups));
             }
         }
     }

@@ -68,7 +68,7 @@ enum RequestSender {
     /// A shard of this node, for the given position in one of its own requests.
     Shard { shard: ShardId, request: RequestNumber, place: u32 },
     /// A shard of another node, for a client that expects its response in this form.
-    Node { peer: Peer, request: u64, form: NativeHeader },
+    Node { peer: Peer, request: u64, header: NativeHeader },
     /// The writer of a transaction marker, which waits under this number.
     Marker(u64),
     /// A share group's request with this ticket.

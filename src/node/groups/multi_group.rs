@@ -58,7 +58,7 @@ impl MultiGroupGather {
         if self.has_sent_all || self.responses.len() == IN_FLIGHT_MAX {
             return None;
         }
-        let Some(request) = self.reply.form.encoder.next_group_request() else {
+        let Some(request) = self.reply.context.encoder.next_group_request() else {
             self.has_sent_all = true;
             return None;
         };
@@ -80,7 +80,7 @@ impl MultiGroupGather {
     pub(super) fn handle_response(&mut self, position: u32, response: Answer, evaluator: AclEvaluator<'_>) {
         self.responses[(position - self.first_index) as usize] = Some(response);
         while let Some(response) = self.responses.pop_front_if(|response| response.is_some()).flatten() {
-            self.reply.form.encoder.record_group_response(&response, evaluator);
+            self.reply.context.encoder.record_group_response(&response, evaluator);
             self.first_index += 1;
         }
     }

@@ -56,7 +56,7 @@ pub enum GroupGather {
 #[derive(Clone, Debug)]
 pub struct OriginalRequest {
     /// Its header.
-    pub form: NativeHeader,
+    pub header: NativeHeader,
     /// Its archived body.
     pub body: Bytes,
 }
@@ -76,7 +76,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         request: Request,
         original: Option<OriginalRequest>,
         effects: &mut Effects<Mail>,
@@ -85,7 +85,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), form };
+        let reply = Reply { key: connection.reserve_answer(), context };
         if let Request::List(ListGroups { prefix, .. }) = request {
             self.begin_list(now, Recipient::Client(reply), prefix, original);
         } else {
@@ -123,17 +123,17 @@ impl ShardHost {
         self.send_to_coordinator(now, RequestSender::Marker(number), Some(partition), ask, effects);
     }
 
-    /// Starts a multi-group request for a client of this shard. `form` specifies the groups.
+    /// Starts a multi-group request for a client of this shard. `context` specifies the groups.
     pub fn begin_multi_group_request(
         &mut self,
         now: Now,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
-        let several = GroupGather::MultiGroup(MultiGroupGather::new(from.clone(), Reply { key, form }));
+        let several = GroupGather::MultiGroup(MultiGroupGather::new(from.clone(), Reply { key, context }));
         let number = self.requests.insert(Waiting::Groups(several));
         self.send_per_group_requests(now, number, &mut Allowance::new(INITIAL_STEPS), effects);
         if let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get_mut(number)
@@ -270,8 +270,8 @@ impl ShardHost {
             RequestSender::Marker(number) => {
                 return self.transactions.respond_by_number(number, TransactionErrorCode::Loading);
             }
-            RequestSender::Node { peer, request, form } => {
-                return self.state.respond_to_node(peer, request, native::encode_response(form, response));
+            RequestSender::Node { peer, request, header } => {
+                return self.state.respond_to_node(peer, request, native::encode_response(header, response));
             }
         };
         if shard == self.state.identity.shard {

@@ -156,7 +156,7 @@ impl ShardHost {
         let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get(number) else {
             return None;
         };
-        several.reply().form.encoder.reject_group_request(self.authorizer(), group_request)
+        several.reply().context.encoder.reject_group_request(self.authorizer(), group_request)
     }
 
     /// Responds to a multi-group request if it is complete, or queues it if it can continue.

@@ -351,7 +351,7 @@ impl RequestContext<'_> {
         &mut self,
         now: Mono,
         caller: Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         (user, password): (&str, &str),
         effects: &mut Effects<Mail>,
     ) -> Result<(), Refusal> {
@@ -367,7 +367,7 @@ impl RequestContext<'_> {
                 let Some(connection) = self.clients.connections.get_mut(&caller.connection) else {
                     return Ok(());
                 };
-                let reply = Reply { key: connection.reserve_answer(), form };
+                let reply = Reply { key: connection.reserve_answer(), context };
                 let pending = Check { from: caller, reply, origin: Origin::Gateway(login) };
                 self.access.login_manager.begin_check(pending, check, effects);
                 Ok(())
@@ -384,14 +384,15 @@ impl RequestContext<'_> {
     pub fn check_password(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         check: PasswordCheck,
         effects: &mut Effects<Mail>,
     ) {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
         let (gate, key) = (connection.reserve_answer(), connection.reserve_answer());
         connection.wait_for(key);
-        let pending = Check { from: from.clone(), reply: Reply { key, form }, origin: Origin::Client(gate) };
+        let pending =
+            Check { from: from.clone(), reply: Reply { key, context }, origin: Origin::Client(gate) };
         self.access.login_manager.begin_check(pending, check, effects);
     }
 

@@ -56,14 +56,14 @@ impl ShardHost {
     pub fn submit_mutations(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         commands: VecDeque<Command>,
         mutations: &Mutations,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let &Mutations { now, partitions, may_refuse, has_refused, .. } = mutations;
         if !self.state.has_quotas() {
-            return self.submit_to_controller(from, form, commands, effects);
+            return self.submit_to_controller(from, context, commands, effects);
         }
         // Without commands, the response is sent immediately, so the throttle time must be set first. With commands, the request may be
         // processed again.
@@ -74,9 +74,9 @@ impl ShardHost {
         };
         if commands.is_empty() {
             count(self);
-            return self.submit_to_controller(from, form, commands, effects);
+            return self.submit_to_controller(from, context, commands, effects);
         }
-        let flow = self.submit_to_controller(from, form, commands, effects);
+        let flow = self.submit_to_controller(from, context, commands, effects);
         if flow == Flow::Next {
             count(self);
         }

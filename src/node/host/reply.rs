@@ -33,7 +33,7 @@ use crate::data::{FetchedPart, ProducedPart};
 pub struct Reply {
     /// The response slot.
     pub(crate) key: AnswerKey,
-    pub(crate) form: ResponseContext,
+    pub(crate) context: ResponseContext,
 }
 
 /// The parts of a request that determine how its response is encoded.
@@ -162,7 +162,7 @@ impl Reply {
             }
             _ => {}
         }
-        self.form.encoder.respond(host, self.key, self.form.native, response);
+        self.context.encoder.respond(host, self.key, self.context.native, response);
     }
 
     /// Drops the records of a fetch whose permission was revoked while it waited.

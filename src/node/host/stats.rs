@@ -92,7 +92,7 @@ impl ShardHost {
     pub fn stats(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         request: Question,
         wanted: &[ShardId],
         effects: &mut Effects<Mail>,
@@ -118,7 +118,7 @@ impl ShardHost {
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         self.requests.insert(Waiting::Stats(StatsGather {
-            reply: Reply { key: connection.reserve_answer(), form },
+            reply: Reply { key: connection.reserve_answer(), context },
             question: request,
             reports: ShardReports::default(),
             missing: wanted.len() + elsewhere,

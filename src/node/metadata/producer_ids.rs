@@ -33,7 +33,7 @@ impl ShardHost {
     pub fn init_producer(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let needs_block =
@@ -45,7 +45,7 @@ impl ShardHost {
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
-        self.metadata_work.producer_ids.waiting.push_back(Reply { key, form });
+        self.metadata_work.producer_ids.waiting.push_back(Reply { key, context });
         if needs_block {
             self.request_producer_id_block(effects);
         }

@@ -50,7 +50,7 @@ impl ShardHost {
     pub fn submit_to_controller(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         commands: VecDeque<Command>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
@@ -60,7 +60,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), form };
+        let reply = Reply { key: connection.reserve_answer(), context };
         let (from, change) = (from.clone(), PendingChange::default());
         self.submit_next_command(
             PendingCommands { reply, from, left: commands, decided: Vec::new(), change },

@@ -75,7 +75,7 @@ fn check_group(state: &ShardState, group: &str) -> Result<(), QueueError> {
 pub fn fetch(
     host: &mut ShardHost,
     from: &Requester,
-    form: ResponseContext,
+    context: ResponseContext,
     mut request: QueueFetchRequest,
     session: Option<SessionRequest>,
 ) -> Flow {
@@ -84,7 +84,7 @@ pub fn fetch(
         return Flow::Wait;
     }
     let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-    let reply = Reply { key: connection.reserve_answer(), form };
+    let reply = Reply { key: connection.reserve_answer(), context };
     match host.data.lending.allowance() {
         Allowance::Bytes(bytes) => {
             request.bytes_max = request.bytes_max.min(bytes.min(connection.records_bytes_max()) as u32);
@@ -176,13 +176,13 @@ pub(crate) fn handle_disconnect(host: &mut ShardHost, connection: ConnectionId) 
 pub fn group_requests(
     host: &mut ShardHost,
     from: &Requester,
-    form: ResponseContext,
+    context: ResponseContext,
     requests: Vec<QueueGroupRequest>,
 ) -> Flow {
     let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-    let (ticket, may_forward) = (host.data.queues.next_ticket(), form.native.is_some());
+    let (ticket, may_forward) = (host.data.queues.next_ticket(), context.native.is_some());
     let mut pending = PendingGroups {
-        reply: Reply { key: connection.reserve_answer(), form },
+        reply: Reply { key: connection.reserve_answer(), context },
         responses: Vec::new(),
         missing: 0,
     };

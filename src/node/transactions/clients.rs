@@ -130,12 +130,13 @@ impl ShardHost {
     pub fn send_transaction_requests(
         &mut self,
         from: &Requester,
-        form: ResponseContext,
+        context: ResponseContext,
         addressed_requests: Vec<RoutedRequest>,
         then: Option<OffsetsToCommit>,
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let (reply, missing) = (Reply { key: connection.reserve_answer(), form }, addressed_requests.len());
+        let (reply, missing) =
+            (Reply { key: connection.reserve_answer(), context }, addressed_requests.len());
         if addressed_requests
             .iter()
             .flatten()
@@ -212,11 +213,11 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let OffsetsToCommit { holder, commit, original } = offsets;
-        let original = match (reply.form.native, original) {
-            (Some(form), Some(commit)) => {
+        let original = match (reply.context.native, original) {
+            (Some(header), Some(commit)) => {
                 let whole =
-                    frame::encode(form.api, false, 0, 0, &EnrolledCommit { holder, enrolled, commit }, 0);
-                Some(OriginalRequest { form, body: whole.slice(frame::HEADER_BYTES..) })
+                    frame::encode(header.api, false, 0, 0, &EnrolledCommit { holder, enrolled, commit }, 0);
+                Some(OriginalRequest { header, body: whole.slice(frame::HEADER_BYTES..) })
             }
             _ => None,
         };

@@ -114,8 +114,8 @@ pub(super) fn kafka_create_acls(
     let commands = add.chunks(CHANGED_MAX);
     let commands = commands.map(|add| AlterAcls { add: add.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
-    let form = asked.keep(SavedRequest::CreateAcls(Creating(creating)));
-    Ok(host.submit_to_controller(asked.from, form, commands, effects))
+    let context = asked.keep(SavedRequest::CreateAcls(Creating(creating)));
+    Ok(host.submit_to_controller(asked.from, context, commands, effects))
 }
 
 pub(super) fn kafka_delete_acls(
@@ -135,8 +135,8 @@ pub(super) fn kafka_delete_acls(
     let commands = remove.chunks(CHANGED_MAX);
     let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
-    let form = asked.keep(SavedRequest::DeleteAcls(deleting));
-    Ok(host.submit_to_controller(asked.from, form, commands, effects))
+    let context = asked.keep(SavedRequest::DeleteAcls(deleting));
+    Ok(host.submit_to_controller(asked.from, context, commands, effects))
 }
 
 fn acls_to_delete(

@@ -54,8 +54,8 @@ pub(super) fn kafka_alter_quotas(
         changing
             .push((named(entry), refused.map(|problem| Refused::new(KafkaError::InvalidRequest, problem))));
     }
-    let form = asked.keep(SavedRequest::AlterQuotas(Changing(changing)));
-    Ok(host.submit_to_controller(asked.from, form, commands, effects))
+    let context = asked.keep(SavedRequest::AlterQuotas(Changing(changing)));
+    Ok(host.submit_to_controller(asked.from, context, commands, effects))
 }
 
 impl Changing {

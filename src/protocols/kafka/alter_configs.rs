@@ -25,8 +25,8 @@ pub(super) fn kafka_alter_configs(
     let changing = Changing::of(&host.state.catalog, requested_changes, may, request.validate_only)
         .map_errors(|refused| map_unknown_topic(&host.state, refused));
     let commands = changing.commands();
-    let form = asked.keep(SavedRequest::AlterConfigs(changing));
-    Ok(host.submit_to_controller(asked.from, form, commands, effects))
+    let context = asked.keep(SavedRequest::AlterConfigs(changing));
+    Ok(host.submit_to_controller(asked.from, context, commands, effects))
 }
 
 fn requested_changes<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {

@@ -59,8 +59,8 @@ pub(super) fn kafka_alter_partition_reassignments(
         Command::Layout(LayoutChange::Move { moves: moves.to_vec(), throttle: None, is_planned: false })
     };
     let commands = moves.chunks(MOVES_MAX).map(command).collect();
-    let form = asked.keep(SavedRequest::Reassign(Reassignments { allows_factor_change, topics }));
-    Ok(host.submit_to_controller(asked.from, form, commands, effects))
+    let context = asked.keep(SavedRequest::Reassign(Reassignments { allows_factor_change, topics }));
+    Ok(host.submit_to_controller(asked.from, context, commands, effects))
 }
 
 fn requested_move(

@@ -40,7 +40,7 @@ impl<'a> ClientAuthorizer<'a> {
 }
 
 /// Returns the authorizer as it applies to the client `from`.
-pub(super) fn sight<'a>(authorizer: Authorizer<'a>, from: &'a Requester) -> ClientAuthorizer<'a> {
+pub(super) fn client_authorizer<'a>(authorizer: Authorizer<'a>, from: &'a Requester) -> ClientAuthorizer<'a> {
     ClientAuthorizer::new(authorizer.evaluator(), from)
 }
 

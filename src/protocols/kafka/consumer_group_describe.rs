@@ -33,12 +33,12 @@ pub(super) fn kafka_consumer_group_describe(
 /// Returns a group's description unless its members read a topic that is hidden from the client.
 pub(super) fn seen<'a>(
     description: &'a ConsumerGroupDescription,
-    sight: ClientAuthorizer<'_>,
+    authorizer: ClientAuthorizer<'_>,
 ) -> Result<&'a ConsumerGroupDescription, GroupError> {
     let assignments =
         description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
     let topics: SortedSet<&str> = assignments.map(|assigned_topic| &*assigned_topic.topic).collect();
-    let is_seen = topics.into_iter().all(|topic| sight.is_topic_visible(topic));
+    let is_seen = topics.into_iter().all(|topic| authorizer.is_topic_visible(topic));
     if is_seen { Ok(description) } else { Err(GroupError::HiddenTopic) }
 }
 

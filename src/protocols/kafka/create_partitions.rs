@@ -63,8 +63,8 @@ pub(super) fn kafka_create_partitions(
         admit_topic(&host.state, &mut mutations, wanted, Command::AddPartitions)
     };
     let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
-    let form = asked.keep(SavedRequest::CreatePartitions(raising));
-    Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
+    let context = asked.keep(SavedRequest::CreatePartitions(raising));
+    Ok(host.submit_mutations(asked.from, context, commands, &mutations, effects))
 }
 
 fn requested_partitions(

@@ -83,8 +83,8 @@ pub(super) fn kafka_create_topics(
     let commands = wanted
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Create))
         .collect();
-    let form = asked.keep(SavedRequest::CreateTopics(creating));
-    Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
+    let context = asked.keep(SavedRequest::CreateTopics(creating));
+    Ok(host.submit_mutations(asked.from, context, commands, &mutations, effects))
 }
 
 fn requested_topic(

@@ -67,8 +67,8 @@ pub(super) fn kafka_delete_records(
     if tasks.is_empty() {
         return Ok(respond(&mut host.clients, asked, &topics.deleted(Vec::new())));
     }
-    let form = asked.keep(SavedRequest::DeleteRecords(topics));
-    Ok(host.run_partition_tasks(asked.from, form, tasks, effects))
+    let context = asked.keep(SavedRequest::DeleteRecords(topics));
+    Ok(host.run_partition_tasks(asked.from, context, tasks, effects))
 }
 
 impl Topics {

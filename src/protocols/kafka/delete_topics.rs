@@ -15,7 +15,7 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 
-use super::client_authorizer::sight;
+use super::client_authorizer::client_authorizer;
 use super::errors::admit_topic;
 use super::errors::map_unknown_topic;
 use super::errors::{Refused, code_of_decision};
@@ -60,8 +60,8 @@ pub(super) fn kafka_delete_topics(
     let commands = wanted
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Delete))
         .collect();
-    let form = asked.keep(SavedRequest::DeleteTopics(deleting));
-    Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
+    let context = asked.keep(SavedRequest::DeleteTopics(deleting));
+    Ok(host.submit_mutations(asked.from, context, commands, &mutations, effects))
 }
 
 fn topic_to_delete(
@@ -92,7 +92,7 @@ fn topic_to_delete(
     if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
         let may_delete = is_topic_permitted(authorizer, asked, known);
         let is_seen = authorizer.evaluator().allows(asked.from, Operation::Delete, Resource::CLUSTER)
-            || sight(authorizer, asked.from).is_topic_visible(known);
+            || client_authorizer(authorizer, asked.from).is_topic_visible(known);
         if !is_seen || topic.is_some() && !may_delete {
             let name = name.or_else(|| is_seen.then_some(known)).map(str::to_owned);
             return Named { name, id, wanted: Err(Refused::denied(Kind::Topic)) };

@@ -31,7 +31,7 @@ struct Filter {
 /// A response that is being built.
 #[derive(Debug)]
 struct QuotaListBuilder {
-    form: super::ResponseContext,
+    context: super::ResponseContext,
     filter: Filter,
     last: Option<Entity>,
     entries: Vec<EntryData<'static>>,
@@ -44,10 +44,10 @@ pub(super) fn kafka_describe_quotas(
 ) -> Result<Flow, Closing> {
     Ok(match Filter::of(&asked.decode()?) {
         Ok(filter) => {
-            let form = asked.form(super::response_context::SavedRequest::Nothing);
+            let context = asked.context(super::response_context::SavedRequest::Nothing);
             host.respond_incrementally(
                 asked.from,
-                QuotaListBuilder { form, filter, last: None, entries: Vec::new() },
+                QuotaListBuilder { context, filter, last: None, entries: Vec::new() },
             )
         }
         Err(Refused { code, message }) => {
@@ -120,7 +120,7 @@ impl IncrementalResponse for QuotaListBuilder {
             let Some((entity, _)) = host.state.catalog.quotas().after(self.last.as_ref()).next() else {
                 let entries = Some(core::mem::take(&mut self.entries));
                 return Some(
-                    self.form.encode_long(&DescribeClientQuotasResponse { entries, ..Default::default() }),
+                    self.context.encode_long(&DescribeClientQuotasResponse { entries, ..Default::default() }),
                 );
             };
             if self.filter.accepts(entity) {

@@ -10,7 +10,7 @@ use ringmain_wire::kafka::describe_cluster::{
 use super::brokers::Broker;
 use super::brokers::brokers;
 use super::brokers::controller_id;
-use super::client_authorizer::sight;
+use super::client_authorizer::client_authorizer;
 use super::respond;
 use super::settings::kafka_cluster_id;
 use super::{Closing, IncomingRequest};
@@ -42,7 +42,8 @@ pub(super) fn kafka_describe_cluster(
         ..Default::default()
     };
     let is_requested = request.include_cluster_authorized_operations;
-    let operations = is_requested.then(|| sight(context.authorizer(), asked.from).cluster_operations());
+    let operations =
+        is_requested.then(|| client_authorizer(context.authorizer(), asked.from).cluster_operations());
     let response = DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: kafka_cluster_id(context.state).into(),

@@ -102,9 +102,9 @@ pub(super) fn kafka_describe_log_dirs(
         (topic.topic.to_owned(), topic.partitions.iter().copied().collect())
     };
     let wanted = Wanted(request.topics.map(|topics| topics.iter().map(of).collect()));
-    let form = context.keep(SavedRequest::LogDirs(wanted));
+    let response_context = context.keep(SavedRequest::LogDirs(wanted));
     let shards: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    Ok(host.stats(context.from, form, Question::Sizes, &shards, effects))
+    Ok(host.stats(context.from, response_context, Question::Sizes, &shards, effects))
 }
 
 /// Sends the response once all shards have reported their partition sizes.

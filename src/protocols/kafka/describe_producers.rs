@@ -43,8 +43,8 @@ pub(super) fn kafka_describe_producers(
     if tasks.is_empty() {
         return Ok(respond(&mut host.clients, context, &topics.producers(Vec::new())));
     }
-    let form = context.keep(SavedRequest::DescribeProducers(topics));
-    Ok(host.run_partition_tasks(context.from, form, tasks, effects))
+    let response_context = context.keep(SavedRequest::DescribeProducers(topics));
+    Ok(host.run_partition_tasks(context.from, response_context, tasks, effects))
 }
 
 impl Topics {

@@ -41,8 +41,9 @@ pub(super) fn kafka_describe_quorum(
         };
         return Ok(respond(&mut host.clients, context, &response));
     }
-    let form = context.keep(SavedRequest::Quorum(brokers(&host.state, &host.kafka, context.from)));
-    Ok(host.stats(context.from, form, Question::Quorum, &[ShardId(0)], effects))
+    let response_context =
+        context.keep(SavedRequest::Quorum(brokers(&host.state, &host.kafka, context.from)));
+    Ok(host.stats(context.from, response_context, Question::Quorum, &[ShardId(0)], effects))
 }
 
 /// Builds the response from the log state reported by shard 0 and the other nodes.

@@ -24,7 +24,7 @@ use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use super::brokers::Brokers;
 use super::brokers::brokers;
 use super::brokers::placement_of;
-use super::client_authorizer::sight;
+use super::client_authorizer::client_authorizer;
 use super::long_lists::respond_with_list;
 use super::long_lists::{LongList, PARTITIONS_PER_STEP};
 use super::metadata::missing_topic;
@@ -120,8 +120,8 @@ impl LongList for ResponseBuilder {
         };
         let Some(name) = name else { return false };
         left.spend(1);
-        let sight = sight(host.authorizer(), &self.from);
-        if self.names.is_none() && !sight.is_topic_visible(&name) {
+        let authorizer = client_authorizer(host.authorizer(), &self.from);
+        if self.names.is_none() && !authorizer.is_topic_visible(&name) {
             return true;
         }
         if self.denied.contains(&name) {
@@ -133,7 +133,7 @@ impl LongList for ResponseBuilder {
             });
             return true;
         }
-        let topic_authorized_operations = sight.operations(Resource::topic(&name));
+        let topic_authorized_operations = authorizer.operations(Resource::topic(&name));
         let Some(topic) = host.state.topic_named(&name) else {
             reported.push(&DescribeTopicPartitionsResponseTopic {
                 error_code: missing_topic(host, &name, None),

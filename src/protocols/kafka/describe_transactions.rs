@@ -27,9 +27,9 @@ pub(super) fn kafka_describe_transactions(
     // Deduplicate ids, because a response entry can be far larger than a request entry.
     let mut seen = SortedSet::new();
     let ids = request.transactional_ids.into_iter().filter(|id| seen.insert(*id));
-    let (mut kept, mut requests) = (Vec::new(), Vec::new());
+    let (mut saved, mut requests) = (Vec::new(), Vec::new());
     for id in ids {
-        kept.push(id.to_owned());
+        saved.push(id.to_owned());
         requests.push(if is_permitted(host.authorizer(), context, Resource::transactional_id(id)) {
             host.address(ForwardScope::Node, id, Action::Describe)
         } else {
@@ -38,7 +38,7 @@ pub(super) fn kafka_describe_transactions(
     }
     Ok(host.send_transaction_requests(
         context.from,
-        context.keep(SavedRequest::DescribeTransactions(kept)),
+        context.keep(SavedRequest::DescribeTransactions(saved)),
         requests,
         None,
     ))

@@ -37,7 +37,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 struct PendingElection {
     key: AnswerKey,
-    form: ResponseContext,
+    context: ResponseContext,
     outcomes: Outcomes,
     change: PendingChange,
     until: Mono,
@@ -105,7 +105,7 @@ pub(super) fn kafka_elect_leaders(
     let Some(connection) = host.clients.connections.get_mut(&asked.from.connection) else {
         return Ok(Flow::Next);
     };
-    let (key, form) = (connection.reserve_answer(), asked.form(SavedRequest::Nothing));
+    let (key, context) = (connection.reserve_answer(), asked.context(SavedRequest::Nothing));
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let change = PendingChange::begin(host, asked.from, || {
         let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
@@ -113,7 +113,7 @@ pub(super) fn kafka_elect_leaders(
     });
     host.clients.pending_elections.push(Box::new(PendingElection {
         key,
-        form,
+        context,
         outcomes,
         change,
         until: asked.now.mono + timeout.min(ELECTION_TIMEOUT),
@@ -133,7 +133,7 @@ impl PendingResponse for PendingElection {
             |id| if is_led_by_preferred(&host.state, id) { Outcome::Done } else { Outcome::Unknown };
         let elected: Vec<Outcome> = awaited(&self.outcomes).map(outcome).collect();
         host.access.audit.finish_each(self.change, elected);
-        let bytes = self.form.encode(&elect_leaders_response(&host.state, self.outcomes));
+        let bytes = self.context.encode(&elect_leaders_response(&host.state, self.outcomes));
         host.clients.respond_owned(self.key, bytes);
     }
 }

@@ -98,8 +98,8 @@ pub(super) fn kafka_fetch(
         parts,
     };
     let committed_only = isolation(request.isolation_level) == Isolation::Stable;
-    let form = context.keep(SavedRequest::Fetch { topics, committed_only });
-    Ok(host.fetch(context.now.mono, context.from, form, wanted, effects))
+    let response_context = context.keep(SavedRequest::Fetch { topics, committed_only });
+    Ok(host.fetch(context.now.mono, context.from, response_context, wanted, effects))
 }
 
 impl Topics {

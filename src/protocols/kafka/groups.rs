@@ -12,7 +12,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::client_authorizer::ClientAuthorizer;
-use super::client_authorizer::sight;
+use super::client_authorizer::client_authorizer;
 use super::needs::is_permitted;
 use super::response_context::{ResponseContext, SavedRequest};
 use super::{
@@ -68,12 +68,12 @@ pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
 pub(super) fn kafka_forward_to_group(
     host: &mut ShardHost,
     context: &IncomingRequest<'_>,
-    kept: SavedRequest,
+    saved: SavedRequest,
     request: Request,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let refusal = request.group().and_then(|group| refuse_group(host.authorizer(), context, group));
-    kafka_forward_unless_refused(host, refusal, context, kept, request, effects)
+    kafka_forward_unless_refused(host, refusal, context, saved, request, effects)
 }
 
 /// Returns an error if the client is not authorized for the group.
@@ -90,7 +90,7 @@ pub(super) fn kafka_forward_unless_refused(
     host: &mut ShardHost,
     refusal: Option<GroupError>,
     context: &IncomingRequest<'_>,
-    kept: SavedRequest,
+    saved: SavedRequest,
     request: Request,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
@@ -98,23 +98,23 @@ pub(super) fn kafka_forward_unless_refused(
         return Ok(host.send_group_request(
             context.now,
             context.from,
-            context.keep(kept),
+            context.keep(saved),
             request,
             None,
             effects,
         ));
     };
     let bytes = context
-        .form(kept)
-        .encode_group_response(request.refuse(refusal), sight(host.authorizer(), context.from));
+        .context(saved)
+        .encode_group_response(request.refuse(refusal), client_authorizer(host.authorizer(), context.from));
     host.clients.respond_immediately(context.from.connection, bytes);
     Ok(Flow::Next)
 }
 
 impl ResponseContext {
     /// Encodes the coordinator's response, limited to what the client is authorized to see.
-    pub(crate) fn encode_group_response(self, response: Answer, sight: ClientAuthorizer<'_>) -> Bytes {
-        match (&self.kept, response) {
+    pub(crate) fn encode_group_response(self, response: Answer, authorizer: ClientAuthorizer<'_>) -> Bytes {
+        match (&self.saved, response) {
             (SavedRequest::Member, Answer::Join(joined)) => {
                 self.encode(&join_group::response(self.version, joined.as_ref()))
             }
@@ -138,10 +138,10 @@ impl ResponseContext {
                 self.encode(&named.deleted(&results))
             }
             (&SavedRequest::OffsetFetch { ref named, names_topics }, Answer::FetchOffsets(topics)) => {
-                let seen = offset_fetch::Seen { sight, names_topics };
+                let seen = offset_fetch::Seen { authorizer, names_topics };
                 self.encode(&offset_fetch::response(named, topics.as_ref(), seen))
             }
-            (kept, response) => unreachable!("{response:?} is no answer to {kept:?}"),
+            (saved, response) => unreachable!("{response:?} is no answer to {saved:?}"),
         }
     }
 }

@@ -27,8 +27,8 @@ pub(super) fn kafka_incremental_alter_configs(
     let changing = Changing::of(&host.state.catalog, requested_changes, is_authorized, request.validate_only)
         .map_errors(|refused| map_unknown_topic(&host.state, refused));
     let commands = changing.commands();
-    let form = context.keep(SavedRequest::IncrementalAlterConfigs(changing));
-    Ok(host.submit_to_controller(context.from, form, commands, effects))
+    let response_context = context.keep(SavedRequest::IncrementalAlterConfigs(changing));
+    Ok(host.submit_to_controller(context.from, response_context, commands, effects))
 }
 
 fn requested_changes<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {

@@ -43,7 +43,7 @@ pub(super) fn kafka_list_groups(
 impl ResponseContext {
     /// Adds the next group, in name order, to the response if it passes the filters.
     pub(crate) fn list(&mut self, group: &GroupSummary) {
-        let SavedRequest::ListGroups(Filter { states, types, encoded }) = &mut self.kept else {
+        let SavedRequest::ListGroups(Filter { states, types, encoded }) = &mut self.saved else {
             unreachable!("groups are listed for a list")
         };
         let has = |wanted: &[String], name: &str| {

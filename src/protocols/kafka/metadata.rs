@@ -93,8 +93,8 @@ pub(super) fn kafka_metadata(
         .map(create)
         .filter(|create| mutations.admit(&host.state.catalog, create))
         .collect();
-    let form = context.keep(SavedRequest::Metadata(Box::new(wanted)));
-    Ok(host.submit_mutations(context.from, form, commands, &mutations, effects))
+    let response_context = context.keep(SavedRequest::Metadata(Box::new(wanted)));
+    Ok(host.submit_mutations(context.from, response_context, commands, &mutations, effects))
 }
 
 /// Removes and returns the topics that the client is not authorized to describe.

@@ -26,7 +26,7 @@ use super::brokers::controller_id;
 use super::brokers::fallback_brokers;
 use super::brokers::placement_of;
 use super::brokers::{Broker, Brokers};
-use super::client_authorizer::sight;
+use super::client_authorizer::client_authorizer;
 use super::long_lists::{LongList, PARTITIONS_PER_STEP};
 use super::metadata::missing_topic;
 use super::settings::kafka_cluster_id;
@@ -119,7 +119,7 @@ impl PartialResponse {
         Some(match &mut self.left {
             Left::All(walk) => {
                 let topic = walk.next(&host.state.catalog)?;
-                let is_shown = sight(host.authorizer(), &self.from).is_topic_visible(&topic.name);
+                let is_shown = client_authorizer(host.authorizer(), &self.from).is_topic_visible(&topic.name);
                 is_shown.then(|| self.describe_named(host.authorizer(), topic))
             }
             Left::Requested(Topics { names, ids }) => Some(if let Some(name) = names.pop_first() {
@@ -135,7 +135,7 @@ impl PartialResponse {
     /// Returns the client's authorized operations on a topic, if it requested them.
     fn operations(&self, authorizer: Authorizer<'_>, name: &str) -> i32 {
         if self.topic_operations {
-            sight(authorizer, &self.from).operations(Resource::topic(name))
+            client_authorizer(authorizer, &self.from).operations(Resource::topic(name))
         } else {
             i32::MIN
         }
@@ -254,7 +254,7 @@ impl LongList for PartialResponse {
             controller_id: if others.is_some() { -1 } else { controller_id(&host.state, &self.brokers) },
             topics: Elements::Written(reported),
             cluster_authorized_operations: if self.cluster_operations {
-                sight(host.authorizer(), &self.from).cluster_operations()
+                client_authorizer(host.authorizer(), &self.from).cluster_operations()
             } else {
                 i32::MIN
             },

@@ -86,8 +86,8 @@ pub(super) fn kafka_query_groups(
         under_way: VecDeque::new(),
         reported: Written::new(queried.header.api, queried.header.version),
     };
-    let form = queried.keep(SavedRequest::SeveralGroups(Box::new(groups)));
-    Ok(host.begin_multi_group_request(queried.now, queried.from, form, effects))
+    let context = queried.keep(SavedRequest::SeveralGroups(Box::new(groups)));
+    Ok(host.begin_multi_group_request(queried.now, queried.from, context, effects))
 }
 
 impl SeveralGroups {
@@ -115,9 +115,10 @@ impl SeveralGroups {
     fn report(&mut self, version: i16, response: &Answer, evaluator: AclEvaluator<'_>) {
         let queried = self.under_way.pop_front().expect("only what was asked is answered");
         let InFlightGroup { group, names_topics } = queried;
-        let sight = ClientAuthorizer::new(evaluator, &self.from);
-        let operations =
-            || if self.includes_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
+        let authorizer = ClientAuthorizer::new(evaluator, &self.from);
+        let operations = || {
+            if self.includes_operations { authorizer.operations(Resource::group(&group)) } else { i32::MIN }
+        };
         match response {
             Answer::Describe(described) => {
                 self.reported.push(&describe_groups::described(
@@ -130,12 +131,12 @@ impl SeveralGroups {
             Answer::DescribeConsumers(described) => {
                 let described = described.as_ref().map_err(Clone::clone);
                 let described =
-                    described.and_then(|described| consumer_group_describe::seen(described, sight));
+                    described.and_then(|described| consumer_group_describe::seen(described, authorizer));
                 self.reported.push(&consumer_group_describe::described(&group, described, operations));
             }
             Answer::Delete(result) => self.reported.push(&delete_groups::deleted(&group, result)),
             Answer::FetchOffsets(topics) => {
-                let seen = offset_fetch::Seen { sight, names_topics };
+                let seen = offset_fetch::Seen { authorizer, names_topics };
                 self.reported.push(&offset_fetch::group(&group, topics.as_ref(), seen));
             }
             other => unreachable!("{other:?} answers no question about several groups"),
@@ -145,9 +146,9 @@ impl SeveralGroups {
 
 impl ResponseContext {
     fn multi_group_request(&mut self) -> &mut SeveralGroups {
-        match &mut self.kept {
+        match &mut self.saved {
             SavedRequest::SeveralGroups(groups) => groups,
-            kept => unreachable!("{kept:?} is not about several groups"),
+            saved => unreachable!("{saved:?} is not about several groups"),
         }
     }
 
@@ -162,7 +163,7 @@ impl ResponseContext {
         authorizer: Authorizer<'_>,
         request: &Request,
     ) -> Option<GroupError> {
-        let (SavedRequest::SeveralGroups(groups), Some(group)) = (&self.kept, request.group()) else {
+        let (SavedRequest::SeveralGroups(groups), Some(group)) = (&self.saved, request.group()) else {
             return None;
         };
         let SeveralGroups { from, api, needs, .. } = &**groups;

@@ -46,8 +46,8 @@ pub(super) fn kafka_offset_fetch(
         for topic in request.topics.iter().flatten().filter(|_| context.header.version < VERSION_OF_ERRORS) {
             named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
         }
-        let kept = SavedRequest::OffsetFetch { named, names_topics };
-        return kafka_forward_to_group(host, context, kept, Request::FetchOffsets(fetch), effects);
+        let saved = SavedRequest::OffsetFetch { named, names_topics };
+        return kafka_forward_to_group(host, context, saved, Request::FetchOffsets(fetch), effects);
     }
     let fetch = |group: &OffsetFetchRequestGroup<'_>| {
         let topics = group
@@ -82,7 +82,7 @@ fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, 
 /// Determines which of a group's topics a client gets to see.
 #[derive(Clone, Copy)]
 pub(super) struct Seen<'a> {
-    pub(super) sight: ClientAuthorizer<'a>,
+    pub(super) authorizer: ClientAuthorizer<'a>,
     /// The request lists its topics, so each denied topic gets an error. A request for all topics omits the denied ones.
     pub(super) names_topics: bool,
 }
@@ -90,7 +90,7 @@ pub(super) struct Seen<'a> {
 impl Seen<'_> {
     /// Returns the topics to report, each with whether it is denied.
     fn topics(self, topics: &[TopicOffsets]) -> impl Iterator<Item = (&TopicOffsets, bool)> {
-        let seen = topics.iter().map(move |topic| (topic, !self.sight.is_topic_visible(&topic.topic)));
+        let seen = topics.iter().map(move |topic| (topic, !self.authorizer.is_topic_visible(&topic.topic)));
         seen.filter(move |(_, is_hidden)| self.names_topics || !is_hidden)
     }
 }
@@ -234,8 +234,8 @@ mod tests {
             roles: None,
             is_node_itself: false,
         };
-        let sight = ClientAuthorizer::new(AclEvaluator::new(&catalog, Demand::Off), &from);
-        let (seen, refusal) = (Seen { sight, names_topics: true }, GroupError::Unavailable);
+        let authorizer = ClientAuthorizer::new(AclEvaluator::new(&catalog, Demand::Off), &from);
+        let (seen, refusal) = (Seen { authorizer, names_topics: true }, GroupError::Unavailable);
         assert_eq!(group("billing", Err(&refusal), seen).error_code, KafkaError::NotCoordinator);
         let response = response(&named, Err(&refusal), seen);
         assert_eq!(response.error_code, KafkaError::NotCoordinator);

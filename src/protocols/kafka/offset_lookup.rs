@@ -136,8 +136,8 @@ pub(super) fn look_up_offsets(
     }
     let Sought { topics, wanted, .. } = lookup;
     let wanted = topics.accepted(wanted.into_iter());
-    let form = context.keep(keep(topics));
-    Ok(host.list_offsets(context.from, form, wanted, effects))
+    let response_context = context.keep(keep(topics));
+    Ok(host.list_offsets(context.from, response_context, wanted, effects))
 }
 
 #[cfg(test)]

@@ -96,8 +96,9 @@ pub(super) fn kafka_produce(
         return Ok(produce_chunks(host, context, &request, effects));
     }
     let has_refused = parts.len() < topics.partitions();
-    let form = context.keep(SavedRequest::Produce(topics));
-    let flow = host.produce(context.now, context.from, Some(form), acks, parts.into_iter(), effects);
+    let response_context = context.keep(SavedRequest::Produce(topics));
+    let flow =
+        host.produce(context.now, context.from, Some(response_context), acks, parts.into_iter(), effects);
     if flow == Flow::Next {
         host.charge_produced(context.now.mono, context.from.connection, context.body.len());
     }

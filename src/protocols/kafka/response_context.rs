@@ -44,7 +44,7 @@ use super::{
 pub(crate) struct ResponseContext {
     pub(super) version: i16,
     pub(super) correlation_id: i32,
-    pub(super) kept: SavedRequest,
+    pub(super) saved: SavedRequest,
 }
 
 /// The saved request state, by request type.
@@ -115,13 +115,13 @@ pub(super) enum SavedRequest {
 }
 
 impl IncomingRequest<'_> {
-    /// Returns the response context for this request, with `kept` as its saved state.
-    pub(super) fn keep(&self, kept: SavedRequest) -> reply::ResponseContext {
-        self.form(kept).into()
+    /// Returns the response context for this request, with `saved` as its saved state.
+    pub(super) fn keep(&self, saved: SavedRequest) -> reply::ResponseContext {
+        self.context(saved).into()
     }
 
-    pub(super) fn form(&self, kept: SavedRequest) -> ResponseContext {
-        ResponseContext { version: self.header.version, correlation_id: self.header.correlation_id, kept }
+    pub(super) fn context(&self, saved: SavedRequest) -> ResponseContext {
+        ResponseContext { version: self.header.version, correlation_id: self.header.correlation_id, saved }
     }
 }
 
@@ -138,18 +138,18 @@ impl ResponseContext {
 
     /// Takes the saved request state, leaving none.
     pub(super) fn take_saved_request(&mut self) -> SavedRequest {
-        core::mem::replace(&mut self.kept, SavedRequest::Nothing)
+        core::mem::replace(&mut self.saved, SavedRequest::Nothing)
     }
 
     pub(crate) fn produced(self, parts: Vec<ProducedPart>, throttle_time_ms: i32) -> Bytes {
-        let SavedRequest::Produce(topics) = &self.kept else {
+        let SavedRequest::Produce(topics) = &self.saved else {
             unreachable!("batches are settled for a produce")
         };
         self.encode(&topics.produced(parts, throttle_time_ms))
     }
 
     pub(crate) fn fetched(self, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
-        let SavedRequest::Fetch { topics, committed_only } = &self.kept else {
+        let SavedRequest::Fetch { topics, committed_only } = &self.saved else {
             unreachable!("partitions are read for a fetch")
         };
         let (parts, records): (Vec<FetchedPart>, Vec<Vec<Segment>>) = parts.into_iter().unzip();
@@ -159,18 +159,18 @@ impl ResponseContext {
     }
 
     pub(crate) fn offsets(self, parts: Vec<Listed>) -> Bytes {
-        match &self.kept {
+        match &self.saved {
             SavedRequest::ListOffsets(topics) => self.encode(&topics.listed(&parts)),
             SavedRequest::EpochEnds(topics) => self.encode(&topics.epoch_ends(&parts)),
-            kept => unreachable!("offsets are not looked for by {kept:?}"),
+            saved => unreachable!("offsets are not looked for by {saved:?}"),
         }
     }
 
     pub(crate) fn tasks(self, results: Vec<TaskResult>) -> Bytes {
-        match &self.kept {
+        match &self.saved {
             SavedRequest::DeleteRecords(topics) => self.encode(&topics.deleted(results)),
             SavedRequest::DescribeProducers(topics) => self.encode(&topics.producers(results)),
-            kept => unreachable!("partitions have nothing to do for {kept:?}"),
+            saved => unreachable!("partitions have nothing to do for {saved:?}"),
         }
     }
 
@@ -256,20 +256,20 @@ impl ResponseEncoder for ResponseContext {
 fn respond_with_kafka_reports(
     host: &mut ShardHost,
     key: AnswerKey,
-    mut form: ResponseContext,
+    mut context: ResponseContext,
     reports: ShardReports,
 ) {
-    match form.take_saved_request() {
+    match context.take_saved_request() {
         SavedRequest::LogDirs(wanted) => {
-            respond_with_sizes(host, key, (form.version, form.correlation_id), wanted, reports.sizes);
+            respond_with_sizes(host, key, (context.version, context.correlation_id), wanted, reports.sizes);
         }
         SavedRequest::Quorum(brokers) => {
             let mut log = reports.metadata;
             log.replicas.extend(reports.replicas);
-            let bytes = form.encode(&quorum(&host.state, &brokers, &log));
+            let bytes = context.encode(&quorum(&host.state, &brokers, &log));
             host.clients.respond_owned(key, bytes);
         }
-        kept => unreachable!("shards have nothing to tell for {kept:?}"),
+        saved => unreachable!("shards have nothing to tell for {saved:?}"),
     }
 }
 
@@ -277,11 +277,11 @@ fn respond_with_kafka_reports(
 fn respond_with_kafka_decisions(
     host: &mut ShardHost,
     key: AnswerKey,
-    form: ResponseContext,
+    context: ResponseContext,
     decisions: Vec<Decision>,
 ) {
-    let ResponseContext { version, correlation_id, kept } = form;
-    let kept = match kept {
+    let ResponseContext { version, correlation_id, saved } = context;
+    let saved = match saved {
         SavedRequest::Metadata(wanted) => {
             let reported =
                 metadata_listing::PartialResponse::new(&host.state, &host.kafka, *wanted, decisions);
@@ -296,27 +296,27 @@ fn respond_with_kafka_decisions(
                 creating.response_builder(decisions),
             );
         }
-        kept => kept,
+        saved => saved,
     };
-    let form = ResponseContext { version, correlation_id, kept };
+    let context = ResponseContext { version, correlation_id, saved };
     let throttle_time_ms = host.throttle_time_ms(key.connection);
-    let bytes = match &form.kept {
+    let bytes = match &context.saved {
         SavedRequest::DeleteTopics(deleting) => {
-            form.encode(&DeleteTopicsResponse { throttle_time_ms, ..deleting.response(decisions) })
+            context.encode(&DeleteTopicsResponse { throttle_time_ms, ..deleting.response(decisions) })
         }
         SavedRequest::CreatePartitions(raising) => {
-            form.encode(&CreatePartitionsResponse { throttle_time_ms, ..raising.response(decisions) })
+            context.encode(&CreatePartitionsResponse { throttle_time_ms, ..raising.response(decisions) })
         }
-        SavedRequest::AlterConfigs(changing) => form.encode(&alter_configs::response(changing, decisions)),
+        SavedRequest::AlterConfigs(changing) => context.encode(&alter_configs::response(changing, decisions)),
         SavedRequest::IncrementalAlterConfigs(changing) => {
-            form.encode(&incremental_alter_configs::response(changing, decisions))
+            context.encode(&incremental_alter_configs::response(changing, decisions))
         }
-        SavedRequest::Reassign(reassigning) => form.encode(&reassigning.response(&decisions)),
-        SavedRequest::AlterUsers(changing) => form.encode(&changing.response(decisions)),
-        SavedRequest::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
-        SavedRequest::CreateAcls(creating) => form.encode(&creating.response(&decisions)),
-        SavedRequest::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
-        kept => unreachable!("no decision is asked for by {kept:?}"),
+        SavedRequest::Reassign(reassigning) => context.encode(&reassigning.response(&decisions)),
+        SavedRequest::AlterUsers(changing) => context.encode(&changing.response(decisions)),
+        SavedRequest::AlterQuotas(changing) => context.encode(&changing.response(decisions)),
+        SavedRequest::CreateAcls(creating) => context.encode(&creating.response(&decisions)),
+        SavedRequest::DeleteAcls(deleting) => context.encode(&deleting.response(&decisions)),
+        saved => unreachable!("no decision is asked for by {saved:?}"),
     };
     host.clients.respond_owned(key, bytes);
 }

@@ -180,9 +180,9 @@ pub(super) fn handle_raw_sasl(
     let response = match step {
         Ok(Step::Challenge(response) | Step::Known(_, response)) => length_prefixed(response.as_bytes()),
         Ok(Step::Check(check)) => {
-            let kept = SavedRequest::Login { is_raw_sasl: true };
-            let form = ResponseContext { version: 0, correlation_id: 0, kept };
-            context.check_password(from, form.into(), check, effects);
+            let saved = SavedRequest::Login { is_raw_sasl: true };
+            let response_context = ResponseContext { version: 0, correlation_id: 0, saved };
+            context.check_password(from, response_context.into(), check, effects);
             return Flow::Next;
         }
         // Raw SASL has no way to report an error.
@@ -200,18 +200,20 @@ pub(crate) fn complete_kafka_login(
     host: &mut ShardHost,
     now: Mono,
     key: AnswerKey,
-    form: ResponseContext,
+    context: ResponseContext,
     known: Result<(), Refusal>,
 ) {
-    let SavedRequest::Login { is_raw_sasl } = form.kept else { unreachable!("only logins wait for that") };
+    let SavedRequest::Login { is_raw_sasl } = context.saved else {
+        unreachable!("only logins wait for that")
+    };
     match known {
         Ok(()) if is_raw_sasl => host.clients.respond_owned(key, length_prefixed(&[])),
         Ok(()) => {
             let response = authenticated_response(&host.clients, key.connection, &[]);
-            host.clients.respond_owned(key, form.encode(&response));
+            host.clients.respond_owned(key, context.encode(&response));
         }
         Err(refusal) if !is_raw_sasl && refusal != Refusal::NotNow => {
-            host.clients.respond_owned(key, form.encode(&refused(FAILED)));
+            host.clients.respond_owned(key, context.encode(&refused(FAILED)));
         }
         // Either raw SASL cannot report the error, or the failure is temporary and gets no response.
         Err(_) => host.answer(key, Vec::new()),
@@ -267,8 +269,8 @@ mod tests {
         let logins = || Logins::new(Demand::Required, &[7; 32]).with_impersonation(impersonation.clone());
         client.node = TestNode::new(2, |host| host.with_logins(logins()));
         let mechanism = Mechanism::Sha512;
-        let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
-        let user = User { is_super: true, logins: [(mechanism, kept)].into() };
+        let saved = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
+        let user = User { is_super: true, logins: [(mechanism, saved)].into() };
         client.node.apply(&Record::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
         client
     }

@@ -52,10 +52,10 @@ pub(super) fn check_versions(
 pub(super) fn kafka_forward_to_transaction(
     host: &mut ShardHost,
     context: &IncomingRequest<'_>,
-    kept: SavedRequest,
+    saved: SavedRequest,
     routed: RoutedRequest,
 ) -> Flow {
-    host.send_transaction_requests(context.from, context.keep(kept), vec![routed], None)
+    host.send_transaction_requests(context.from, context.keep(saved), vec![routed], None)
 }
 
 /// Returns the Kafka error code that makes a client react correctly to a coordinator's response.
@@ -72,7 +72,7 @@ impl ResponseContext {
     pub(crate) fn transactions(self, responses: Vec<Answer>) -> Bytes {
         let version = self.version;
         let code = || code_of(&responses[0], version >= VERSION_OF_FENCING);
-        match &self.kept {
+        match &self.saved {
             SavedRequest::ProducerId => {
                 self.encode(&init_producer_id::of_coordinator(version, &responses[0]))
             }
@@ -89,7 +89,7 @@ impl ResponseContext {
                 self.encode(&describe_transactions::response(ids, responses))
             }
             SavedRequest::ListTransactions(filter) => self.encode(&filter.response(responses)),
-            kept => unreachable!("nothing about transactions is asked by {kept:?}"),
+            saved => unreachable!("nothing about transactions is asked by {saved:?}"),
         }
     }
 }

@@ -124,8 +124,8 @@ pub(super) fn kafka_alter_users(
         };
         changing.push((name.to_owned(), refused));
     }
-    let form = context.keep(SavedRequest::AlterUsers(Changing(changing)));
-    Ok(host.submit_to_controller(context.from, form, commands, effects))
+    let response_context = context.keep(SavedRequest::AlterUsers(Changing(changing)));
+    Ok(host.submit_to_controller(context.from, response_context, commands, effects))
 }
 
 impl Changing {

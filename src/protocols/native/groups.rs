@@ -49,12 +49,12 @@ fn native_groups(
     if !authorize_group_request(&mut host.context(), from, frame, &ask) {
         return Flow::Next;
     }
-    let form = NativeHeader::of(frame);
+    let header = NativeHeader::of(frame);
     // If another node may coordinate the group, keep the original request for forwarding.
     let original = host
         .state
         .cluster
         .is_some()
-        .then(|| OriginalRequest { form, body: Bytes::copy_from_slice(frame.body) });
-    host.send_group_request(now, from, response_context(form), ask, original, effects)
+        .then(|| OriginalRequest { header, body: Bytes::copy_from_slice(frame.body) });
+    host.send_group_request(now, from, response_context(header), ask, original, effects)
 }

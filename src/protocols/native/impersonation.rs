@@ -151,8 +151,8 @@ fn native_check_password(
         Ok("") if stamp.is_some() && context.state.may_lack_topics() => Err(Refusal::NotNow),
         Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
         Ok(password) => {
-            let form = response_context(NativeHeader::of(frame));
-            context.check_callers_password(now, caller, form, (&user, password), effects)
+            let saved_context = response_context(NativeHeader::of(frame));
+            context.check_callers_password(now, caller, saved_context, (&user, password), effects)
         }
         Err(_) => Err(Refusal::Malformed),
     };

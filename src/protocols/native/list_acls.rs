@@ -23,7 +23,7 @@ const ACLS_PER_STEP: usize = 4;
 /// A response that is being built.
 #[derive(Debug)]
 struct AclsBuilder {
-    form: NativeHeader,
+    context: NativeHeader,
     last: Option<Acl>,
     acls: Vec<AclEntry>,
 }
@@ -31,7 +31,7 @@ struct AclsBuilder {
 fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     host.respond_incrementally(
         from,
-        AclsBuilder { form: NativeHeader::of(frame), last: None, acls: Vec::new() },
+        AclsBuilder { context: NativeHeader::of(frame), last: None, acls: Vec::new() },
     )
 }
 
@@ -48,7 +48,7 @@ impl IncrementalResponse for AclsBuilder {
             let Some(last) = last else {
                 let (acls, trial) = (core::mem::take(&mut self.acls), permissions.trial());
                 let force = Force::of(host.access.login_manager.logins.demand, trial).number();
-                return Some(vec![Segment::made(self.form.encode(&AclsResponse { acls, trial, force }))]);
+                return Some(vec![Segment::made(self.context.encode(&AclsResponse { acls, trial, force }))]);
             };
             self.last = Some(last.clone());
         }

@@ -23,7 +23,7 @@ apis! {
 /// A response that is being built.
 #[derive(Debug)]
 struct TopicListBuilder {
-    form: NativeHeader,
+    context: NativeHeader,
     from: Requester,
     /// Whether to include internal topics.
     internal: bool,
@@ -38,10 +38,16 @@ fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>)
     if is_topic_list_incomplete(&mut host.context(), from, frame) {
         return Flow::Next;
     }
-    let (form, internal) = (NativeHeader::of(frame), request.internal);
+    let (context, internal) = (NativeHeader::of(frame), request.internal);
     host.respond_incrementally(
         from,
-        TopicListBuilder { form, from: from.clone(), internal, walk: TopicCursor::new(), topics: Vec::new() },
+        TopicListBuilder {
+            context,
+            from: from.clone(),
+            internal,
+            walk: TopicCursor::new(),
+            topics: Vec::new(),
+        },
     )
 }
 
@@ -51,7 +57,7 @@ impl IncrementalResponse for TopicListBuilder {
             left.spend(1);
             let Some(topic) = self.walk.next(&host.state.catalog) else {
                 let topics = core::mem::take(&mut self.topics);
-                return Some(vec![Segment::made(self.form.encode(&ListTopicsResponse { topics }))]);
+                return Some(vec![Segment::made(self.context.encode(&ListTopicsResponse { topics }))]);
             };
             let is_wanted = self.internal || !topic.is_internal();
             if is_wanted && host.authorizer().evaluator().shows(&self.from, Resource::topic(&topic.name)) {

@@ -40,7 +40,7 @@ const PARTITIONS_PER_STEP: usize = 8;
 /// A response that is being built.
 #[derive(Debug)]
 struct MetadataBuilder {
-    form: NativeHeader,
+    context: NativeHeader,
     from: Requester,
     left: RemainingTopics,
     topics: Vec<TopicMetadata>,
@@ -76,10 +76,10 @@ fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) ->
         Some(names) => RemainingTopics::Named(names.into_iter().collect()),
     };
     let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
-    let (form, requester) = (NativeHeader::of(frame), from.clone());
+    let (context, requester) = (NativeHeader::of(frame), from.clone());
     host.respond_incrementally(
         from,
-        MetadataBuilder { form, from: requester, left, topics, leaders, partitions: 0 },
+        MetadataBuilder { context, from: requester, left, topics, leaders, partitions: 0 },
     )
 }
 
@@ -130,14 +130,14 @@ impl MetadataBuilder {
                 "the response would have {} partitions, more than {RESPONSE_PARTITIONS_MAX}; ask for fewer topics",
                 self.partitions
             );
-            return super::encode_refusal(self.form, &Refusal { reason: Reason::InvalidRequest, message });
+            return super::encode_refusal(self.context, &Refusal { reason: Reason::InvalidRequest, message });
         }
         let topics = core::mem::take(&mut self.topics);
         match self.leaders.take() {
-            None => self.form.encode(&MetadataResponse { topics }),
+            None => self.context.encode(&MetadataResponse { topics }),
             Some(leaders) => {
                 let (cluster_id, nodes) = (state.cluster_id(), state.native_endpoints());
-                self.form.encode(&LeadersResponse { cluster_id, nodes, topics, leaders })
+                self.context.encode(&LeadersResponse { cluster_id, nodes, topics, leaders })
             }
         }
     }

@@ -94,9 +94,9 @@ fn native_queue_group(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>)
         heartbeat.reads_all = true;
     }
     let change = PendingChange::begin(host, from, || audit::queues::describe(&host.state.catalog, &request));
-    let form =
+    let context =
         ResponseContext { native: Some(NativeHeader::of(frame)), encoder: Box::new(GroupEncoder(change)) };
-    queues::group_requests(host, from, form, vec![request])
+    queues::group_requests(host, from, context, vec![request])
 }
 
 /// Whether a client may read those of `topics` that exist. If not, responds with an error.

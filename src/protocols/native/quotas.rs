@@ -28,7 +28,7 @@ apis! {
 /// A list response that is being built.
 #[derive(Debug)]
 struct QuotasBuilder {
-    form: NativeHeader,
+    context: NativeHeader,
     last: Option<Entity>,
     quotas: Vec<QuotaEntry>,
 }
@@ -63,7 +63,7 @@ fn native_alter_quota(
 fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     host.respond_incrementally(
         from,
-        QuotasBuilder { form: NativeHeader::of(frame), last: None, quotas: Vec::new() },
+        QuotasBuilder { context: NativeHeader::of(frame), last: None, quotas: Vec::new() },
     )
 }
 
@@ -73,7 +73,7 @@ impl IncrementalResponse for QuotasBuilder {
             left.spend(1);
             let Some((entity, _)) = host.state.catalog.quotas().after(self.last.as_ref()).next() else {
                 let quotas = core::mem::take(&mut self.quotas);
-                return Some(vec![Segment::made(self.form.encode(&QuotasResponse { quotas }))]);
+                return Some(vec![Segment::made(self.context.encode(&QuotasResponse { quotas }))]);
             };
             let values = host.state.catalog.quotas().values(entity);
             self.quotas.push(entry(entity, values.map(|(key, rate)| (key, Some(rate)))));

@@ -133,36 +133,36 @@ fn native_describe_replicas(
 pub(crate) fn native_reports(
     authorizer: Authorizer<'_>,
     from: &Requester,
-    form: NativeHeader,
+    header: NativeHeader,
     request: Question,
     reports: ShardReports,
 ) -> Bytes {
     match request {
-        Question::Cluster => form.encode(&reports.cluster),
-        Question::Drivers => form.encode(&reports.drivers),
-        Question::Layout { .. } => form.encode(&*reports.layout),
-        Question::Drain { .. } => form.encode(&*reports.drain),
-        Question::Loss => form.encode(&*reports.loss),
+        Question::Cluster => header.encode(&reports.cluster),
+        Question::Drivers => header.encode(&reports.drivers),
+        Question::Layout { .. } => header.encode(&*reports.layout),
+        Question::Drain { .. } => header.encode(&*reports.drain),
+        Question::Loss => header.encode(&*reports.loss),
         Question::Replicas(topic) => match authorizer.state.catalog.visible(topic) {
-            Some(topic) => form.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
+            Some(topic) => header.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();
-                super::encode_refusal(form, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
+                super::encode_refusal(header, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
             }
         },
-        Question::Stats => form.encode(&StatsResponse {
+        Question::Stats => header.encode(&StatsResponse {
             cluster_id: authorizer.state.cluster_id(),
             node: authorizer.state.identity.node,
             broker_version: env!("CARGO_PKG_VERSION").to_owned(),
             shards: reports.stats,
         }),
-        Question::Stages => form.encode(&StagesResponse { shards: reports.stages }),
-        Question::Sizes => form.encode(&topic_sizes(authorizer, from, reports.sizes)),
+        Question::Stages => header.encode(&StagesResponse { shards: reports.stages }),
+        Question::Sizes => header.encode(&topic_sizes(authorizer, from, reports.sizes)),
         Question::Heat { this_node_only } => {
-            form.encode(&hot_partitions(authorizer, from, this_node_only, reports.heat))
+            header.encode(&hot_partitions(authorizer, from, this_node_only, reports.heat))
         }
         Question::Status { all_sizes } => {
-            form.encode(&super::status::merge(authorizer, from, all_sizes, &reports.status))
+            header.encode(&super::status::merge(authorizer, from, all_sizes, &reports.status))
         }
         Question::Quorum => unreachable!("no native client asks for that"),
     }

@@ -236,18 +236,18 @@ fn change_partitions(
 pub(crate) fn native_decision(
     authorizer: Authorizer<'_>,
     from: &Requester,
-    form: NativeHeader,
+    header: NativeHeader,
     decisions: Vec<Decision>,
 ) -> Bytes {
     match decisions.into_iter().next().expect("one was asked for") {
         Ok(Decided::Topic(topic)) => match authorizer.state.catalog.visible(topic) {
-            Some(topic) => form.encode(&description(authorizer, from, topic)),
+            Some(topic) => header.encode(&description(authorizer, from, topic)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();
-                super::encode_refusal(form, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
+                super::encode_refusal(header, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
             }
         },
-        Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
+        Ok(Decided::Deleted(id)) => header.encode(&DeleteTopicResponse { id }),
         // The client already knows the result, so the response is empty.
         Ok(Decided::Valid)
             if [
@@ -259,16 +259,16 @@ pub(crate) fn native_decision(
                 Api::Decommission,
             ]
             .map(Api::number)
-            .contains(&form.api) =>
+            .contains(&header.api) =>
         {
-            form.encode(&())
+            header.encode(&())
         }
-        Ok(Decided::Valid) => form.encode(&TopicDescription {
+        Ok(Decided::Valid) => header.encode(&TopicDescription {
             replication_factor: default_replication_factor(&authorizer.state.catalog),
             ..TopicDescription::default()
         }),
         Ok(Decided::ProducerIds(_)) => unreachable!("producer ids are asked for by the shard itself"),
-        Err(refusal) => super::encode_refusal(form, &refusal),
+        Err(refusal) => super::encode_refusal(header, &refusal),
     }
 }
 

@@ -93,16 +93,16 @@ fn submit(
     change: Result<StorageChange, Refusal>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let form = NativeHeader::of(frame);
+    let header = NativeHeader::of(frame);
     match change {
         Ok(change) => host.submit_to_controller(
             from,
-            response_context(form),
+            response_context(header),
             [Command::Storage(change)].into(),
             effects,
         ),
         Err(refusal) => {
-            host.clients.respond_immediately(from.connection, encode_refusal(form, &refusal));
+            host.clients.respond_immediately(from.connection, encode_refusal(header, &refusal));
             Flow::Next
         }
     }

@@ -28,7 +28,7 @@ use ringmain_wire::native::queues::{
 
 use super::by_topic;
 use super::errors::{OK, Status, status};
-use crate::kafka::client_authorizer::{ClientAuthorizer, sight};
+use crate::kafka::client_authorizer::{ClientAuthorizer, client_authorizer};
 use crate::kafka::long_lists::{LongList, PARTITIONS_PER_STEP};
 use crate::kafka::needs::is_permitted;
 use crate::kafka::response_context::SavedRequest;
@@ -128,7 +128,7 @@ impl LongList for MemberList {
 
     fn encode_next(&mut self, host: &ShardHost, encoded: &mut Written, left: &mut Allowance) -> bool {
         let Some((RequestedGroup { name, .. }, description)) = self.groups.pop(left) else { return false };
-        let acls = sight(host.authorizer(), &self.groups.from);
+        let acls = client_authorizer(host.authorizer(), &self.groups.from);
         let group = description.map_err(|error| status(&name, error)).and_then(|description| {
             let members = description.members.into_iter().map(|it| member(&host.state.catalog, acls, it));
             let members: Vec<_> = members.collect::<Result<_, _>>()?;
@@ -202,8 +202,8 @@ pub(in crate::kafka) fn kafka_describe_share_group_offsets(
     let groups =
         Groups::new(host, incoming, request.groups.into_iter().map(|group| (group.group_id, group.topics)));
     let requests = groups.requests();
-    let form = incoming.keep(SavedRequest::ShareOffsets(Box::new(OffsetList(groups))));
-    Ok(queues::group_requests(host, incoming.from, form, requests))
+    let context = incoming.keep(SavedRequest::ShareOffsets(Box::new(OffsetList(groups))));
+    Ok(queues::group_requests(host, incoming.from, context, requests))
 }
 
 impl LongList for OffsetList {
@@ -244,7 +244,8 @@ fn offsets(
     };
     let Some(requested) = requested else {
         let topics = stored.chunk_by(|one, other| one.partition.topic == other.partition.topic);
-        let topics = topics.filter(|topic| sight(host.authorizer(), from).is_topic_visible(&topic[0].topic));
+        let topics = topics
+            .filter(|topic| client_authorizer(host.authorizer(), from).is_topic_visible(&topic[0].topic));
         let topics = topics.map(|topic| ResponseTopic {
             topic_name: topic[0].topic.clone().into(),
             topic_id: topic[0].partition.topic,

@@ -204,8 +204,8 @@ fn start(host: &mut ShardHost, incoming: &IncomingRequest<'_>, request: &ShareFe
         // Version 1 is what librdkafka sends.
         is_serial: incoming.header.version == 1 || request.share_acquire_mode == RECORD_LIMIT,
     };
-    let form = incoming.keep(SavedRequest::ShareFetch(SavedFetch { is_fetch, throttle_time_ms, refused }));
-    queues::fetch(host, incoming.from, form, fetch, Some(session))
+    let context = incoming.keep(SavedRequest::ShareFetch(SavedFetch { is_fetch, throttle_time_ms, refused }));
+    queues::fetch(host, incoming.from, context, fetch, Some(session))
 }
 
 /// Converts a partition's acknowledgements to ranges of one type each.
@@ -243,11 +243,11 @@ fn acknowledgements(
 pub(in crate::kafka) fn complete(
     host: &mut ShardHost,
     key: AnswerKey,
-    form: ResponseContext,
+    context: ResponseContext,
     fetched: QueueFetchResponse,
     batches: Vec<Vec<Segment>>,
 ) {
-    let SavedRequest::ShareFetch(SavedFetch { is_fetch, throttle_time_ms, refused }) = form.kept else {
+    let SavedRequest::ShareFetch(SavedFetch { is_fetch, throttle_time_ms, refused }) = context.saved else {
         unreachable!("only a share fetch has such a result")
     };
     let results = fetched.partitions.into_iter().zip(batches);
@@ -282,12 +282,12 @@ pub(in crate::kafka) fn complete(
         send_fetch_response(
             host,
             key,
-            response.encode(form.correlation_id, form.version).weave(batches, Segment::made),
+            response.encode(context.correlation_id, context.version).weave(batches, Segment::made),
         );
     } else {
         host.clients.respond_owned(
             key,
-            acknowledged(response).encode(form.correlation_id, form.version).into_bytes(),
+            acknowledged(response).encode(context.correlation_id, context.version).into_bytes(),
         );
     }
 }

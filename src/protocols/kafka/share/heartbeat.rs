@@ -38,8 +38,8 @@ pub(in crate::kafka) fn kafka_share_group_heartbeat(
         rack: request.rack_id.map(str::to_owned),
         reads_all: false,
     });
-    let form = incoming.keep(SavedRequest::ShareHeartbeat { group: group.clone(), member });
-    Ok(queues::group_requests(host, incoming.from, form, vec![QueueGroupRequest { group, action }]))
+    let context = incoming.keep(SavedRequest::ShareHeartbeat { group: group.clone(), member });
+    Ok(queues::group_requests(host, incoming.from, context, vec![QueueGroupRequest { group, action }]))
 }
 
 fn refusal(

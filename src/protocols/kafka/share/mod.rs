@@ -31,28 +31,28 @@ fn by_topic(partitions: &[PartitionId]) -> impl Iterator<Item = (TopicId, Vec<i3
 pub(super) fn complete(
     host: &mut ShardHost,
     key: AnswerKey,
-    mut form: ResponseContext,
+    mut context: ResponseContext,
     responses: Vec<QueueGroupResponse>,
 ) {
-    let bytes = match (form.take_saved_request(), &responses[..]) {
+    let bytes = match (context.take_saved_request(), &responses[..]) {
         (SavedRequest::ShareHeartbeat { group, member }, [response]) => {
-            form.encode(&heartbeat::response(&group, &member, response))
+            context.encode(&heartbeat::response(&group, &member, response))
         }
         (SavedRequest::ShareDescribe(mut list), _) => {
             list.groups.responses = responses.into();
-            return complete_with_list(host, key, form.version, form.correlation_id, *list);
+            return complete_with_list(host, key, context.version, context.correlation_id, *list);
         }
         (SavedRequest::ShareOffsets(mut list), _) => {
             list.0.responses = responses.into();
-            return complete_with_list(host, key, form.version, form.correlation_id, *list);
+            return complete_with_list(host, key, context.version, context.correlation_id, *list);
         }
         (SavedRequest::ShareAlterOffsets(group, topics, change), [response]) => {
             host.access.audit.finish(change, audit::queues::outcome(response));
-            form.encode(&offsets::altered(&group, topics, response))
+            context.encode(&offsets::altered(&group, topics, response))
         }
         (SavedRequest::ShareDeleteOffsets(group, topics, change), [before, response]) => {
             host.access.audit.finish(change, audit::queues::outcome(response));
-            form.encode(&offsets::deleted(&group, topics, before, response))
+            context.encode(&offsets::deleted(&group, topics, before, response))
         }
         (saved, responses) => unreachable!("{responses:?} are not the responses to {saved:?}"),
     };

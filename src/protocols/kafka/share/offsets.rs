@@ -72,8 +72,8 @@ pub(in crate::kafka) fn kafka_alter_share_group_offsets(
     };
     let change =
         PendingChange::begin(host, incoming.from, || audit::queues::describe(&host.state.catalog, &request));
-    let form = incoming.keep(SavedRequest::ShareAlterOffsets(group.to_owned(), results, change));
-    Ok(queues::group_requests(host, incoming.from, form, vec![request]))
+    let context = incoming.keep(SavedRequest::ShareAlterOffsets(group.to_owned(), results, change));
+    Ok(queues::group_requests(host, incoming.from, context, vec![request]))
 }
 
 pub(super) fn altered(
@@ -115,8 +115,8 @@ pub(in crate::kafka) fn kafka_delete_share_group_offsets(
         .map(|action| QueueGroupRequest { group: group.to_owned(), action });
     let change =
         PendingChange::begin(host, incoming.from, || audit::queues::describe(&host.state.catalog, &delete));
-    let form = incoming.keep(SavedRequest::ShareDeleteOffsets(group.to_owned(), results, change));
-    Ok(queues::group_requests(host, incoming.from, form, vec![describe, delete]))
+    let context = incoming.keep(SavedRequest::ShareDeleteOffsets(group.to_owned(), results, change));
+    Ok(queues::group_requests(host, incoming.from, context, vec![describe, delete]))
 }
 
 pub(super) fn deleted(
