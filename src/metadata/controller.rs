@@ -3,7 +3,8 @@
 //! Commands are processed one at a time: validated against the catalog, logged, made durable, applied on every shard, and responded to. So
 //! after a crash at any step, a change is either fully applied or not applied at all.
 
-pub(crate) mod assignment;
+mod assignment;
+pub mod codec;
 mod mirror;
 #[doc(hidden)]
 pub mod overrides;
@@ -19,6 +20,7 @@ use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
+pub use self::assignment::invalid_assignment;
 pub use self::settings::check_alter;
 pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
 pub use crate::decision::{Decided, Refusal};

@@ -15,8 +15,7 @@ use ringmain_wire::native::users::LoginChange;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::auth::AuthSettings;
-use crate::codec::archive;
-use crate::codec::topic_record::TopicRecord;
+use crate::codec::{TopicRecord, archive};
 use crate::config::{has_empty_policy, has_encryption};
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;

@@ -3,7 +3,7 @@
 use clap::Args;
 use ringmain_admin::documents::{DeletedDocument, TopicDocument, durability};
 use ringmain_client::{Client, ClientError};
-use ringmain_metadata::codec::assignment;
+use ringmain_metadata::codec;
 use ringmain_metadata::controller::PARTITIONS_MAX;
 use ringmain_metadata::layout::assignment::Assignment;
 use ringmain_wire::ids::TopicId;
@@ -93,7 +93,7 @@ pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), F
         arguments;
     let assigned = replica_assignment.as_ref();
     let configs =
-        config.into_iter().map(Setting::into_entry).chain(assigned.map(assignment::to_setting)).collect();
+        config.into_iter().map(Setting::into_entry).chain(assigned.map(codec::assignment_setting)).collect();
     let partitions = assigned.map_or(partitions, Assignment::partitions);
     // Zero selects the cluster's default.
     let replication_factor = replication_factor.unwrap_or(0);
@@ -101,7 +101,7 @@ pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), F
     let (created, document) = with_client(&broker, async |client| {
         with_document(&client, client.create_topic_with_replicas(request)).await.map_err(|error| {
             // An older release takes the assignment for an unknown setting.
-            if assigned.is_some() && error.to_string().contains(assignment::KEY) {
+            if assigned.is_some() && error.to_string().contains(codec::ASSIGNMENT_KEY) {
                 return Failure::failed("unsupported", "this broker does not support --replica-assignment")
                     .hint("upgrade all nodes");
             }

@@ -5,7 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::{Secret, User};
-use ringmain_metadata::codec::topic_record::TopicRecord;
+use ringmain_metadata::codec::TopicRecord;
 use ringmain_metadata::layout::LayoutChange;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::record::{Record, UnreadableChange};

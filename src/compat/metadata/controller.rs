@@ -4,8 +4,8 @@ use delegate::delegate;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
-use ringmain_metadata::codec::command::{self as codec, Forwarded};
 use ringmain_metadata::controller as internal;
+use ringmain_metadata::controller::codec::{self, Forwarded};
 pub use ringmain_metadata::controller::{
     AlterTopic, Decided, Decision, DeleteTopic, Origin, PARTITIONS_MAX, REPLICATION_FACTOR_DEFAULT, Refusal,
     unknown_topic,

@@ -23,11 +23,12 @@ impl From<AssignmentError> for Refusal {
                 "not every node supports it; upgrade those that `cluster info` names".to_owned()
             }
         };
-        invalid(&problem)
+        invalid_assignment(&problem)
     }
 }
 
-pub(crate) fn invalid(problem: &str) -> Refusal {
+/// Returns the error for an assignment with this problem.
+pub fn invalid_assignment(problem: &str) -> Refusal {
     Refusal {
         reason: Reason::InvalidPartitions,
         message: format!("the replica assignment is refused: {problem}"),

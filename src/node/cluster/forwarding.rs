@@ -11,13 +11,13 @@ use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 use ringmain_metadata::catalog::Record;
-use ringmain_metadata::codec::command::Forwarded;
+use ringmain_metadata::controller::codec::{self, Forwarded};
 use ringmain_metadata::controller::{
     Command, Decided, Decision, Origin, Refusal, outcome_unknown, overrides,
 };
 use ringmain_metadata::layout::deciding;
 use ringmain_metadata::level::Level;
-use ringmain_metadata::{codec, quotas, users};
+use ringmain_metadata::{quotas, users};
 use ringmain_peer::{Kind, Peer, PeerFrame, Unsent, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Isolation;
@@ -211,7 +211,7 @@ impl ShardHost {
         let request = cluster.remote.next_number();
         let due = cluster.now + FORWARDING_TIMEOUT;
         let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
-        let command = match codec::command::encode(command) {
+        let command = match codec::encode(command) {
             Ok(command) => command,
             Err(refusal) => return self.send_decision(origin, Err(refusal), effects),
         };
@@ -225,7 +225,7 @@ impl ShardHost {
     /// Handles a command that another node has forwarded to this node's controller.
     pub(super) fn handle_decide(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Decide { request, question }) = frame::decode(frame.body) else { return };
-        self.decide_for(from, request, codec::command::decode(question));
+        self.decide_for(from, request, codec::decode(question));
     }
 
     /// Handles a forwarded command that alters a user.

@@ -7,7 +7,7 @@ use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::codec;
 use ringmain_metadata::controller::{
     AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Refusal,
-    default_replication_factor,
+    default_replication_factor, invalid_assignment,
 };
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::layout::assignment::Assignment;
@@ -134,7 +134,9 @@ fn take_assignment(
     state: &ShardState,
     request: &mut CreateTopicRequest,
 ) -> Result<Option<Assignment>, Refusal> {
-    let Some(assignment) = codec::assignment::take_setting(&mut request.configs)? else { return Ok(None) };
+    let Some(assignment) = codec::take_assignment(&mut request.configs).map_err(invalid_assignment)? else {
+        return Ok(None);
+    };
     validate(state, assignment, None, request.partitions)
         .map_err(|error| state.refuse_if_metadata_stale().unwrap_or_else(|| error.into()))
 }

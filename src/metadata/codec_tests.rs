@@ -11,8 +11,8 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::scram::Mechanism;
 
 use super::archive;
-use super::command::{self, Forwarded};
 use crate::auth::AuthSettings;
+use crate::controller::codec::{self, Forwarded};
 use crate::controller::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic};
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
@@ -164,7 +164,7 @@ fn hex(bytes: &[u8]) -> String {
 
 #[test]
 fn records_have_their_released_bytes_and_levels() {
-    let released = include_str!("../../../tests/fixtures/metadata-1/records.txt");
+    let released = include_str!("../../tests/fixtures/metadata-1/records.txt");
     assert_eq!(released.lines().count(), records().len());
     for ((name, record), line) in records().into_iter().zip(released.lines()) {
         let value = record.encode();
@@ -175,12 +175,12 @@ fn records_have_their_released_bytes_and_levels() {
 
 #[test]
 fn forwarded_commands_have_their_released_bytes() {
-    let released = include_str!("../../../tests/fixtures/metadata-1/commands.txt");
+    let released = include_str!("../../tests/fixtures/metadata-1/commands.txt");
     assert_eq!(released.lines().count(), commands().len());
     for ((name, sent), line) in commands().into_iter().zip(released.lines()) {
-        let Ok(Forwarded::Topics(request)) = command::encode(sent.clone()) else { panic!("{name}") };
+        let Ok(Forwarded::Topics(request)) = codec::encode(sent.clone()) else { panic!("{name}") };
         assert_eq!(format!("{name} {}", hex(&archive(&request))), line);
-        assert_eq!(format!("{:?}", command::decode(request)), format!("{sent:?}"));
+        assert_eq!(format!("{:?}", codec::decode(request)), format!("{sent:?}"));
     }
 }
 
@@ -190,7 +190,7 @@ fn a_command_about_a_topic_is_never_forwarded_as_another_command() {
 
     for (name, sent) in commands() {
         // What a client would have to ask for, so that the controller receives these bytes.
-        let imitation = match command::encode(sent.clone()) {
+        let imitation = match codec::encode(sent.clone()) {
             Ok(Forwarded::Topics(Question::Create {
                 name,
                 partitions,
@@ -214,6 +214,6 @@ fn a_command_about_a_topic_is_never_forwarded_as_another_command() {
             _ => continue,
         };
         let is_genuine = format!("{imitation:?}") == format!("{sent:?}");
-        assert_eq!(command::encode(imitation).is_ok(), is_genuine, "{name}");
+        assert_eq!(codec::encode(imitation).is_ok(), is_genuine, "{name}");
     }
 }

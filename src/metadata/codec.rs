@@ -1,18 +1,23 @@
-//! The body of the records of format 1, and of the later records that are stored as the settings of a reserved topic id. Releases that do not
-//! know such an id ignore the record.
+//! The body of the records of format 1. It has no room for later records, some of which are therefore stored as the settings of a reserved topic
+//! id. Releases that do not know such an id ignore the record. Only this module and the [codec of commands](crate::controller::codec) know that.
 
 #![expect(missing_docs, reason = "the variants and fields are those of `Record`")]
 
 use ringmain_access::login::Demand;
 use ringmain_wire::ids::{NodeId, ProducerId, TopicId};
+use ringmain_wire::native::frame::Body;
 use ringmain_wire::native::messages::ConfigEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::assignment;
 use crate::auth::AuthSettings;
+use crate::layout::assignment::Assignment;
 use crate::level::Level;
 use crate::record::Record;
 use crate::runtime_settings::Update;
+
+/// The setting that holds a new topic's replica assignment, in the syntax of `kafka-topics`. An assignment has that form in native requests and
+/// forwarded commands too. An older release rejects it as an unknown setting.
+pub const ASSIGNMENT_KEY: &str = "replica.assignment";
 
 /// One setting for each update; see [`encode_update`].
 const SETTINGS: TopicId = TopicId([0xf0; 16]);
@@ -60,7 +65,7 @@ impl TryFrom<Record> for TopicRecord {
     fn try_from(record: Record) -> Result<Self, Record> {
         let (id, configs) = match record {
             Record::CreateTopic { id, name, partitions, replication_factor, mut configs, assignment } => {
-                configs.extend(assignment.as_ref().map(assignment::to_setting));
+                configs.extend(assignment.as_ref().map(assignment_setting));
                 return Ok(Self::CreateTopic { id, name, partitions, replication_factor, configs });
             }
             Record::AddPartitions { id, partitions } => return Ok(Self::AddPartitions { id, partitions }),
@@ -89,7 +94,7 @@ impl From<TopicRecord> for Record {
     fn from(stored: TopicRecord) -> Self {
         match stored {
             TopicRecord::CreateTopic { id, name, partitions, replication_factor, mut configs } => {
-                let assignment = assignment::take_setting(&mut configs).unwrap_or_default();
+                let assignment = take_assignment(&mut configs).unwrap_or_default();
                 Self::CreateTopic { id, name, partitions, replication_factor, configs, assignment }
             }
             TopicRecord::AlterTopic { id, configs } => decode_settings(id, configs),
@@ -131,7 +136,7 @@ fn entry(key: impl ToString, value: impl ToString) -> ConfigEntry {
 }
 
 /// Encodes an update under `KEY` or `KEY:NODE`, with an empty value for a removal.
-pub(super) fn encode_update(Update { setting, node, value }: &Update) -> ConfigEntry {
+pub(crate) fn encode_update(Update { setting, node, value }: &Update) -> ConfigEntry {
     let key = setting.key();
     entry(
         node.map_or_else(|| key.to_owned(), |node| format!("{key}:{node}")),
@@ -140,10 +145,34 @@ pub(super) fn encode_update(Update { setting, node, value }: &Update) -> ConfigE
 }
 
 /// Returns `None` for a key or value of a later release.
-pub(super) fn decode_update(ConfigEntry { key, value }: &ConfigEntry) -> Option<Update> {
+pub(crate) fn decode_update(ConfigEntry { key, value }: &ConfigEntry) -> Option<Update> {
     let (key, node) = match key.split_once(':') {
         Some((key, node)) => (key, Some(NodeId(node.parse().ok()?))),
         None => (key.as_str(), None),
     };
     Update::new(node, key, Some(value.as_str()).filter(|value| !value.is_empty())).ok()
 }
+
+/// Returns the setting that gives a new topic this assignment.
+pub fn assignment_setting(assignment: &Assignment) -> ConfigEntry {
+    ConfigEntry { key: ASSIGNMENT_KEY.to_owned(), value: assignment.to_string() }
+}
+
+/// Removes the assignment from the settings of a new topic.
+///
+/// # Errors
+/// Returns what is wrong, and removes nothing, if it is malformed.
+pub fn take_assignment(configs: &mut Vec<ConfigEntry>) -> Result<Option<Assignment>, &'static str> {
+    let Some(entry) = configs.iter().rfind(|entry| entry.key == ASSIGNMENT_KEY) else { return Ok(None) };
+    let assignment = entry.value.parse()?;
+    configs.retain(|entry| entry.key != ASSIGNMENT_KEY);
+    Ok(Some(assignment))
+}
+
+pub(crate) fn archive<T: Body>(body: &T) -> Vec<u8> {
+    rkyv::api::high::to_bytes_in(body, Vec::new()).expect("metadata is plain data")
+}
+
+#[cfg(test)]
+#[path = "codec_tests.rs"]
+mod tests;

@@ -11,11 +11,8 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::Question;
 
-use super::topic_record::{decode_update, encode_update};
-use super::{archive, assignment};
-use crate::controller::{
-    AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic, Refusal, unknown_topic,
-};
+use super::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic, Refusal, unknown_topic};
+use crate::codec::{self, archive, decode_update, encode_update};
 use crate::layout::LayoutChange;
 
 /// A topic name that marks a storage change. Its one setting has the archived change in base64.
@@ -63,8 +60,8 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
         {
             return Err(unknown_topic(&name));
         }
-        Command::Create(create) if create.configs.iter().any(|entry| entry.key == assignment::KEY) => {
-            let message = format!("{} is not a topic setting", assignment::KEY);
+        Command::Create(create) if create.configs.iter().any(|entry| entry.key == codec::ASSIGNMENT_KEY) => {
+            let message = format!("{} is not a topic setting", codec::ASSIGNMENT_KEY);
             return Err(Refusal { reason: Reason::InvalidConfig, message });
         }
         Command::Create(CreateTopic {
@@ -75,7 +72,7 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
             assignment,
             validate_only,
         }) => {
-            configs.extend(assignment.as_ref().map(assignment::to_setting));
+            configs.extend(assignment.as_ref().map(codec::assignment_setting));
             Question::Create { name, partitions, replication_factor, configs, validate_only }
         }
         Command::Alter(AlterTopic { name, set, unset, lists, replaces_all }) => {
@@ -102,7 +99,7 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
 pub fn decode(request: Question) -> Command {
     match request {
         Question::Create { name, partitions, replication_factor, mut configs, validate_only } => {
-            let assignment = assignment::take_setting(&mut configs).unwrap_or_default();
+            let assignment = codec::take_assignment(&mut configs).unwrap_or_default();
             Command::Create(CreateTopic {
                 name,
                 partitions,
