@@ -347,7 +347,7 @@ mod tests {
     use crate::replica::testing::{ID, follower, replica_on};
 
     #[test]
-    fn a_copy_that_begins_anew_does_so_whatever_was_being_read_for_it() {
+    fn a_replica_that_starts_over_does_so_whatever_was_being_read_for_it() {
         let [me, other] = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
         let id = PartitionId::METADATA;
         let mut leading = LeaderState::new([other].into_iter(), Position::default(), Mono(0));
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_of_what_others_lead_are_no_new_records() {
+    fn replicas_of_what_others_lead_are_no_new_records() {
         let (store, mut replicas) = follower(Mono(1), &Voters(vec![replica_on(1), replica_on(2)]), 9);
         assert_eq!(store.counters().batches, 1, "it is appended");
         replicas.update_live_rate(Duration::from_secs(1), &store);

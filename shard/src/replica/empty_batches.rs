@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_gets_the_rest_of_a_batch_that_took_the_place_of_several() {
+    fn a_replica_gets_the_rest_of_a_batch_that_took_the_place_of_several() {
         let whole = Bytes::copy_from_slice(&blank(Offset(5), Offset(20), LeaderEpoch(3)));
         let batch = (Offset(5), Offset(20), whole);
         for from in [5, 20] {

@@ -278,7 +278,7 @@ mod tests {
     use crate::replica::{HEARTBEAT_EVERY, SILENCE_MAX};
 
     #[test]
-    fn a_copy_may_lag_only_once_it_had_everything_since_its_node_was_connected() {
+    fn a_replica_may_lag_only_once_it_had_everything_since_its_node_was_connected() {
         let at = |milliseconds| Mono(0) + Duration::from_secs(60) + Duration::from_millis(milliseconds);
         let mut said = ReportedProgress::default();
         said.handle_matched(at(0), Offset(10), Offset(500));

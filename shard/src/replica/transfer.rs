@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_without_others_has_no_successor() {
+    fn a_replica_without_others_has_no_successor() {
         let alone = Voters(vec![ReplicaId { node: NodeId(1), copy: 7 }]);
         assert!(succession(PartitionId::METADATA, &alone, NodeId(1)).is_empty());
         assert!(succession(PartitionId::METADATA, &Voters::default(), NodeId(1)).is_empty());

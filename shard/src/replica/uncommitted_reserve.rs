@@ -70,7 +70,7 @@ mod tests {
     use crate::store::ProduceOutcome;
 
     #[test]
-    fn an_idle_partition_finds_room_beside_very_many_whose_copies_are_on_a_silent_node() {
+    fn an_idle_partition_finds_room_beside_very_many_whose_replicas_are_on_a_silent_node() {
         let (mut store, mut replicas) = (store(8 << 20), Replicas::new(NodeId(1), 1));
         let [me, silent, other] = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
         let id = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));

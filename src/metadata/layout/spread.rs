@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_go_round_the_nodes_and_never_share_a_rack_where_there_are_enough() {
+    fn replicas_go_round_the_nodes_and_never_share_a_rack_where_there_are_enough() {
         let rows = |racks, turn| {
             let rows = rows(&racked(racks), 3, (0, turn), Avoided::default());
             rows.iter().map(|row| numbers(row)).collect::<Vec<_>>()

@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn older_disk_copy_is_distinguished_from_the_same_disk_after_a_crash() {
+    fn older_copy_of_a_disk_is_distinguished_from_the_same_disk_after_a_crash() {
         let is_older = |remembered: &DiskProgress| {
             past(7, 70, [20, 30]).handle_remembered_progress(OTHER, remembered, 5)
         };
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn node_on_an_older_disk_copy_serves_nothing_and_explains_how_to_rebuild() {
+    fn node_on_an_older_copy_of_a_disk_serves_nothing_and_explains_how_to_rebuild() {
         let (mut node, voters) = follower();
         let begun = Entry::EpochStart { epoch: LeaderEpoch(4), voters };
         hear(&mut node, 4, Position::default(), vec![begun, orders_entry()], Offset::ZERO);

@@ -287,7 +287,7 @@ mod tests {
     use crate::host::testing::{config, connect_with_other};
 
     #[test]
-    fn a_process_is_not_reported_to_begin_anew_because_the_one_before_was_to() {
+    fn a_process_is_not_made_to_start_over_because_the_one_before_was_to() {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(this, Vec::new()));
         let message = |body| Message {

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_copy_that_lacks_something_or_is_not_heard_of_holds_the_others_back() {
+    fn one_replica_that_lacks_something_or_is_not_heard_of_holds_the_others_back() {
         let replicas = |lags: &[Option<u64>]| -> Vec<ReplicaSyncStatus> {
             let replica =
                 |(node, &lag)| ReplicaSyncStatus { node: NodeId(node), is_in_sync: true, lag, lacks: lag };

@@ -19,19 +19,19 @@ const CLIENT_ID: &str = "einkauf-köln";
 
 /// A decoded message: its debug output and its re-encoded bytes.
 type Read = (String, Bytes);
-type ReadOurs<'judged> = &'judged dyn Fn(&[u8], i16) -> Result<Read, DecodeError>;
+type ReadOurs<'compared> = &'compared dyn Fn(&[u8], i16) -> Result<Read, DecodeError>;
 
 /// A message type as both crates implement it.
-struct Compared<'judged> {
+struct Compared<'compared> {
     api: Api,
     is_request: bool,
     /// The versions and the header version according to the other crate.
     versions: VersionRange,
     header_version: fn(i16) -> i16,
     /// Generates a random message with this crate.
-    make: &'judged dyn Fn(&mut Dice<'_>, i16) -> Encoded,
+    make: &'compared dyn Fn(&mut Dice<'_>, i16) -> Encoded,
     /// Decodes a frame with this crate and encodes it again.
-    ours: ReadOurs<'judged>,
+    ours: ReadOurs<'compared>,
     /// Decodes a body with the other crate and encodes it again.
     theirs: fn(Bytes, i16) -> Read,
 }
