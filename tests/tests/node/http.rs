@@ -16,12 +16,9 @@ use ringmain_wire::kafka::delete_records::{
 use ringmain_wire::kafka::{ErrorCode, Request, Response};
 use serde_json::{Value, json};
 
-const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+use super::directory;
 
-fn directory() -> tempfile::TempDir {
-    // Avoid the system's temporary directory, which may be in memory.
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory")
-}
+const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 fn start(data_dir: &Path) -> (Beside, Http) {
     let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2)).with_http(ANY);

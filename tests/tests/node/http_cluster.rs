@@ -10,12 +10,9 @@ use ringmain_tests::http_client::Http;
 use ringmain_wire::ids::NodeId;
 use serde_json::{Value, json};
 
-const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+use super::directory;
 
-fn directory() -> tempfile::TempDir {
-    // Avoid the system's temporary directory, which may be in memory.
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory")
-}
+const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 #[expect(clippy::disallowed_methods, reason = "nodes need time to find each other")]
 fn now() -> Instant {
