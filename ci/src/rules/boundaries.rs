@@ -1,9 +1,9 @@
 //! Restricts which folders may use which APIs. Logic takes events and returns effects, so it uses no IO or randomness; each kernel
 //! interface and executor is confined to specific folders. `clippy.toml` covers clocks and sleeps.
 //!
-//! Only product code is checked. Tests are in `tests.rs`, in `tests/` folders, or after `mod tests {`.
+//! Only product code is checked.
 
-use super::tree::Tree;
+use super::tree::{Tree, product};
 use super::{Finding, Rule};
 
 pub(super) const RULE: Rule =
@@ -79,15 +79,6 @@ fn find(tree: &Tree) -> Vec<Finding> {
         }
     }
     findings
-}
-
-/// Returns the lines that are compiled into the product, without comments.
-fn product<'text>(path: &str, text: &'text str) -> impl Iterator<Item = (usize, &'text str)> {
-    let is_test = path.split('/').any(|part| {
-        part == "tests" || part.ends_with("tests.rs") || ["model.rs", "testing.rs"].contains(&part)
-    });
-    let lines = text.lines().take_while(move |line| !is_test && !line.starts_with("mod tests {"));
-    lines.enumerate().map(|(index, line)| (index + 1, line.split("//").next().unwrap_or_default()))
 }
 
 /// Returns whether `word` occurs in `code` at the start of a name.

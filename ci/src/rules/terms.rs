@@ -1,6 +1,7 @@
 //! Keeps words out that the project once used in place of the field's standard terms. The glossary is in docs/architecture.md.
 //!
 //! Checks the prose of comments and pages. Code spans are exempt, because released names keep their spelling.
+//! [`identifiers`](super::identifiers) checks the code.
 
 use super::tree::Tree;
 use super::{Finding, Rule};

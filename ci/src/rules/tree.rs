@@ -48,6 +48,16 @@ impl Tree {
     }
 }
 
+/// Returns the lines that are compiled into the product, without comments. Tests are in `tests.rs`, in `tests/` folders, or after
+/// `mod tests {`.
+pub(super) fn product<'text>(path: &str, text: &'text str) -> impl Iterator<Item = (usize, &'text str)> {
+    let is_test = path.split('/').any(|part| {
+        part == "tests" || part.ends_with("tests.rs") || ["model.rs", "testing.rs"].contains(&part)
+    });
+    let lines = text.lines().take_while(move |line| !is_test && !line.starts_with("mod tests {"));
+    lines.enumerate().map(|(index, line)| (index + 1, line.split("//").next().unwrap_or_default()))
+}
+
 fn read_folder(folder: &Path, prefix: &str, files: &mut BTreeMap<String, String>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
