@@ -149,7 +149,7 @@ impl Deliveries {
         self.scan_at
     }
 
-    /// Estimates the memory in use. The nodes of a B-tree are at least half full.
+    /// Estimates the memory in use. The chunks of a map are about half full.
     pub(crate) fn bytes(&self) -> usize {
         2 * self.unfinished.len() * size_of::<(Offset, Record)>()
     }

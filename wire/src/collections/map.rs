@@ -130,8 +130,23 @@ impl<K, V> SortedMap<K, V> {
         for chunk in 0..=self.earlier.len() {
             self.chunk_mut(chunk).retain_mut(|(key, value)| keep(key, value));
             self.len += self.chunk(chunk).len();
+            self.shrink(chunk);
         }
         self.earlier.retain(|chunk| !chunk.is_empty());
+    }
+
+    /// Keeps a chunk at least a quarter full, unless it is small.
+    fn shrink(&mut self, chunk: usize) {
+        let chunk = self.chunk_mut(chunk);
+        if chunk.capacity() > CHUNK_ENTRIES_MIN && chunk.len() * 4 <= chunk.capacity() {
+            chunk.shrink_to((chunk.len() * 2).max(CHUNK_ENTRIES_MIN));
+        }
+    }
+
+    /// Returns the number of entries that the map has memory for.
+    #[cfg(test)]
+    pub(super) fn capacity(&self) -> usize {
+        self.earlier.iter().map(Vec::capacity).sum::<usize>() + self.last.capacity()
     }
 
     fn chunk(&self, chunk: usize) -> &Vec<(K, V)> {
@@ -166,7 +181,7 @@ impl<K, V> SortedMap<K, V> {
     fn remove_at(&mut self, Position { chunk, index }: Position) -> (K, V) {
         let entry = self.chunk_mut(chunk).remove(index);
         self.len -= 1;
-        // Merging keeps the memory of a map that has shrunk in proportion to its entries.
+        self.shrink(chunk);
         if let Some(lower) = self.earlier.get(chunk)
             && (lower.is_empty() || lower.len() + self.chunk(chunk + 1).len() <= Self::CHUNK_ENTRIES / 2)
         {
@@ -304,6 +319,7 @@ impl<K, V> SortedMap<K, V> {
         let (earlier, last) = (self.earlier.split_off(chunk), mem::replace(&mut self.last, lower));
         let len = earlier.iter().map(Vec::len).sum::<usize>() + last.len();
         self.len -= len;
+        self.shrink(chunk);
         Self { earlier, last, len }
     }
 }

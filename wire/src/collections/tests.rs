@@ -30,6 +30,18 @@ fn from_both_ends<T>(mut items: impl DoubleEndedIterator<Item = T>, mut ends: u6
     core::iter::from_fn(next).collect()
 }
 
+#[test]
+fn memory_follows_the_entries_that_are_left() {
+    let full: SortedMap<u64, u64> = (0..100_000).map(|key| (key, key)).collect();
+    let (mut removed, mut retained) = (full.clone(), full);
+    (0..100_000).filter(|key| key % 200 != 0).for_each(|key| assert!(removed.remove(&key).is_some()));
+    retained.retain(|key, _| key % 200 == 0);
+    for map in [removed, retained] {
+        assert_eq!(map.len(), 500);
+        assert!(map.capacity() <= 8 * map.len(), "{}", map.capacity());
+    }
+}
+
 proptest! {
     #[test]
     fn a_map_does_what_a_b_tree_does(steps in vec((0..32_u8, key(), range(), any::<u64>()), 0..400)) {
