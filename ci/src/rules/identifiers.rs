@@ -34,6 +34,8 @@ const COMPAT: &[&str] =
 /// Identifiers that stay, and where: released fields and methods of types that the broker still uses, and words in their ordinary meaning.
 const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("with_group_patience", EVERYWHERE),
+    // A field of log lines.
+    ("untold", &["shard/src/tls/failures.rs", "src/node/host/", "src/protocols/kafka/mod.rs"]),
     ("judge", &["src/access/permissions/", "src/metadata/permissions.rs"]),
     ("judge_with_roles", EVERYWHERE),
     ("stranger", &["src/server/"]),

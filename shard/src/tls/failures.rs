@@ -101,6 +101,6 @@ impl Failures {
         }
         self.logged_at = Some(now);
         let unreported = core::mem::take(&mut self.unreported);
-        tracing::warn!(unreported, "a TLS handshake with {other} failed: {problem}");
+        tracing::warn!(untold = unreported, "a TLS handshake with {other} failed: {problem}");
     }
 }

@@ -129,7 +129,7 @@ impl ConnectionLimiter {
         self.logged_at = Some(now);
         let unreported = core::mem::take(&mut self.unreported);
         let client = from.address().map_or_else(String::new, |address| address.to_string());
-        tracing::warn!(%client, unreported, "a connection is refused: {full}");
+        tracing::warn!(%client, untold = unreported, "a connection is refused: {full}");
     }
 }
 

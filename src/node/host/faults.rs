@@ -135,7 +135,7 @@ impl FaultReport {
         }
         if *unreported > 0 {
             tracing::error!(
-                unreported,
+                untold = *unreported,
                 "too many files have faults to name them all: {} {} not logged",
                 counted(*unreported, "fault"),
                 agreeing(*unreported, "was", "were")

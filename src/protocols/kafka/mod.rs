@@ -203,7 +203,7 @@ fn log_closing(clients: &mut Clients, now: Mono, from: &Requester, problem: &Clo
         let client = settings::client_host(from);
         tracing::warn!(
             %client,
-            unreported,
+            untold = unreported,
             "a Kafka connection is closed: {problem}; let the client send less at once (Java: max.request.size, librdkafka: \
              message.max.bytes, franz-go: BrokerMaxWriteBytes)"
         );
