@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, select};
 use ringmain_mirror::host::{Connector, Host};
 use ringmain_node::services::Ports;
-use ringmain_service::{Node, NodePort, Runtime, Wake};
+use ringmain_service::{Node, NodePort, Notify, Runtime, Wake};
 use ringmain_tier::ServicePort;
 use ringmain_tier::settings::Settings;
 use ringmain_wire::native::storage::StorageRequest;
@@ -56,7 +56,14 @@ impl Services {
                 Ok(response) => Some(response),
                 Err(request) => tier.respond(request).await,
             };
-            let tasks = select(tier.run(calls, ready), mirrors.run().map(|never| match never {}));
+            // Nothing is mirrored into a node that may be about to refuse its tier.
+            let checked = Rc::new(Notify::default());
+            let mirroring = pin!(async {
+                checked.notified().await;
+                match mirrors.run().await {}
+            });
+            let notify = Rc::clone(&checked);
+            let tasks = select(tier.run(calls, Box::new(move || notify.notify()), ready), mirroring);
             let tasks = tasks.map(|ended| ended.factor_first().0);
             select(tasks, pin!(node.serve(events, admin, respond))).await.factor_first().0
         })

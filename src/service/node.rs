@@ -107,7 +107,7 @@ impl Node {
                 self.catalog_changed.notify();
             }
         };
-        events.0.for_each_concurrent(None, |event| handle(event)).await;
+        events.0.for_each_concurrent(None, handle).await;
         pending().await
     }
 

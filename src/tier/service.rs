@@ -112,10 +112,15 @@ impl Service {
         (service, calls)
     }
 
-    /// Runs the service. Calls `ready` once the node may serve: the tier has been checked, and a restore is complete.
+    /// Runs the service. Calls `checked` once the tier has been checked, and `ready` once the node may serve, because a restore is complete too.
     ///
     /// Returns only if the node must not run, with a message for the operator.
-    pub fn run<'a>(&'a self, calls: Calls, ready: Box<dyn FnOnce()>) -> LocalBoxFuture<'a, String> {
+    pub fn run<'a>(
+        &'a self,
+        calls: Calls,
+        checked: Box<dyn FnOnce()>,
+        ready: Box<dyn FnOnce()>,
+    ) -> LocalBoxFuture<'a, String> {
         let has_bucket = self.tier.is_some() || self.source.is_some();
         let tasks = async move {
             // Shard 0 has sent the catalog by the time it responds.
@@ -125,6 +130,7 @@ impl Service {
             if self.tier.is_some() {
                 ownership::check_at_start(self).await?;
             }
+            checked();
             let restored = async {
                 restore::restore_cluster(self).await?;
                 ready();
@@ -146,7 +152,7 @@ impl Service {
                 let result = self.handle(call).await.map_err(Refusal::from);
                 self.send(shard, Request::Respond(number, result));
             };
-            calls.0.for_each_concurrent(None, |call| handle(call)).await;
+            calls.0.for_each_concurrent(None, handle).await;
             pending().await
         };
         Box::pin(async {
