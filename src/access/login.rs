@@ -50,7 +50,6 @@ impl Demand {
 
 /// The SASL mechanism that a client has chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Way {
     /// SCRAM, which does not reveal the password.
     Scram(Mechanism),
@@ -84,7 +83,6 @@ impl Way {
 
 /// The authentication settings and state of a shard.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Logins {
     /// The effective mode, which is the cluster's. It can change while the node runs.
     pub demand: Demand,
@@ -157,7 +155,6 @@ impl Default for Logins {
 
 /// A client's progress in authenticating.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub enum Login {
     /// The client has not started to authenticate.
     #[default]
@@ -174,7 +171,6 @@ pub enum Login {
 
 /// The next step of an authentication exchange.
 #[derive(Debug)]
-#[doc(hidden)]
 pub enum Step {
     /// Send this challenge to the client.
     Challenge(String),
@@ -185,7 +181,6 @@ pub enum Step {
 }
 
 /// A password to be checked.
-#[doc(hidden)]
 pub struct PasswordCheck {
     credentials: Credentials,
     password: String,

@@ -15,14 +15,11 @@ pub const ANY: &str = "*";
 /// The user name of unauthenticated clients.
 pub const ANONYMOUS: &str = "ANONYMOUS";
 /// Maximum length of a user name, in bytes. Certificate subjects can be long.
-#[doc(hidden)]
 pub const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum number of users.
-#[doc(hidden)]
 pub const USERS_MAX: usize = 100_000;
 
 /// Returns whether `name` is a valid user name.
-#[doc(hidden)]
 pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control)
 }
@@ -54,7 +51,6 @@ impl User {
 }
 
 /// Returns Kafka's code for a mechanism.
-#[doc(hidden)]
 pub const fn number_of(mechanism: Mechanism) -> u8 {
     match mechanism {
         Mechanism::Sha256 => 1,
@@ -63,7 +59,6 @@ pub const fn number_of(mechanism: Mechanism) -> u8 {
 }
 
 /// Returns the mechanism for one of Kafka's codes.
-#[doc(hidden)]
 pub fn mechanism_of(number: u8) -> Option<Mechanism> {
     Mechanism::ALL.into_iter().find(|&mechanism| number_of(mechanism) == number)
 }
@@ -80,7 +75,6 @@ pub fn kept_of(credentials: &Credentials) -> KeptPassword {
 }
 
 /// Converts credentials from their wire format. Returns `None` if they are invalid.
-#[doc(hidden)]
 pub fn credentials_from_wire(mechanism: Mechanism, stored: KeptPassword) -> Option<Credentials> {
     let KeptPassword { salt, iterations, stored_key, server_key } = stored;
     Credentials::of_keys(mechanism, salt, iterations, stored_key, server_key)

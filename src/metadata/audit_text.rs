@@ -13,7 +13,6 @@ use super::storage::StorageChange;
 
 impl Command {
     /// Describes what the command changes. `None` if it makes no change that a client has requested.
-    #[doc(hidden)]
     pub fn describe(&self, catalog: &Catalog) -> Option<Description> {
         let name_of =
             |id| catalog.by_id(id).map_or_else(|| id.to_string(), |topic| format!("{:?} ({id})", topic.name));

@@ -27,7 +27,6 @@ use super::level::Level;
 use super::runtime_settings::Overrides;
 
 /// The default replication factor, if the cluster has that many nodes.
-#[doc(hidden)]
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
 /// The maximum number of deleted topics that are remembered.
@@ -174,7 +173,6 @@ impl Catalog {
     }
 
     /// Returns whether a topic is known to have been deleted, as opposed to being unknown.
-    #[doc(hidden)]
     pub fn was_deleted(&self, id: TopicId) -> bool {
         self.deleted.contains(&id)
     }
@@ -239,13 +237,11 @@ impl Catalog {
     }
 
     /// Returns the nodes' authentication settings.
-    #[doc(hidden)]
     pub const fn auth(&self) -> &AuthSettings {
         &self.auth
     }
 
     /// Returns the broker settings that were changed at runtime.
-    #[doc(hidden)]
     pub const fn overrides(&self) -> &Overrides {
         &self.overrides
     }
@@ -301,7 +297,7 @@ impl Catalog {
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),
             Record::Protocols(versions) => {
-                self.layout.availability.protocols.extend(versions.iter().copied())
+                self.layout.availability.protocols.extend(versions.iter().copied());
             }
             Record::AlterTopic { id, configs } => {
                 if let Some(topic) = self.topics.get_mut(id) {

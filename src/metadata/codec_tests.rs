@@ -62,7 +62,7 @@ fn acls(acl: Acl) -> AlterAcls {
 
 fn quota(key: &str) -> AlterQuota {
     let entity = Entity::parse([("user", Some("ann"))].into_iter()).unwrap();
-    AlterQuota::new(entity, [(key, Some(50.0))].into_iter()).unwrap()
+    AlterQuota::new(entity, [(key, Some(50.0))]).unwrap()
 }
 
 fn records() -> Vec<(&'static str, Record)> {

@@ -16,7 +16,6 @@ use ringmain_wire::native::messages::ConfigEntry;
 pub use differences::difference;
 use known_keys::{Expected, IGNORED_SETTINGS, LONG_MAX, SETTINGS, Setting};
 use suggestions::nearest;
-#[doc(hidden)]
 pub use tier::TierSettings;
 
 /// The default of `max.message.bytes`, as in Kafka.
@@ -99,22 +98,16 @@ pub struct TopicSettings {
 }
 
 /// Kafka's key for the minimum number of in-sync replicas.
-#[doc(hidden)]
 pub const IN_SYNC_MIN: &str = "min.insync.replicas";
 /// A key that Kafka accepts, but lists only for topics that have set it.
-#[doc(hidden)]
 pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 /// The key of the setting that refuses producers. Kafka has none.
-#[doc(hidden)]
 pub const READ_ONLY: &str = "read.only";
 /// The key of the setting that encrypts records. Kafka has none.
-#[doc(hidden)]
 pub const ENCRYPTION: &str = "encryption";
 /// The key of the setting that lets share groups write dead letters to a topic.
-#[doc(hidden)]
 pub const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// The key of the topic that receives a group's dead letters.
-#[doc(hidden)]
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
@@ -285,7 +278,6 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
 
 /// Normalizes a value for storage. Kafka also accepts surrounding whitespace and Java's other number notations, which earlier releases of
 /// this broker would treat as unset.
-#[doc(hidden)]
 pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
     if key.starts_with(DEAD_LETTER_TOPIC) {

@@ -6,7 +6,6 @@
 mod assignment;
 pub mod codec;
 mod mirror;
-#[doc(hidden)]
 pub mod overrides;
 mod settings;
 pub(crate) mod storage;
@@ -41,7 +40,6 @@ use crate::offsets_topic::offsets_topic;
 use crate::runtime_settings::Update;
 
 /// The maximum length of a topic name, as in Kafka.
-#[doc(hidden)]
 pub const NAME_BYTES_MAX: usize = 249;
 /// The maximum number of partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
@@ -52,7 +50,6 @@ pub(crate) fn nodes(catalog: &Catalog) -> u16 {
 }
 
 /// Returns the replication factor of a topic that is created now without specifying one.
-#[doc(hidden)]
 pub fn default_replication_factor(catalog: &Catalog) -> u16 {
     nodes(catalog).min(REPLICATION_FACTOR_DEFAULT)
 }
@@ -89,7 +86,6 @@ pub enum Command {
 
 impl Command {
     /// Returns whether the command is idempotent: repeating it has the same effect and gives the same response.
-    #[doc(hidden)]
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Alter(_)
@@ -106,7 +102,6 @@ impl Command {
     }
 
     /// Returns an error if clients must not issue this command because it changes an internal topic.
-    #[doc(hidden)]
     pub fn reject_if_internal(&self) -> Option<Refusal> {
         let name = match self {
             Self::Create(create) => create.name.as_str(),
@@ -238,7 +233,6 @@ impl Controller {
     }
 
     /// Sets whether this node has a master key. Without one, it creates no encrypted topics.
-    #[doc(hidden)]
     pub const fn set_has_master_key(&mut self, has_master_key: bool) {
         self.has_master_key = has_master_key;
     }
@@ -254,7 +248,6 @@ impl Controller {
     }
 
     /// Stops deciding until this is called with `None`, which happens at `until` at the latest.
-    #[doc(hidden)]
     pub fn set_paused(&mut self, until: Option<Mono>) {
         self.paused_until = until;
     }
@@ -270,7 +263,6 @@ impl Controller {
     }
 
     /// Sets the time with which deleted topics go to the trash. With `None` they are deleted for good.
-    #[doc(hidden)]
     pub fn set_trash_time(&mut self, now: Option<TimestampMs>) {
         self.trash_at = now;
     }
@@ -532,7 +524,6 @@ fn known<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Refusal> {
 
 /// Returns the error for a request whose controller was lost before it responded. A client that retried automatically could be told that
 /// the topic it has just created already exists.
-#[doc(hidden)]
 pub fn outcome_unknown() -> Refusal {
     let message = "the cluster lost its controller meanwhile, and the change may have been made; check before you retry";
     Refusal { reason: Reason::TimedOut, message: message.to_owned() }
@@ -547,7 +538,6 @@ pub fn unknown_topic(name: &str) -> Refusal {
 }
 
 /// Validates a topic name.
-#[doc(hidden)]
 pub fn check_name(name: &str) -> Result<(), Refusal> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if !name.is_empty()
@@ -574,7 +564,6 @@ fn check_partitions(partitions: u32) -> Result<(), Refusal> {
 }
 
 /// Identifies a request among those of the shard that sent it.
-#[doc(hidden)]
 pub type RequestNumber = u64;
 
 #[cfg(test)]

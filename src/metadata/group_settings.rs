@@ -84,7 +84,6 @@ impl GroupSetting {
     }
 
     /// Validates a value. Errors use Kafka's wording, which its tools print.
-    #[doc(hidden)]
     pub fn check(&self, value: &str) -> Result<(), String> {
         let key = self.key;
         let invalid = |problem: &str| {
@@ -182,7 +181,6 @@ impl Topic {
 
 impl Record {
     /// Returns whether this changes the settings of a group. The first such change also creates the offsets topic.
-    #[doc(hidden)]
     pub fn alters_groups(&self) -> bool {
         match self {
             Self::CreateTopic { name, configs, .. } => {
@@ -195,7 +193,6 @@ impl Record {
 
 impl Catalog {
     /// Returns all group settings as a single record that every version can read, unless the log already has them in that form.
-    #[doc(hidden)]
     pub fn group_settings(&self) -> Option<Record> {
         let topic = self.by_name(OFFSETS_TOPIC).filter(|topic| topic.has_group_changes)?;
         let entry = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
@@ -203,21 +200,18 @@ impl Catalog {
     }
 
     /// Returns a group's override of a setting.
-    #[doc(hidden)]
     pub fn group_setting(&self, group: &str, setting: &GroupSetting) -> Option<&str> {
         let topic = self.by_name(OFFSETS_TOPIC)?;
         topic.configs.get(&stored_key(setting.key, group)).map(String::as_str)
     }
 
     /// Returns the groups that override any setting.
-    #[doc(hidden)]
     pub fn groups_with_settings(&self) -> SortedSet<&str> {
         let keys = self.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.configs.keys());
         keys.filter_map(|key| Some(find_stored(OFFSETS_TOPIC, key)?.1)).collect()
     }
 
     /// Returns the heartbeat interval and session timeout that a group overrides.
-    #[doc(hidden)]
     pub fn group_timing_overrides(&self, group: &str) -> OwnTimes {
         let time = |setting| self.group_setting(group, setting)?.parse().ok().map(Duration::from_millis);
         OwnTimes { heartbeat_every: time(&HEARTBEAT_INTERVAL), session_timeout: time(&SESSION_TIMEOUT) }

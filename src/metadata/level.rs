@@ -82,7 +82,6 @@ impl Level {
 }
 
 /// The name prefix of the counters for nodes that hold the level back. The node id follows.
-#[doc(hidden)]
 pub const HELD_BACK_PREFIX: &str = "metadata_level_held_back_by_node_";
 
 #[cfg(test)]

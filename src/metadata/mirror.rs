@@ -98,7 +98,6 @@ impl Mirrors {
     }
 }
 
-#[doc(hidden)]
 impl Catalog {
     /// Returns the mirrors.
     pub const fn mirrors(&self) -> &Mirrors {

@@ -170,7 +170,6 @@ impl Storage {
     }
 }
 
-#[doc(hidden)]
 impl Catalog {
     /// Returns the hidden topics, the tier and restores.
     pub const fn storage(&self) -> &Storage {

@@ -28,7 +28,6 @@ const SAMPLE_DELAY: Duration = Duration::from_secs(12);
 
 impl Catalog {
     /// Returns the topics in the trash with the times of their deletion, oldest first.
-    #[doc(hidden)]
     pub fn trash(&self) -> Vec<(TimestampMs, &Topic)> {
         let mut trash: Vec<_> = self.trashed().collect();
         trash.sort_by_key(|&(at, _)| at);
@@ -36,14 +35,12 @@ impl Catalog {
     }
 
     /// Returns when a topic was moved to the trash, if it is there.
-    #[doc(hidden)]
     pub fn trashed_at(&self, id: TopicId) -> Option<TimestampMs> {
         let Hidden::Trashed(at) = self.storage.hidden.get(&id)? else { return None };
         Some(*at)
     }
 
     /// Returns the hidden topic that groups' offsets for `name` belong to: the last to have that name, if no topic has it now.
-    #[doc(hidden)]
     pub fn hidden_by_name(&self, name: &str) -> Option<TopicId> {
         if self.by_name(name).is_some() {
             return None;
@@ -55,7 +52,6 @@ impl Catalog {
 
     /// Returns the topics whose committed offsets are void once `change` is applied. A hidden topic keeps its offsets until it is purged or
     /// renamed, or another topic takes its name.
-    #[doc(hidden)]
     pub fn topics_losing_offsets(&self, change: &Record) -> Vec<&Topic> {
         let has_offsets = |id: &TopicId| {
             self.visible(*id).is_some()

@@ -71,7 +71,6 @@ impl Discovery {
 impl Links {
     /// Sets the hosts and ports that are asked where the members are while one of them cannot be reached.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_seeds(mut self, seeds: &[(String, u16)]) -> Self {
         self.discovery.seeds = seeds.to_vec();
         self
@@ -79,14 +78,12 @@ impl Links {
 
     /// Sets the DNS name that this node wants to be known by.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_name(mut self, name: Option<String>) -> Self {
         self.instance.name = name.unwrap_or_default();
         self
     }
 
     /// Returns the name of this node, once, when it is known that other nodes reach it there.
-    #[doc(hidden)]
     pub fn poll_confirmed_name(&mut self) -> Option<String> {
         (self.discovery.own_name == NameStatus::Confirmed).then(|| {
             self.discovery.own_name = NameStatus::Reported;

@@ -78,13 +78,11 @@ pub(super) struct Verification {
 
 impl Links {
     /// Sets the id of this process, which is random and the same on all its shards.
-    #[doc(hidden)]
     pub fn set_instance(&mut self, id: u64) {
         self.instance.id = id.max(1);
     }
 
     /// Returns the ID of the process that this shard regards as `node`, which may be its own node; 0 if there is none.
-    #[doc(hidden)]
     pub fn instance_of(&self, node: NodeId) -> u64 {
         let own = if node == self.this.node { self.instance.id } else { 0 };
         self.nodes.get(&node).map_or(own, |known| known.process.instance)

@@ -83,7 +83,6 @@ impl Links {
     }
 
     /// Sets the host that this node listens on. Peers dial it there instead of at the source address of its connections.
-    #[doc(hidden)]
     pub fn set_host(&mut self, host: &str) {
         host.clone_into(&mut self.instance.host);
     }

@@ -63,7 +63,6 @@ impl Links {
     }
 
     /// If this node has a CA for other nodes, rejects plaintext peer connections from now on and closes the existing ones.
-    #[doc(hidden)]
     pub fn refuse_plain_peers<M>(&mut self, effects: &mut Effects<M>) {
         if !self.roster.needs_certificate || core::mem::replace(&mut self.needs_tls, true) {
             return;

@@ -65,7 +65,6 @@ fn explain_key_store(name: &str, bytes: &[u8]) -> Option<String> {
 }
 
 /// A binary format for keys and certificates.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyStoreFormat {
     /// PKCS12, which keytool writes since Java 9 whatever the file is called.
@@ -89,7 +88,6 @@ impl KeyStoreFormat {
 }
 
 /// Decodes PEM files that may have been concatenated, each with a byte order mark or without a final newline.
-#[doc(hidden)]
 pub fn pem_text_of(file: &[u8]) -> String {
     let text = text_of(file).replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
     text.replace("----------BEGIN ", "-----\n-----BEGIN ")

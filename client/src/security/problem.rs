@@ -181,13 +181,11 @@ impl fmt::Display for TlsProblem {
 impl std::error::Error for TlsProblem {}
 
 /// Returns whether a certificate was refused because it is a CA certificate.
-#[doc(hidden)]
 pub fn is_ca_as_end_entity(error: &Error) -> bool {
     is_from_webpki(error, CA_USED_AS_END_ENTITY)
 }
 
 /// Returns whether a certificate was refused because it has X.509 version 1.
-#[doc(hidden)]
 pub fn is_version_1(error: &Error) -> bool {
     is_from_webpki(error, UNSUPPORTED_VERSION)
 }

@@ -31,7 +31,6 @@ static P521: &Algorithms = &[
 static RING: LazyLock<CryptoProvider> = LazyLock::new(rustls::crypto::ring::default_provider);
 
 /// Returns a fixed provider, regardless of the default that the program has installed. May change with any release of rustls.
-#[doc(hidden)]
 pub fn crypto_provider() -> Arc<CryptoProvider> {
     static ALL: LazyLock<Vec<&dyn SignatureVerificationAlgorithm>> =
         LazyLock::new(|| [RING.signature_verification_algorithms.all, P521].concat());

@@ -299,7 +299,7 @@ impl<H: Host> TlsHost<H> {
         match notice {
             CloseNotice::Silent => {}
             CloseNotice::Closed(unsent) => {
-                self.report(now, Event::Closed { connection: id, unsent }, effects)
+                self.report(now, Event::Closed { connection: id, unsent }, effects);
             }
             CloseNotice::Redial(dial, Dial { address, until, .. }) if until > now.mono => {
                 self.dials.insert(dial, Dial { address: address.clone(), until, is_plain: true });
@@ -309,7 +309,7 @@ impl<H: Host> TlsHost<H> {
                 self.report(now, Event::ConnectFailed { dial, error: DialError::TimedOut }, effects);
             }
             CloseNotice::Failed(dial, error) => {
-                self.report(now, Event::ConnectFailed { dial, error }, effects)
+                self.report(now, Event::ConnectFailed { dial, error }, effects);
             }
         }
     }

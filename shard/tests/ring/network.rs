@@ -361,7 +361,7 @@ fn a_closing_connection_sends_what_it_was_given_before() {
 fn closing_connection_is_aborted_when_its_peer_does_not_read() {
     let (report, reported) = mpsc::channel();
     let running = Running::start(Reacting::with(flood(report, true)), |config| {
-        config.linger = Duration::from_millis(50)
+        config.linger = Duration::from_millis(50);
     });
     let stream = running.connect();
     assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: FLOOD_SEGMENTS }));

@@ -10,7 +10,6 @@ const NAME_CHARS_MAX: usize = 256;
 
 /// An action that a client requested, described for the administrator who may have to allow it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct Action {
     /// `None` for an unauthenticated client.
     pub user: Option<String>,

@@ -20,7 +20,6 @@ pub use self::filter::{AclFilter, NamedBy};
 pub use self::resources::{CLUSTER, Kind, Operation, Resource};
 
 /// Maximum number of ACLs.
-#[doc(hidden)]
 pub const ACLS_MAX: usize = 100_000;
 
 /// The client that requests an operation.

@@ -16,7 +16,6 @@ pub enum Key {
 }
 
 /// Kafka's quota on thread time. It is stored and shown but not enforced, because a shard does the work of all its clients together.
-#[doc(hidden)]
 pub const REQUEST_PERCENTAGE: &str = "request_percentage";
 
 impl Key {

@@ -1,13 +1,10 @@
 //! Per-node quotas for users, clients and addresses. The quota that applies to a client is chosen by Kafka's precedence rules.
 
-#[doc(hidden)]
 pub mod connection_state;
-#[doc(hidden)]
 pub mod meters;
 
 mod entity;
 mod limit;
-#[doc(hidden)]
 pub mod testing;
 
 use core::net::IpAddr;
@@ -22,7 +19,6 @@ pub use self::limit::REQUEST_PERCENTAGE;
 pub use self::limit::{Key, Rate};
 
 /// Maximum number of entities with quotas.
-#[doc(hidden)]
 pub const ENTITIES_MAX: usize = 100_000;
 
 /// The quotas of one entity.
@@ -118,7 +114,6 @@ impl AlterQuota {
 }
 
 /// Returns an entity's quotas in the format of the native protocol.
-#[doc(hidden)]
 pub fn entry(entity: &Entity, limits: impl Iterator<Item = (&'static str, Option<Rate>)>) -> QuotaEntry {
     let limit = |(key, rate): (&str, Option<Rate>)| QuotaLimit {
         key: key.to_owned(),

@@ -191,7 +191,7 @@ impl Host for ShardHost {
 
     fn handle(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
         self.converting(effects, |host, effects| {
-            host.handle(now, mapping::map_event(event, Mail::into_internal), effects)
+            host.handle(now, mapping::map_event(event, Mail::into_internal), effects);
         });
     }
 

@@ -4,7 +4,6 @@ use super::known_keys::IGNORED_SETTINGS;
 use super::{MAX_MESSAGE_BYTES_LIMIT, normalized};
 
 /// Describes for users how the effect of this value differs from Kafka's. `None` if it does not differ.
-#[doc(hidden)]
 pub fn difference(key: &str, value: &str) -> Option<String> {
     let value = normalized(key, value);
     match key {

@@ -50,7 +50,6 @@ pub(super) fn alter(
 }
 
 /// Validates a change of settings.
-#[doc(hidden)]
 pub fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
     match catalog.by_name(&request.name) {
         Some(topic) => check_tier_settings(catalog, Some(topic.id), &altered(topic, request)?),

@@ -62,7 +62,7 @@ pub(crate) fn decide(
         StorageChange::Mirror(change) => return super::mirror::decide(catalog, *change),
         StorageChange::SetStarts(mut updates) => {
             updates.retain(|update| is_current(catalog, update));
-            (!updates.is_empty()).then(|| Record::Storage(StorageChange::SetStarts(updates)))
+            (!updates.is_empty()).then_some(Record::Storage(StorageChange::SetStarts(updates)))
         }
         StorageChange::BeginRestore(_) if storage.restore != ClusterRestore::None => None,
         StorageChange::BeginRestore(_) if catalog.stored_topics().next().is_some() => {

@@ -25,13 +25,11 @@ impl Availability {
 
 impl Catalog {
     /// Returns the nodes that new partitions avoid.
-    #[doc(hidden)]
     pub fn unavailable_nodes(&self) -> &[NodeId] {
         &self.layout.availability.unavailable
     }
 
     /// Returns a member's protocol version as last seen by a controller, or 0 if none is recorded.
-    #[doc(hidden)]
     pub fn recorded_protocol(&self, node: NodeId) -> u16 {
         self.layout.availability.protocols.get(&node).copied().unwrap_or(0)
     }

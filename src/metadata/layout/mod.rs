@@ -9,17 +9,12 @@
 //! chosen), `availability` (which nodes are avoided), `planning` (automatic moves).
 
 mod applying;
-#[doc(hidden)]
 pub mod assignment;
-#[doc(hidden)]
 pub mod availability;
 mod change;
-#[doc(hidden)]
 pub mod deciding;
 mod placements;
-#[doc(hidden)]
 pub mod planning;
-#[doc(hidden)]
 pub mod spread;
 #[cfg(test)]
 mod tests;
@@ -180,7 +175,6 @@ impl Catalog {
     }
 
     /// Returns the move state of a partition, if it has ever moved.
-    #[doc(hidden)]
     pub fn placed(&self, id: PartitionId) -> Option<&Placed> {
         self.by_id(id.topic)?.places.placed(id.index)
     }

@@ -38,7 +38,6 @@ fn bypass_warning(node: NodeId) -> String {
 impl ShardHost {
     /// Configures this shard for a node started with `--auth` set to `demand`. `secret` must be unique to each run and shard.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_auth(self, demand: Demand, secret: &[u8; 32]) -> Self {
         self.with_logins(Logins::new(demand, secret))
     }

@@ -26,7 +26,6 @@ impl Drivers {
 
 impl ShardHost {
     /// Sets the driver that this shard reports.
-    #[doc(hidden)]
     pub fn set_driver(&mut self, runs_on: RunsOn) {
         self.state.drivers = Drivers { here: runs_on, others: SortedMap::new() };
     }

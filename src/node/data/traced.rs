@@ -15,7 +15,6 @@ use crate::host::ShardHost;
 
 impl ShardHost {
     /// Sets where the shard's spans are exported, if anywhere.
-    #[doc(hidden)]
     pub fn set_traces(&mut self, outlet: Option<SpanSink>) {
         self.traces = outlet.map(|outlet| Box::new(Traces::new(self.state.identity.shard, outlet)));
     }

@@ -231,7 +231,7 @@ impl ShardHost {
             Mail::Applied => self.handle_applied(effects),
             Mail::Groups { letter: envelope } => self.handle_group_messages(now, from, envelope, effects),
             Mail::Queues { letter } => {
-                self.data.queues.handle_messages(self.peers.queue_outbox.open(from, letter))
+                self.data.queues.handle_messages(self.peers.queue_outbox.open(from, letter));
             }
             Mail::Transactions { letter: envelope } => self.handle_transaction_messages(from, envelope),
             Mail::Quotas { letter: envelope } => self.throttling.handle_messages(now.mono, from, envelope),

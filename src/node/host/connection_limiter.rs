@@ -135,7 +135,6 @@ impl ConnectionLimiter {
 
 impl ShardHost {
     /// Sets the permits shared by all shards, and this shard's own limit of `room` connections.
-    #[doc(hidden)]
     pub fn set_connection_permits(&mut self, permits: Arc<ConnectionPermits>, room: usize) {
         self.access.login_manager.seating.permits = permits;
         self.access.login_manager.seating.room = room as u64;

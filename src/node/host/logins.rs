@@ -210,7 +210,6 @@ impl LoginManager {
 impl ShardHost {
     /// Sets how clients authenticate.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_logins(mut self, logins: Logins) -> Self {
         self.access.login_manager.logins = logins;
         self.begin_auth();

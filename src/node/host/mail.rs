@@ -76,7 +76,6 @@ pub enum Question {
         this_node_only: bool,
     },
     /// What the shard stores and leads.
-    #[doc(hidden)]
     Status {
         /// The client wants the sizes of all partitions.
         all_sizes: bool,
@@ -109,7 +108,6 @@ pub enum ShardReport {
     /// The response to [`Question::Heat`]; `None` for a shard of another node that did not respond.
     Heat(Option<ShardHeat>),
     /// The response to [`Question::Status`]; `None` for a shard of another node that did not respond.
-    #[doc(hidden)]
     Status(Option<Box<ShardStatus>>),
 }
 

@@ -295,7 +295,6 @@ impl ShardHost {
     }
 
     /// Sets the longest transaction timeout that a producer may request.
-    #[doc(hidden)]
     pub fn set_transaction_timeout_max(&mut self, timeout: Duration) {
         self.transactions.timeout_max = timeout;
     }

@@ -27,20 +27,17 @@ pub struct EncryptionStats {
 }
 
 /// Sets a shard's keys for encrypted topics.
-#[doc(hidden)]
 pub fn set_keyring(host: &mut ShardHost, keyring: Keyring) {
     store::set_keyring(&mut host.state.store, keyring);
 }
 
 impl ShardHost {
     /// Sets the ports to which clients on the wrong port are referred.
-    #[doc(hidden)]
     pub fn set_client_ports(&mut self, ports: ClientPorts) {
         self.clients.wrong_ports = WrongPorts::new(ports);
     }
 
     /// Sets the node's certificate state and TLS statistics.
-    #[doc(hidden)]
     pub fn set_encryption(&mut self, encryption: Option<EncryptionStats>) {
         self.access.encryption = encryption;
     }

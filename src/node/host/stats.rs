@@ -235,7 +235,6 @@ impl ShardHost {
     }
 
     /// Returns this shard's counters, as used by `cluster info` and `cluster health`.
-    #[doc(hidden)]
     pub fn counters(&self) -> Vec<Counter> {
         let PartitionTotals { partitions, damaged, segments, segment_bytes } = self.state.partition_totals();
         let StoreCounters {

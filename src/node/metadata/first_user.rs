@@ -25,7 +25,6 @@ pub(crate) struct FirstUser {
 }
 
 /// Creates `user` if this node becomes the controller before the cluster has any user.
-#[doc(hidden)]
 pub fn set_first_user(host: &mut ShardHost, user: AlterUser) {
     if host.state.identity.shard == ShardId(0) {
         host.metadata_work.first_user = Some(Box::new(FirstUser { user, not_before: Mono(0) }));

@@ -10,7 +10,6 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
 /// Access to the log filter of the process.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct LogControl {
     /// The level that the process was started with.
@@ -46,7 +45,6 @@ impl RuntimeSettings {
 }
 
 /// Applies the overrides that were stored before this start. Call this once the shard is fully configured.
-#[doc(hidden)]
 pub fn restore_runtime_settings(host: &mut ShardHost, log: Option<LogControl>) {
     host.state.settings.log = log;
     apply(&mut host.state);

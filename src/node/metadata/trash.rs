@@ -16,7 +16,6 @@ use crate::host::peers::RequestKind;
 use crate::host::requests::Waiting;
 
 /// Keeps deleted topics in the trash for `keep`. Without this call, or with zero, they are deleted for good.
-#[doc(hidden)]
 pub fn enable_trash(host: &mut ShardHost, keep: Duration) {
     host.metadata_work.purger.keep = keep;
 }

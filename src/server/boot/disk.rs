@@ -206,7 +206,6 @@ impl StoppedDirectory {
 }
 
 /// Returns the node that a data directory belongs to, without locking it. Returns `None` if it is new or unreadable; boot reports why.
-#[doc(hidden)]
 pub fn stored_node(root: &Path) -> Option<NodeId> {
     let mut directory = DataDirectory {
         root: root.to_owned(),
