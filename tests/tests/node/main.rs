@@ -31,6 +31,7 @@ mod peers;
 mod queues;
 mod ranges;
 mod released_api;
+mod released_data;
 mod test_broker;
 mod tier;
 mod tls;
