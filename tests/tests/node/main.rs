@@ -7,6 +7,7 @@ mod audit;
 mod buckets;
 mod cluster;
 mod cluster_logins;
+mod compatibility;
 mod deployment;
 mod disaster_recovery;
 mod encrypted_topics;
