@@ -201,16 +201,15 @@ fn write_missed(target: &str, slots: &[Slot], out: &mut String) -> fmt::Result {
         writeln!(out, "{target}: {}", describe_outages(outages))?;
     }
     let requests = runs.map(|run| &run.requests);
-    let (refused, unanswered, unsent) =
-        requests.fold((0, 0, 0), |(refused, unanswered, unsent), requests| {
-            (refused + requests.refused, unanswered + requests.unanswered, unsent + requests.unsent)
-        });
-    if refused + unanswered + unsent == 0 {
+    let (refused, pending, unsent) = requests.fold((0, 0, 0), |(refused, pending, unsent), requests| {
+        (refused + requests.refused, pending + requests.unanswered, unsent + requests.unsent)
+    });
+    if refused + pending + unsent == 0 {
         return Ok(());
     }
     writeln!(
         out,
-        "{target}: {refused} requests were refused, {unanswered} had no answer, {unsent} records were not sent"
+        "{target}: {refused} requests were refused, {pending} had no answer, {unsent} records were not sent"
     )
 }
 

@@ -267,7 +267,7 @@ impl FakeBroker {
             return false;
         }
         served.received.drain(..bytes);
-        assert!(!header.answer, "a client sent an answer");
+        assert!(!header.is_response, "a client sent an answer");
         let api = Api::from_number(header.api).unwrap();
         assert_eq!(served.greeted, api != Api::Hello, "{api} before the greeting, or greeted twice");
         if self.is_first_release && api > Api::Stages {
@@ -290,12 +290,12 @@ impl FakeBroker {
                     frame_bytes_max: self.frame_bytes_max,
                     ..HelloResponse::default()
                 };
-                self.answer(connection, &header, &hello);
+                self.respond(connection, &header, &hello);
             }
             Api::Metadata => {
                 let request: MetadataRequest = frame::decode(&body).unwrap();
                 let topics = request.topics.unwrap().iter().map(|name| self.metadata(name)).collect();
-                self.answer(connection, &header, &MetadataResponse { topics });
+                self.respond(connection, &header, &MetadataResponse { topics });
             }
             Api::Leaders => {
                 let request: MetadataRequest = frame::decode(&body).unwrap();
@@ -305,14 +305,14 @@ impl FakeBroker {
                 let node = self.connections[&connection].node;
                 let leaders = topics.iter().map(|topic| self.leaders(node, topic)).collect();
                 let nodes = self.nodes_besides(node);
-                let answer = LeadersResponse { nodes, topics, leaders, ..LeadersResponse::default() };
-                self.answer(connection, &header, &answer);
+                let response = LeadersResponse { nodes, topics, leaders, ..LeadersResponse::default() };
+                self.respond(connection, &header, &response);
             }
             Api::CreateTopic | Api::CreateTopicWithReplicas => {
                 let request: CreateTopicRequest = frame::decode(&body).unwrap();
                 self.created.push((api, request.replication_factor));
                 let id = self.create_topic(&request.name, request.partitions);
-                self.answer(
+                self.respond(
                     connection,
                     &header,
                     &TopicDescription { name: request.name, id, ..Default::default() },
@@ -326,21 +326,21 @@ impl FakeBroker {
                     replication_factor: 1,
                 };
                 let topics = self.topics.iter().map(summary).collect();
-                self.answer(connection, &header, &ListTopicsResponse { topics });
+                self.respond(connection, &header, &ListTopicsResponse { topics });
             }
             Api::AlterStorage => {
                 (served.is_stalled, self.storage_requests) = (true, self.storage_requests + 1);
             }
-            Api::Stats => self.answer(connection, &header, &StatsResponse::default()),
-            Api::Stages => self.answer(connection, &header, &StagesResponse::default()),
+            Api::Stats => self.respond(connection, &header, &StatsResponse::default()),
+            Api::Stages => self.respond(connection, &header, &StagesResponse::default()),
             Api::InitProducer if self.has_not_joined => {
                 self.refuse(connection, &header, ErrorCode::NotLeader);
             }
             Api::InitProducer => {
                 self.producers += 1;
-                let answer =
+                let response =
                     InitProducerResponse { producer: ProducerId(self.producers), epoch: ProducerEpoch(0) };
-                self.answer(connection, &header, &answer);
+                self.respond(connection, &header, &response);
             }
             Api::Produce | Api::ProduceToLeader => {
                 self.serve_produce(connection, &header, &frame::decode(&body).unwrap(), &payload);
@@ -365,14 +365,14 @@ impl FakeBroker {
                     }
                 });
                 let parts = parts.collect();
-                self.answer(connection, &header, &ListOffsetsResponse { parts });
+                self.respond(connection, &header, &ListOffsetsResponse { parts });
             }
             // No offset has ever been committed.
             Api::CommittedOffsets => {
                 let missing = GroupErrorCode::NotCoordinator.number();
                 let error = if self.has_no_coordinators { missing } else { 0 };
-                let answer = CommittedOffsetsResponse { error, ..Default::default() };
-                self.answer(connection, &header, &answer);
+                let response = CommittedOffsetsResponse { error, ..Default::default() };
+                self.respond(connection, &header, &response);
             }
             _ => self.refuse(connection, &header, ErrorCode::Unsupported),
         }
@@ -454,7 +454,7 @@ impl FakeBroker {
         }
         assert!(payload.is_empty(), "payload beyond the parts");
         if request.acks != 0 {
-            self.answer(connection, header, &ProduceResponse { parts });
+            self.respond(connection, header, &ProduceResponse { parts });
         }
     }
 
@@ -581,7 +581,7 @@ impl FakeBroker {
         self.connections.get_mut(&connection).unwrap().output.extend_from_slice(&bytes);
     }
 
-    fn answer<T: Body>(&mut self, connection: ConnectionId, header: &FrameHeader, body: &T) {
+    fn respond<T: Body>(&mut self, connection: ConnectionId, header: &FrameHeader, body: &T) {
         let bytes: Bytes = frame::encode(header.api, true, 0, header.correlation, body, 0);
         self.connections.get_mut(&connection).unwrap().output.extend_from_slice(&bytes);
     }

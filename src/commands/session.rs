@@ -192,7 +192,7 @@ pub(crate) async fn reporting_silence<T>(
 }
 
 /// Returns whether the broker responds within this time.
-pub(crate) async fn answers(client: &Client, within: Duration) -> bool {
+pub(crate) async fn responds(client: &Client, within: Duration) -> bool {
     // Send the smallest possible request. A rejection counts as a response.
     let outcome = tokio::time::timeout(within, client.metadata(Some(Vec::new()))).await;
     let lost = |error: &ClientError| {
@@ -205,7 +205,7 @@ async fn report_silence(client: &Client, format: Format) -> Infallible {
     let mut was_silent = false;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let is_silent = !answers(client, RESPONSE_TIMEOUT).await;
+        let is_silent = !responds(client, RESPONSE_TIMEOUT).await;
         match (was_silent, is_silent) {
             (false, true) => note(format, "broker_silent", "the broker does not answer: waiting for it"),
             (true, false) => note(format, "broker_back", "the broker answers again"),

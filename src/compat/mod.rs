@@ -56,13 +56,13 @@ pub mod access {
 /// The group coordinator.
 pub mod groups {
     pub use ringmain_coordinators::groups::{
-        Allowance, Answer, Append, AppendNumber, BATCH_BYTES_MAX, Caller, Cause, ClassicMember, CommitOffset,
+        Allowance, Append, AppendNumber, BATCH_BYTES_MAX, Caller, Cause, ClassicMember, CommitOffset,
         CommitOffsets, Committed, ConsumerGroupDescription, ConsumerHeard, ConsumerHeartbeat,
         ConsumerMemberDescription, Coordinator, DeleteOffsets, Enrolment, FetchOffsets, GROUP_BYTES_MAX,
-        GroupDescription, GroupError, GroupSettings, GroupState, GroupSummary, GroupType, JoinGroup, Joined,
-        JoinedMember, LeaveGroup, Leaving, ListGroups, Loading, MemberDescription, MemberStep, Name,
-        OFFSETS_TOPIC, OwnTimes, Passed, Protocol, Rebalance, Request, SyncGroup, Synced, Ticket,
-        TopicChange, TopicOffsets, TopicShape, TopicShare, Topics, partition_of,
+        GroupDescription, GroupError, GroupReply as Answer, GroupSettings, GroupState, GroupSummary,
+        GroupType, JoinGroup, Joined, JoinedMember, LeaveGroup, Leaving, ListGroups, Loading,
+        MemberDescription, MemberStep, Name, OFFSETS_TOPIC, OwnTimes, Passed, Protocol, Rebalance, Request,
+        SyncGroup, Synced, Ticket, TopicChange, TopicOffsets, TopicShape, TopicShare, Topics, partition_of,
     };
     pub use ringmain_node::groups::GroupPost;
 }

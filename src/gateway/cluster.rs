@@ -8,7 +8,9 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use ringmain_admin::consumers::open_transactions;
-use ringmain_admin::documents::{ClusterStatusDocument, HealthDocument, HotDocument, InfoDocument, answers};
+use ringmain_admin::documents::{
+    ClusterStatusDocument, HealthDocument, HotDocument, InfoDocument, responses,
+};
 use ringmain_client::Client;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::hot::HotRequest;
@@ -25,7 +27,7 @@ const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Above this many partitions, they are not sampled every second.
 const PARTITIONS_MAX: usize = 10_000;
 
-answers! {
+responses! {
     /// The node's current rates.
     struct RatesDocument {
         /// Null if there are too many partitions to sample.
@@ -72,7 +74,7 @@ pub(super) async fn info(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         let client = caller.here.client().await?;
         let (stats, stages, cluster, drivers) =
             tokio::try_join!(client.stats(), client.stages(), client.describe_cluster(), client.drivers())?;
@@ -87,7 +89,7 @@ pub(super) async fn status(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         Ok(ClusterStatusDocument::fetch(caller.here.client().await?).await?)
     })
     .await
@@ -99,7 +101,7 @@ pub(super) async fn health(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         let client = caller.here.client().await?;
         let (stats, cluster) = tokio::try_join!(client.stats(), client.describe_cluster())?;
         let (open, hot) =
@@ -116,7 +118,7 @@ pub(super) async fn hot(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         Ok(HotDocument::new(caller.here.client().await?.hot_partitions(HotRequest::default()).await?))
     })
     .await
@@ -129,7 +131,7 @@ pub(super) async fn rates(
     watching: WantsStream,
 ) -> Result<Response, Problem> {
     let last = Arc::new(Mutex::new(None));
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let last = Arc::clone(&last);
         async move {
             let client = caller.here.client().await?;

@@ -27,7 +27,7 @@ use super::traffic::now;
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves a request. A request that may change something always gets its response, because its client would otherwise resend it.
-pub(super) async fn answer(
+pub(super) async fn respond(
     router: TowerToHyperService<Router>,
     request: Request<Incoming>,
     link: Link,
@@ -157,9 +157,9 @@ mod tests {
     }
 
     async fn read(client: &mut TcpStream) -> String {
-        let mut answer = Vec::new();
-        client.read_to_end(&mut answer).await.unwrap();
-        String::from_utf8(answer).unwrap()
+        let mut response = Vec::new();
+        client.read_to_end(&mut response).await.unwrap();
+        String::from_utf8(response).unwrap()
     }
 
     /// A handler that responds only after the client has had time to half-close its connection.
@@ -179,8 +179,8 @@ mod tests {
                 let mut client = TcpStream::connect(address).await.unwrap();
                 client.write_all(request.as_bytes()).await.unwrap();
                 client.shutdown().await.unwrap();
-                let answer = read(&mut client).await;
-                assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("done"), "{answer:?}");
+                let response = read(&mut client).await;
+                assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("done"), "{response:?}");
             }
         });
     }
@@ -194,8 +194,11 @@ mod tests {
             let mut client = TcpStream::connect(address).await.unwrap();
             client.write_all(head.as_bytes()).await.unwrap();
             client.write_all(&body).await.unwrap();
-            let answer = read(&mut client).await;
-            assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("connection: close"), "{answer:?}");
+            let response = read(&mut client).await;
+            assert!(
+                response.starts_with("HTTP/1.1 413") && response.contains("connection: close"),
+                "{response:?}"
+            );
         });
     }
 
@@ -206,8 +209,8 @@ mod tests {
             let mut client = TcpStream::connect(address).await.unwrap();
             client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
             client.shutdown().await.unwrap();
-            let answer = read(&mut client).await;
-            assert!(answer.starts_with("HTTP/1.1 408"), "{answer:?}");
+            let response = read(&mut client).await;
+            assert!(response.starts_with("HTTP/1.1 408"), "{response:?}");
         });
     }
 

@@ -49,7 +49,7 @@ impl<S: Sync> FromRequestParts<S> for WantsStream {
 }
 
 /// Responds with a document. A client that requests a stream also gets each changed version.
-pub(super) async fn answer<D, F>(
+pub(super) async fn respond<D, F>(
     app: Arc<App>,
     RequestCaller(caller): RequestCaller,
     WantsStream(watching): WantsStream,

@@ -119,7 +119,7 @@ impl Logins {
 }
 
 /// Authenticates a request and passes it on with its sender's identity.
-pub(super) async fn answer(app: &App, request: Request, next: Next) -> Response {
+pub(super) async fn respond(app: &App, request: Request, next: Next) -> Response {
     let is_from_console = is_from_console(request.method(), request.headers());
     let mut response = if is_probe(&request) || is_public_route(&request) {
         next.run(request).await

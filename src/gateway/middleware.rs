@@ -24,7 +24,7 @@ pub(super) async fn watch(State(app): State<Arc<App>>, request: Request, next: N
     let route = request.extensions().get::<MatchedPath>().map_or(UNMATCHED, MatchedPath::as_str).to_owned();
     let method = method_label(request.method());
     let response = match check(&app, &request) {
-        Ok(()) => logins::answer(&app, request, next).await,
+        Ok(()) => logins::respond(&app, request, next).await,
         Err(problem) => problem.into_response(),
     };
     let mut response = app.response_budget.charge_response(response).await;

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::live::EVENT_STREAM;
 use super::problem;
-use super::response::json as answer;
+use super::response::json as json_response;
 use super::routes::{self, JSON, Route};
 
 /// The statuses that any request may get.
@@ -16,7 +16,7 @@ const BODY_STATUSES: &[u16] = &[400, 408, 413, 415];
 
 /// Responds with the OpenAPI document.
 pub(super) async fn document() -> Response {
-    answer(&describe())
+    json_response(&describe())
 }
 
 fn describe() -> Value {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use ringmain_admin::documents::{Schema, answers};
+use ringmain_admin::documents::{Schema, responses};
 use ringmain_wire::native::permissions::{AuthorizedOperationsRequest, AuthorizedOperationsResponse};
 
 use super::App;
@@ -19,7 +19,7 @@ pub(super) const RESOURCES: &[Parameter] = &[
     Parameter { name: "group", what: "The group to report on. It need not exist.", schema: String::schema },
 ];
 
-answers! {
+responses! {
     /// The operations that the caller may perform, such as `read` and `alter-configs`.
     struct PermissionsDocument {
         /// Whether ACLs apply to the caller, so that lists may omit resources.
@@ -42,7 +42,7 @@ pub(super) async fn describe(
 ) -> Result<Response, Problem> {
     let query = Query::parse(&uri, RESOURCES)?;
     let [topic, group] = ["topic", "group"].map(|name| query.text(name).map(str::to_owned));
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let request = AuthorizedOperationsRequest { topic: topic.clone(), group: group.clone() };
         async move {
             let AuthorizedOperationsResponse { is_restricted, cluster, topic, group, transactional_id } =

@@ -11,7 +11,7 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyper::body::Body;
-use ringmain_admin::documents::{JobDocument, Schema, answers, requests};
+use ringmain_admin::documents::{JobDocument, Schema, requests, responses};
 use ringmain_client::{AcknowledgeType, Offset, PartitionId, PartitionIndex, TopicId};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -62,7 +62,7 @@ requests! {
     }
 }
 
-answers! {
+responses! {
     /// The confirmation of all acknowledgements in a request.
     struct AcknowledgedDocument {
         acknowledged: usize,

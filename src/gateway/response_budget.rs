@@ -131,14 +131,14 @@ mod tests {
     #[tokio::test]
     async fn a_large_answer_has_its_place_until_it_is_taken() {
         let budget = ResponseBudget::of(3 * SMALL_BYTES_MAX);
-        let answer = |bytes| budget.charge_response(vec![b'x'; bytes].into_response());
-        let first = answer(2 * SMALL_BYTES_MAX).await;
+        let response = |bytes| budget.charge_response(vec![b'x'; bytes].into_response());
+        let first = response(2 * SMALL_BYTES_MAX).await;
         assert_eq!(first.body().size_hint().exact(), Some(2 * SMALL_BYTES_MAX as u64));
-        assert_eq!(answer(2 * SMALL_BYTES_MAX).await.status(), StatusCode::SERVICE_UNAVAILABLE);
-        assert_eq!(answer(SMALL_BYTES_MAX).await.status(), StatusCode::OK);
+        assert_eq!(response(2 * SMALL_BYTES_MAX).await.status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(response(SMALL_BYTES_MAX).await.status(), StatusCode::OK);
         let text = to_bytes(first.into_body(), usize::MAX).await.unwrap();
-        assert_eq!(answer(2 * SMALL_BYTES_MAX).await.status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(response(2 * SMALL_BYTES_MAX).await.status(), StatusCode::SERVICE_UNAVAILABLE);
         drop(text);
-        assert_eq!(answer(2 * SMALL_BYTES_MAX).await.status(), StatusCode::OK);
+        assert_eq!(response(2 * SMALL_BYTES_MAX).await.status(), StatusCode::OK);
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
 use super::connections::{Connection, Connections, SPARE_CONNECTIONS};
-use super::exchange::answer;
+use super::exchange::respond;
 use super::link::Link;
 use super::protocol_detection::Acceptor;
 use super::socket;
@@ -127,7 +127,7 @@ async fn handle_connection(
     let watched = link.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(sender.clone());
-        let responding = answer(router.clone(), request, watched.clone(), Arc::clone(&sender.connection));
+        let responding = respond(router.clone(), request, watched.clone(), Arc::clone(&sender.connection));
         async move { Ok::<_, Infallible>(responding.await) }
     });
     let connection = http1::Builder::new()
@@ -174,10 +174,10 @@ mod tests {
     async fn ask(address: SocketAddr, request: &[u8]) -> Vec<u8> {
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(request).await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // The connection may be reset before the client has read to the end.
-        let _ = client.read_to_end(&mut answer).await;
-        answer
+        let _ = client.read_to_end(&mut response).await;
+        response
     }
 
     #[tokio::test]
@@ -215,10 +215,10 @@ mod tests {
         let (_closing, is_closing) = watch::channel(false);
         runtime.block_on(async {
             let asking = async {
-                let answer = ask(address, b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
-                assert!(answer.starts_with(b"HTTP/1.1 404"), "{}", answer.escape_ascii());
-                let answer = ask(address, b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs").await;
-                assert!(answer.is_empty(), "{}", answer.escape_ascii());
+                let response = ask(address, b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
+                assert!(response.starts_with(b"HTTP/1.1 404"), "{}", response.escape_ascii());
+                let response = ask(address, b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs").await;
+                assert!(response.is_empty(), "{}", response.escape_ascii());
             };
             tokio::select! {
                 () = serve(listener, Router::new(), is_closing, 4, Acceptor::new(WrongPorts::default(), None)) => panic!("it serves"),

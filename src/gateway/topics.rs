@@ -64,7 +64,7 @@ pub(super) async fn list(
 ) -> Result<Response, Problem> {
     let internal = Query::parse(&uri, LIST)?.boolean("internal")?;
     let this = Arc::clone(&app);
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let this = Arc::clone(&this);
         async move {
             let topics = caller.broker.client().await?.list_topics(internal).await?;
@@ -109,7 +109,7 @@ pub(super) async fn describe(
     watching: WantsStream,
 ) -> Result<Response, Problem> {
     let this = Arc::clone(&app);
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let (name, this) = (name.clone(), Arc::clone(&this));
         async move {
             let client = caller.broker.client().await?;

@@ -186,7 +186,7 @@ pub enum Step {
     /// Append this change to the metadata log and report when it is durable.
     Log(Record),
     /// Send this decision to the requester.
-    Answer(Origin, Decision),
+    Respond(Origin, Decision),
 }
 
 /// The controller.
@@ -285,8 +285,8 @@ impl Controller {
                     Some(InFlightChange { origin, decided, change: change.clone(), shards_pending: 0 });
                 Some(Step::Log(change))
             }
-            Ok((decided, None)) => Some(Step::Answer(origin, Ok(decided))),
-            Err(refusal) => Some(Step::Answer(origin, Err(refusal))),
+            Ok((decided, None)) => Some(Step::Respond(origin, Ok(decided))),
+            Err(refusal) => Some(Step::Respond(origin, Err(refusal))),
         }
     }
 

@@ -18,7 +18,7 @@ fn create(name: &str, partitions: u32) -> Command {
 }
 
 fn code(step: Option<Step>) -> Reason {
-    let Some(Step::Answer(ORIGIN, Err(refusal))) = step else { panic!("not refused: {step:?}") };
+    let Some(Step::Respond(ORIGIN, Err(refusal))) = step else { panic!("not refused: {step:?}") };
     refusal.reason
 }
 
@@ -59,7 +59,7 @@ fn when_the_log_stays_full_all_requests_get_a_response_and_the_pending_change_ap
     assert_eq!(controller.handle_logged(0), change);
     catalog.apply(&change);
     assert_eq!(controller.finish_change(), None);
-    let Some(Step::Answer(_, Err(refusal))) = controller.poll(&catalog) else { panic!("it is there") };
+    let Some(Step::Respond(_, Err(refusal))) = controller.poll(&catalog) else { panic!("it is there") };
     assert_eq!((refusal.reason, controller.is_idle()), (Reason::TopicExists, true));
 }
 
@@ -135,12 +135,12 @@ fn only_known_settings_can_be_reset_and_none_can_also_be_set() {
             AlterTopic { name: "orders".into(), set: set.collect(), unset, ..AlterTopic::default() };
         controller.handle_command(ORIGIN, Command::Alter(request));
         match controller.poll(&catalog) {
-            Some(Step::Answer(ORIGIN, Err(refusal))) => Err((refusal.reason, refusal.message)),
+            Some(Step::Respond(ORIGIN, Err(refusal))) => Err((refusal.reason, refusal.message)),
             Some(Step::Log(Record::AlterTopic { configs, .. })) => {
                 controller.handle_log_failed(Reason::Internal);
                 Ok(Some(configs.len()))
             }
-            Some(Step::Answer(ORIGIN, Ok(Decided::Topic(_)))) => Ok(None),
+            Some(Step::Respond(ORIGIN, Ok(Decided::Topic(_)))) => Ok(None),
             step => panic!("neither refused nor logged: {step:?}"),
         }
     };
@@ -179,7 +179,7 @@ fn thousands_of_groups_can_have_settings_and_the_limit_error_gives_advice() {
     };
     let one_more = || vec![setting(99_999)];
     assert!(matches!(alter(15_000, one_more(), Vec::new()), Some(Step::Log(_))));
-    let Some(Step::Answer(ORIGIN, Err(refusal))) = alter(20_000, one_more(), Vec::new()) else {
+    let Some(Step::Respond(ORIGIN, Err(refusal))) = alter(20_000, one_more(), Vec::new()) else {
         panic!("there are too many")
     };
     assert!(refusal.message.contains("--delete-config"), "{}", refusal.message);
@@ -200,7 +200,7 @@ fn replication_factor_above_the_node_count_reports_the_node_count() {
             ..CreateTopic::default()
         };
         controller.handle_command(ORIGIN, Command::Create(request));
-        let Some(Step::Answer(ORIGIN, Err(refusal))) = controller.poll(&catalog) else { panic!("too many") };
+        let Some(Step::Respond(ORIGIN, Err(refusal))) = controller.poll(&catalog) else { panic!("too many") };
         refusal.message
     };
     assert!(refused(1).ends_with("and there is 1; use 1"), "{}", refused(1));

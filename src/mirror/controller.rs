@@ -283,13 +283,13 @@ impl Service<'_> {
         groups.retain(|it| {
             !it.offsets.is_empty() && copier.committed.get(&it.group).is_none_or(|(last, _)| last != it)
         });
-        let mut unanswered = None;
+        let mut pending = None;
         for page in groups.chunks(GROUPS_PER_COMMIT) {
             let mut results: SortedMap<String, Committed> =
                 self.host.commit(page.to_vec()).await.into_iter().collect();
             for group in page {
                 let Some((name, result)) = results.remove_entry(&group.group) else {
-                    unanswered = Some(format!("the coordinator of group {:?} is not ready", group.group));
+                    pending = Some(format!("the coordinator of group {:?} is not ready", group.group));
                     continue;
                 };
                 if result == Committed::Done {
@@ -298,7 +298,7 @@ impl Service<'_> {
                 session.report.borrow_mut().groups.insert(name, result);
             }
         }
-        unanswered.map_or(Ok(()), Err)
+        pending.map_or(Ok(()), Err)
     }
 
     /// Records, now and then, that compacted topics have been current. That tells a later leader whether it may have missed tombstones.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, join_all};
-use ringmain_coordinators::groups::{Answer, Caller, CommitOffset, CommitOffsets, GroupError};
+use ringmain_coordinators::groups::{Caller, CommitOffset, CommitOffsets, GroupError, GroupReply};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_service::Node;
@@ -152,7 +152,7 @@ impl Host {
             let offsets = offsets.into_iter().map(offset).collect::<Option<_>>()?;
             let from = Caller { group: group.clone(), generation: -1, ..Caller::default() };
             let commit = CommitOffsets { from, retention: None, offsets };
-            let Answer::Commit(results) =
+            let GroupReply::Commit(results) =
                 self.node.call(ShardId(0), |reply| Request::Commit(commit, reply)).await
             else {
                 return None;

@@ -17,7 +17,7 @@ use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::ShardState;
-use crate::host::connection::AnswerKey;
+use crate::host::connection::ResponseKey;
 use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 use crate::host::requests::{Waiting, ticket};
@@ -35,7 +35,7 @@ pub struct Services {
     pub(crate) port: ShardPort,
     pub(crate) tier: Tier,
     /// The administrative requests that the services are carrying out.
-    admin_requests: SortedMap<u64, (AnswerKey, NativeHeader, PendingChange)>,
+    admin_requests: SortedMap<u64, (ResponseKey, NativeHeader, PendingChange)>,
     admin_requests_sent: u64,
 }
 
@@ -70,7 +70,7 @@ impl Services {
         &mut self,
         shard: ShardId,
         request: StorageRequest,
-        pending: (AnswerKey, NativeHeader, PendingChange),
+        pending: (ResponseKey, NativeHeader, PendingChange),
     ) {
         self.admin_requests_sent += 1;
         self.admin_requests.insert(self.admin_requests_sent, pending);

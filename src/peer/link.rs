@@ -54,7 +54,7 @@ enum State {
     /// A connection attempt is in progress.
     Dialling,
     /// Waiting for the response to hello.
-    Greeting { connection: ConnectionId, until: Mono, answer: BytesMut },
+    Greeting { connection: ConnectionId, until: Mono, response: BytesMut },
     /// Frames can be sent.
     Up { connection: ConnectionId, since: Mono },
 }
@@ -166,7 +166,7 @@ impl Link {
     /// Records that the connection is established and the handshake has begun.
     pub(super) fn handle_connected(&mut self, now: Mono, connection: ConnectionId) {
         let until = now + PEER_WELCOME_TIMEOUT;
-        self.state = State::Greeting { connection, until, answer: BytesMut::new() };
+        self.state = State::Greeting { connection, until, response: BytesMut::new() };
         self.sending = Some(Sending { bytes: 0, until });
     }
 
@@ -174,7 +174,7 @@ impl Link {
     /// this connection.
     pub(super) fn handle_response(&mut self, bytes: &[u8]) -> Option<&[u8]> {
         match &mut self.state {
-            State::Greeting { answer: response, .. } => {
+            State::Greeting { response, .. } => {
                 response.extend_from_slice(bytes);
                 Some(response)
             }

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 pub use futures_channel::oneshot::Sender;
-use ringmain_coordinators::groups::{Answer, CommitOffsets};
+use ringmain_coordinators::groups::{CommitOffsets, GroupReply};
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
 use ringmain_metadata::level::Level;
@@ -44,7 +44,7 @@ pub enum Request {
     /// Deletes a partition's local records below an offset.
     MoveLogStart(PartitionId, Offset),
     /// To shard 0: commits a group's offsets, if this node is its coordinator.
-    Commit(CommitOffsets, Sender<Answer>),
+    Commit(CommitOffsets, Sender<GroupReply>),
     /// The response to the [`Event::Admin`] with this number.
     Respond(u64, Result<StorageResponse, Refusal>),
 }

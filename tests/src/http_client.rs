@@ -20,7 +20,7 @@ pub struct Http {
 
 /// An HTTP response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     /// The status code.
     pub status: u16,
     headers: Vec<(String, String)>,
@@ -50,13 +50,13 @@ impl Http {
 
     /// Sends a GET request.
     #[must_use]
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> HttpResponse {
         self.send("GET", path, &[], b"")
     }
 
     /// Sends a POST request with a JSON body.
     #[must_use]
-    pub fn post(&self, path: &str, body: &Value) -> Answer {
+    pub fn post(&self, path: &str, body: &Value) -> HttpResponse {
         self.send("POST", path, &[("content-type", "application/json")], body.to_string().as_bytes())
     }
 
@@ -65,13 +65,13 @@ impl Http {
     /// # Panics
     /// Panics if no complete response arrives in time.
     #[must_use]
-    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> HttpResponse {
         let mut reader = self.begin(method, path, headers, body);
-        let mut answer = Answer::read_head(&mut reader);
-        let length = answer.header("content-length").map(|length| length.parse().expect("a length"));
-        answer.body = vec![0; length.unwrap_or(0)];
-        reader.read_exact(&mut answer.body).expect("the whole body");
-        answer
+        let mut response = HttpResponse::read_head(&mut reader);
+        let length = response.header("content-length").map(|length| length.parse().expect("a length"));
+        response.body = vec![0; length.unwrap_or(0)];
+        reader.read_exact(&mut response.body).expect("the whole body");
+        response
     }
 
     /// Opens an event stream.
@@ -82,8 +82,8 @@ impl Http {
     pub fn follow(&self, path: &str, headers: &[(&str, &str)]) -> Events {
         let headers = [headers, &[("accept", "text/event-stream")]].concat();
         let mut reader = self.begin("GET", path, &headers, b"");
-        let answer = Answer::read_head(&mut reader);
-        assert_eq!((answer.status, answer.header("content-type")), (200, Some("text/event-stream")));
+        let response = HttpResponse::read_head(&mut reader);
+        assert_eq!((response.status, response.header("content-type")), (200, Some("text/event-stream")));
         Events { reader }
     }
 
@@ -118,7 +118,7 @@ fn sent<T: Write>(mut stream: T, request: &[u8]) -> T {
     stream
 }
 
-impl Answer {
+impl HttpResponse {
     fn read_head(reader: &mut impl BufRead) -> Self {
         let mut line = || {
             let mut line = String::new();

@@ -75,7 +75,7 @@ unsafe impl GlobalAlloc for Counting {
 /// A connection that has completed its handshake and does not allocate for requests or responses.
 struct Connection {
     socket: TcpStream,
-    answer: Box<[u8; 64 << 10]>,
+    response: Box<[u8; 64 << 10]>,
 }
 
 impl Connection {
@@ -83,7 +83,7 @@ impl Connection {
         let socket = TcpStream::connect(address).unwrap();
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        let mut connection = Self { socket, answer: Box::new([0; 64 << 10]) };
+        let mut connection = Self { socket, response: Box::new([0; 64 << 10]) };
         let hello = HelloRequest {
             version_min: PROTOCOL_VERSION,
             version_max: PROTOCOL_VERSION,
@@ -96,7 +96,7 @@ impl Connection {
     /// Sends a complete request, waits for the complete response, and returns its body.
     fn ask(&mut self, request: &[u8]) -> &[u8] {
         self.socket.write_all(request).unwrap();
-        let (head, rest) = self.answer.split_at_mut(HEADER_BYTES);
+        let (head, rest) = self.response.split_at_mut(HEADER_BYTES);
         self.socket.read_exact(head).unwrap();
         let header = FrameHeader::parse(head).unwrap().unwrap();
         assert_eq!(header.error, 0);

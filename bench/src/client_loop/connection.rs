@@ -118,12 +118,12 @@ impl Connection {
 
     /// Returns the length of the current outage, if the connection was lost and has requests without a response.
     pub(super) fn open_outage(&self, now: u64) -> Option<u64> {
-        let since = self.silent_since.filter(|_| self.unanswered().next().is_some());
+        let since = self.silent_since.filter(|_| self.pending().next().is_some());
         since.map(|since| now - since)
     }
 
     /// Returns the requests in flight.
-    pub(super) fn unanswered(&self) -> impl Iterator<Item = &Sent> {
+    pub(super) fn pending(&self) -> impl Iterator<Item = &Sent> {
         let producing = match &self.role {
             Role::Producing(producing) => Some(producing),
             Role::Consuming { .. } => None,

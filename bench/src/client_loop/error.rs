@@ -20,7 +20,7 @@ pub enum LoopError {
         /// The connection's index, from 0: producers first, then consumers.
         connection: usize,
         /// Number of requests on the connection without a response.
-        unanswered: usize,
+        pending: usize,
     },
     /// A response matched no request in flight.
     Unasked {
@@ -42,8 +42,8 @@ impl fmt::Display for LoopError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Io { during, error } => write!(out, "{during}: {error}"),
-            Self::Closed { connection, unanswered } => {
-                write!(out, "the target closed connection {connection} with {unanswered} requests unanswered")
+            Self::Closed { connection, pending } => {
+                write!(out, "the target closed connection {connection} with {pending} requests unanswered")
             }
             Self::Unasked { connection } => {
                 write!(out, "the target answered on connection {connection} without a request")

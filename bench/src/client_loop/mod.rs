@@ -249,7 +249,7 @@ impl<'a> Client<'a> {
     fn finish(mut self) -> Outcome {
         let now = self.now();
         for connection in &self.connections {
-            connection.unanswered().for_each(|sent| self.ledger.handle_unanswered(&sent.dues, now));
+            connection.pending().for_each(|sent| self.ledger.handle_no_response(&sent.dues, now));
             if let Some(outage) = connection.open_outage(now) {
                 self.ledger.handle_outage(outage);
             }
@@ -279,7 +279,7 @@ impl<'a> Client<'a> {
     }
 
     fn has_all_responses(&self) -> bool {
-        self.ledger.unanswered() == 0 && (self.schedule.is_none() || self.traffic.gathered() == 0)
+        self.ledger.pending() == 0 && (self.schedule.is_none() || self.traffic.gathered() == 0)
     }
 
     /// Starts the consumers whose start time has come.
@@ -412,9 +412,7 @@ impl<'a> Client<'a> {
         }
         let lost = match connection.pipe.fill() {
             Ok(None) => return Ok(()),
-            Ok(Some(0)) => {
-                LoopError::Closed { connection: index, unanswered: connection.unanswered().count() }
-            }
+            Ok(Some(0)) => LoopError::Closed { connection: index, pending: connection.pending().count() },
             Err(error) => LoopError::Io { during: "receiving answers", error },
             Ok(Some(_)) => {
                 let received = match &connection.role {
@@ -438,15 +436,15 @@ impl<'a> Client<'a> {
         let (ledger, traffic) = (&mut self.ledger, &mut self.traffic);
         let acknowledged = ledger.acknowledged;
         // Nearly always one producer, because producers never share a connection.
-        let mut answered = None;
+        let mut responded = None;
         let taken = connection.pipe.take_messages(|bytes, out| {
             let found = protocol.parse(bytes, out)?;
-            if let Some(answer) = found.answer {
-                let sent = take_responded(waiting, answer.request);
+            if let Some(response) = found.response {
+                let sent = take_responded(waiting, response.request);
                 let sent = sent.ok_or(LoopError::Unasked { connection: index })?;
-                ledger.handle_responded(&sent, now, answer.refused);
+                ledger.handle_responded(&sent, now, response.refused);
                 traffic.handle_responded(sent.producer);
-                answered = Some(sent.producer);
+                responded = Some(sent.producer);
             }
             Ok::<_, LoopError>(found.length)
         });
@@ -456,7 +454,7 @@ impl<'a> Client<'a> {
             ledger.handle_outage(outage);
         }
         taken?;
-        if let Some(producer) = answered {
+        if let Some(producer) = responded {
             self.send_requests(producer)?;
         }
         self.flush(index)

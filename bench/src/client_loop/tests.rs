@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 
 use super::*;
 use crate::scenario::{RecordBytes, Scenario};
-use crate::target::{Answer, Answered, Partition, ProtocolError, Records, Socket};
+use crate::target::{Parsed, Partition, ProtocolError, Records, Response, Socket};
 use crate::traffic::Route;
 
 const REQUEST_BYTES: usize = 8;
@@ -14,7 +14,7 @@ const REQUEST_BYTES: usize = 8;
 /// A protocol with 8-byte requests and in-order responses of any length, whose first byte indicates acceptance.
 struct Plain {
     response_bytes: usize,
-    answered: u32,
+    responded: u32,
 }
 
 impl Producer for Plain {
@@ -22,22 +22,22 @@ impl Producer for Plain {
         out.extend_from_slice(&[7; REQUEST_BYTES]);
     }
 
-    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
+    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
         match bytes {
             [0 | 1, ..] if bytes.len() >= self.response_bytes => {
                 let refused = (bytes[0] == 0).then(|| "no".to_owned());
-                self.answered += 1;
-                let answer = Some(Answer { request: self.answered - 1, refused });
-                Ok(Answered { length: self.response_bytes, answer })
+                self.responded += 1;
+                let response = Some(Response { request: self.responded - 1, refused });
+                Ok(Parsed { length: self.response_bytes, response })
             }
-            [] | [0 | 1, ..] => Ok(Answered { length: 0, answer: None }),
+            [] | [0 | 1, ..] => Ok(Parsed { length: 0, response: None }),
             _ => Err(ProtocolError::new("bad answer")),
         }
     }
 }
 
-/// Starts a thread that serves one connection until it is closed. `answer` builds the response for each request number.
-fn server(mut answer: impl FnMut(usize) -> Vec<u8> + Send + 'static) -> (TcpStream, JoinHandle<usize>) {
+/// Starts a thread that serves one connection until it is closed. `response` builds the response for each request number.
+fn server(mut response: impl FnMut(usize) -> Vec<u8> + Send + 'static) -> (TcpStream, JoinHandle<usize>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let (mut socket, _) = listener.accept().unwrap();
@@ -46,7 +46,7 @@ fn server(mut answer: impl FnMut(usize) -> Vec<u8> + Send + 'static) -> (TcpStre
         let mut request = [0; REQUEST_BYTES];
         let mut served = 0;
         while socket.read_exact(&mut request).is_ok() {
-            let bytes = answer(served);
+            let bytes = response(served);
             if bytes.is_empty() || socket.write_all(&bytes).is_err() {
                 break;
             }
@@ -101,7 +101,7 @@ fn run_led(
     drain: Duration,
     stop: &Stop,
 ) -> Result<Ledger, LoopError> {
-    let protocol: Box<dyn Producer> = Box::new(Plain { response_bytes, answered: 0 });
+    let protocol: Box<dyn Producer> = Box::new(Plain { response_bytes, responded: 0 });
     let producers = vec![Link { socket: socket.into(), protocol }];
     let route = Route { partition: Partition { topic: 0, index: 0 }, link: 0 };
     // With a schedule, the default in-flight limit applies.
@@ -150,7 +150,7 @@ fn oversized_responses_and_refusals_are_distinguished_from_acceptances() {
     assert!(served >= 8);
     assert_eq!(ledger.refused, served.div_ceil(3));
     assert_eq!(ledger.acknowledged + ledger.refused, served);
-    assert_eq!(ledger.unanswered(), 0);
+    assert_eq!(ledger.pending(), 0);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_server_that_does_not_read_leaves_requests_unanswered_and_does_not_block_the
     let _deaf = listener.accept().unwrap();
     let drain = Duration::from_millis(50);
     let ledger = run_plain(client, &open(100_000.0, 100.0), 16, drain, &Stop::default()).unwrap();
-    assert_eq!((ledger.unanswered(), ledger.sent), (4_096, 4_096));
+    assert_eq!((ledger.pending(), ledger.sent), (4_096, 4_096));
     assert_eq!(ledger.sent + ledger.unsent_records, 10_000);
     // Every due record, sent or not, waited until the end; the last one waited for the drain time.
     let latency = ledger.send_to_ack.summary();
@@ -182,7 +182,7 @@ fn reader_that_has_not_started_does_not_count_as_done() {
 fn closed_connection_and_invalid_response_end_the_run() {
     let (client, thread) = server(|number| if number < 5 { vec![1; 16] } else { Vec::new() });
     let ended = run_to_end(client, &closed(1, 1_000.0), 16).map(|_| ());
-    assert!(matches!(ended, Err(LoopError::Closed { connection: 0, unanswered: 1 })), "{ended:?}");
+    assert!(matches!(ended, Err(LoopError::Closed { connection: 0, pending: 1 })), "{ended:?}");
     thread.join().unwrap();
 
     let (client, thread) = server(|_| vec![9; 16]);
@@ -212,7 +212,7 @@ fn lost_connection_is_reestablished_and_resends_pending_requests() {
     let leaders: Box<dyn Leaders> = Box::new(Successors(vec![Some(successor), None]));
     let (load, drain) = (open(1_000.0, 200.0), Duration::from_secs(5));
     let ledger = run_led(client, Some(leaders), &load, 16, drain, &Stop::default()).unwrap();
-    assert_eq!((ledger.sent, ledger.acknowledged, ledger.unanswered()), (200, 200, 0));
+    assert_eq!((ledger.sent, ledger.acknowledged, ledger.pending()), (200, 200, 0));
     assert_eq!((first.join().unwrap(), second.join().unwrap()), (5, 195));
     // Leaders were looked up twice.
     assert!(ledger.outages == 1 && ledger.longest_outage > 20_000_000, "{} ns", ledger.longest_outage);
@@ -239,7 +239,7 @@ fn stopped_run_does_not_keep_waiting_for_responses() {
     });
     let began = Stopwatch::start();
     let ledger = run_plain(client, &closed(1, 10.0), 16, Duration::from_secs(60), &stop).unwrap();
-    assert_eq!((ledger.sent, ledger.unanswered()), (1, 1));
+    assert_eq!((ledger.sent, ledger.pending()), (1, 1));
     assert!(began.elapsed() < Duration::from_secs(30));
 }
 
@@ -250,6 +250,6 @@ fn stopped_run_ends_its_measured_window_early() {
     assert!(!other.is_requested());
     stop.request();
     let ledger = run_plain(client, &open(100.0, 60_000.0), 16, Duration::from_secs(5), &stop).unwrap();
-    assert_eq!((ledger.unsent_records, ledger.unanswered()), (0, 0));
+    assert_eq!((ledger.unsent_records, ledger.pending()), (0, 0));
     assert!(ledger.measured_seconds() < 30.0, "{} s", ledger.measured_seconds());
 }

@@ -83,7 +83,7 @@ fn requests(ledger: &Ledger) -> Requests {
         sent: ledger.sent,
         acknowledged: ledger.acknowledged,
         refused: ledger.refused,
-        unanswered: ledger.unanswered(),
+        unanswered: ledger.pending(),
         unsent: ledger.unsent_records,
         errors: ledger.errors.clone(),
     }

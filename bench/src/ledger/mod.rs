@@ -141,7 +141,7 @@ impl Ledger {
     }
 
     /// Handles a request that has no response at the end of the run. Its records waited at least until `now`.
-    pub(crate) fn handle_unanswered(&mut self, dues: &[u64], now: u64) {
+    pub(crate) fn handle_no_response(&mut self, dues: &[u64], now: u64) {
         dues.iter().for_each(|&due| self.record_ack_wait(due, now));
     }
 
@@ -188,7 +188,7 @@ impl Ledger {
     }
 
     /// Returns the number of requests without a response.
-    pub(crate) fn unanswered(&self) -> u64 {
+    pub(crate) fn pending(&self) -> u64 {
         self.sent - self.acknowledged - self.refused
     }
 
@@ -304,7 +304,7 @@ mod tests {
         ledger.handle_responded(&sent(0, &[5]), 12, None);
         ledger.handle_responded(&sent(1, &[15]), 18, None);
         ledger.handle_responded(&sent(2, &[19]), 25, None);
-        assert_eq!((ledger.sent, ledger.acknowledged, ledger.unanswered()), (3, 3, 0));
+        assert_eq!((ledger.sent, ledger.acknowledged, ledger.pending()), (3, 3, 0));
         assert_eq!(ledger.produced, Amount { records: 2, bytes: 200 }, "answers at 12 and 18");
         assert_eq!(ledger.send_to_ack.summary().samples, 2, "records due at 15 and 19");
         ledger.handle_consumed(15, 30, 7);
@@ -332,7 +332,7 @@ mod tests {
         let mut ledger = Ledger::new(1, 0, 1_000_000_000);
         (0..2).for_each(|_| ledger.handle_sent());
         ledger.handle_responded(&sent(0, &[1]), 2, Some("disk_full".to_owned()));
-        assert_eq!((ledger.refused, ledger.acknowledged, ledger.unanswered()), (1, 0, 1));
+        assert_eq!((ledger.refused, ledger.acknowledged, ledger.pending()), (1, 0, 1));
         assert_eq!(ledger.errors.get("disk_full"), Some(&1));
         let latency = ledger.send_to_ack.summary();
         assert_eq!((latency.samples, ledger.produced.records), (1, 0));

@@ -173,7 +173,7 @@ struct EchoConnection {
     /// Received bytes that do not yet form a whole request, or that did not fit in a group.
     pending: Vec<u8>,
     /// Bytes to send: responses to a client, or requests to a follower or the reader.
-    answers: Vec<u8>,
+    responses: Vec<u8>,
     /// Response bytes received from a follower.
     responded_bytes: usize,
     sending: bool,
@@ -185,14 +185,14 @@ struct Group {
     /// `None` while the kernel writes it.
     buffer: Option<AlignedBuffer>,
     filled: usize,
-    answers: Vec<(usize, [u8; RESPONSE_BYTES])>,
+    responses: Vec<(usize, [u8; RESPONSE_BYTES])>,
     /// A copy of the requests for the reader, because followers may commit them while the kernel has the buffer.
     unread: Vec<u8>,
     durable: bool,
     /// Total number of requests up to and including this group.
     requests: u64,
     /// Whether the responses have been queued.
-    answered: bool,
+    responded: bool,
 }
 
 impl Echo {
@@ -283,7 +283,7 @@ impl Echo {
                 }
                 self.carrier.give_back(bytes);
                 if is_follower {
-                    self.answer()?;
+                    self.respond()?;
                     self.receive(index)
                 } else {
                     self.gather(index)
@@ -316,8 +316,8 @@ impl Echo {
         match transferred {
             Ok(sent) => {
                 bytes.drain(..sent);
-                bytes.append(&mut connection.answers);
-                connection.answers = bytes;
+                bytes.append(&mut connection.responses);
+                connection.responses = bytes;
                 self.send(index)
             }
             // The client has disconnected and needs no responses.
@@ -344,16 +344,16 @@ impl Echo {
         }
         group.buffer = Some(buffer);
         group.durable = true;
-        self.answer()
+        self.respond()
     }
 
     /// Responds to committed requests and recycles finished groups.
-    fn answer(&mut self) -> Result<(), LimitError> {
+    fn respond(&mut self) -> Result<(), LimitError> {
         self.respond_to_committed()?;
-        while self.in_flight.front().is_some_and(|group| group.durable && group.answered) {
+        while self.in_flight.front().is_some_and(|group| group.durable && group.responded) {
             let mut group = self.in_flight.pop_front().expect("there is a front");
             self.oldest_in_flight = self.oldest_in_flight.wrapping_add(1);
-            (group.filled, group.durable, group.answered) = (0, false, false);
+            (group.filled, group.durable, group.responded) = (0, false, false);
             self.spare.push(group);
         }
         Ok(())
@@ -371,21 +371,21 @@ impl Echo {
     /// Responds to the requests of committed groups, in order.
     fn respond_to_committed(&mut self) -> Result<(), LimitError> {
         for place in 0..self.in_flight.len() {
-            if self.in_flight[place].answered {
+            if self.in_flight[place].responded {
                 continue;
             }
             if !self.is_committed(&self.in_flight[place]) {
                 break;
             }
             let group = &mut self.in_flight[place];
-            group.answered = true;
-            let answers = mem::take(&mut group.answers);
+            group.responded = true;
+            let responses = mem::take(&mut group.responses);
             if self.has_reader {
-                self.connections[0].answers.append(&mut group.unread);
+                self.connections[0].responses.append(&mut group.unread);
                 self.send(0)?;
             }
-            for (index, answer) in answers {
-                self.connections[index].answers.extend_from_slice(&answer);
+            for (index, respond) in responses {
+                self.connections[index].responses.extend_from_slice(&respond);
                 self.send(index)?;
             }
         }
@@ -427,7 +427,7 @@ impl Echo {
                 group.unread.extend_from_slice(&buffer[..group.filled]);
             }
             for follower in self.clients..self.connections.len() {
-                self.connections[follower].answers.extend_from_slice(&buffer[..group.filled]);
+                self.connections[follower].responses.extend_from_slice(&buffer[..group.filled]);
                 self.send(follower)?;
             }
             self.carrier
@@ -464,14 +464,14 @@ impl Echo {
 
     fn send(&mut self, index: usize) -> Result<(), LimitError> {
         let connection = &mut self.connections[index];
-        if connection.sending || connection.closed || connection.answers.is_empty() {
+        if connection.sending || connection.closed || connection.responses.is_empty() {
             return Ok(());
         }
         connection.sending = true;
         let token = u32::try_from(index).expect("connections are bounded");
-        let answers = mem::take(&mut connection.answers);
+        let responses = mem::take(&mut connection.responses);
         let socket = connection.socket.as_fd();
-        self.carrier.send(socket, answers, token).map_err(LimitError::io("submitting a send"))
+        self.carrier.send(socket, responses, token).map_err(LimitError::io("submitting a send"))
     }
 }
 
@@ -480,7 +480,7 @@ impl EchoConnection {
         Self {
             socket,
             pending: Vec::new(),
-            answers: Vec::new(),
+            responses: Vec::new(),
             responded_bytes: 0,
             sending: false,
             receiving: false,
@@ -495,11 +495,11 @@ impl Group {
         Self {
             buffer,
             filled: 0,
-            answers: Vec::new(),
+            responses: Vec::new(),
             unread: Vec::new(),
             durable: false,
             requests: 0,
-            answered: false,
+            responded: false,
         }
     }
 
@@ -507,8 +507,8 @@ impl Group {
         let buffer = self.buffer.as_mut().expect("a group in flight takes no requests");
         buffer[self.filled..self.filled + request.len()].copy_from_slice(request);
         self.filled += request.len();
-        let answer = request.first_chunk::<RESPONSE_BYTES>().expect("a request is longer than its answer");
-        self.answers.push((connection, *answer));
+        let response = request.first_chunk::<RESPONSE_BYTES>().expect("a request is longer than its answer");
+        self.responses.push((connection, *response));
     }
 
     /// Returns the length of the group's write, rounded up to whole blocks.

@@ -11,8 +11,8 @@ use super::probe_file::ProbeFile;
 use super::{CONNECTIONS_MAX, LimitOptions, replicated};
 use crate::scenario::{RecordBytes, Scenario};
 use crate::target::{
-    Acknowledgement, Answer, Answered, Broker, Consumer, Durability, Link, Partition, Producer,
-    ProtocolError, Records, StatedBy, Target, TargetError,
+    Acknowledgement, Broker, Consumer, Durability, Link, Parsed, Partition, Producer, ProtocolError, Records,
+    Response, StatedBy, Target, TargetError,
 };
 
 /// Length of the longest request.
@@ -262,13 +262,13 @@ impl Producer for EchoProducer {
         self.waiting.push_back((request, *beginning));
     }
 
-    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
-        let Some(answer) = bytes.first_chunk::<RESPONSE_BYTES>() else {
-            return Ok(Answered { length: 0, answer: None });
+    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
+        let Some(response) = bytes.first_chunk::<RESPONSE_BYTES>() else {
+            return Ok(Parsed { length: 0, response: None });
         };
         match self.waiting.pop_front() {
-            Some((request, beginning)) if beginning == *answer => {
-                Ok(Answered { length: RESPONSE_BYTES, answer: Some(Answer { request, refused: None }) })
+            Some((request, beginning)) if beginning == *response => {
+                Ok(Parsed { length: RESPONSE_BYTES, response: Some(Response { request, refused: None }) })
             }
             _ => Err(ProtocolError::new("an answer that does not repeat the oldest request")),
         }

@@ -51,7 +51,7 @@ pub enum LimitError {
     /// The client of the echo failed.
     Client(LoopError),
     /// The echo never responded to this many requests.
-    Unanswered(u64),
+    NoResponse(u64),
 }
 
 impl LimitError {
@@ -80,7 +80,7 @@ impl fmt::Display for LimitError {
             }
             Self::Io { during, error } => write!(out, "{during}: {error}"),
             Self::Client(error) => write!(out, "the durable echo: {error}"),
-            Self::Unanswered(requests) => {
+            Self::NoResponse(requests) => {
                 write!(out, "the durable echo left {requests} requests unanswered; the disk may be stalled")
             }
         }
@@ -92,7 +92,7 @@ impl std::error::Error for LimitError {
         match self {
             Self::NoRing(error) | Self::File { error, .. } | Self::Io { error, .. } => Some(error),
             Self::Client(error) => Some(error),
-            Self::Option { .. } | Self::NotDurable { .. } | Self::NoDirectIo { .. } | Self::Unanswered(_) => {
+            Self::Option { .. } | Self::NotDurable { .. } | Self::NoDirectIo { .. } | Self::NoResponse(_) => {
                 None
             }
         }

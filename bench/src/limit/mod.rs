@@ -357,9 +357,9 @@ fn run_on(
     // The server's error comes first: to the client it is only a closed connection.
     let served = echo.join()?;
     let ledger = outcome.map_err(LimitError::Client)?.ledger;
-    match ledger.unanswered() + ledger.unsent_records {
+    match ledger.pending() + ledger.unsent_records {
         0 => Ok((ledger, served)),
-        unanswered => Err(LimitError::Unanswered(unanswered)),
+        pending => Err(LimitError::NoResponse(pending)),
     }
 }
 

@@ -107,12 +107,12 @@ mod tests {
         first.read_exact(&mut forwarded).unwrap();
         assert_eq!(forwarded, [7; 1024]);
         client.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-        let mut answer = [0; RESPONSE_BYTES];
-        assert!(client.read_exact(&mut answer).is_err(), "it is on one disk only");
+        let mut response = [0; RESPONSE_BYTES];
+        assert!(client.read_exact(&mut response).is_err(), "it is on one disk only");
         first.write_all(&[7; RESPONSE_BYTES]).unwrap();
         client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        client.read_exact(&mut answer).unwrap();
-        assert_eq!(answer, [7; RESPONSE_BYTES]);
+        client.read_exact(&mut response).unwrap();
+        assert_eq!(response, [7; RESPONSE_BYTES]);
         drop(clients);
         assert_eq!(server.join().unwrap().requests, 1);
     }
@@ -131,9 +131,9 @@ mod tests {
         }
         for number in 1..=5 {
             first.write_all(&[number; RESPONSE_BYTES]).unwrap();
-            let mut answer = [0; RESPONSE_BYTES];
-            clients[0].read_exact(&mut answer).unwrap();
-            assert_eq!(answer, [number; RESPONSE_BYTES]);
+            let mut response = [0; RESPONSE_BYTES];
+            clients[0].read_exact(&mut response).unwrap();
+            assert_eq!(response, [number; RESPONSE_BYTES]);
         }
         drop(clients);
         assert_eq!(server.join().unwrap().requests, 5);

@@ -48,9 +48,9 @@ fn requests_are_on_disk(driver: Driver) {
         // Send in two parts, so that the server has to reassemble requests.
         sockets[0].write_all(&request[..300]).unwrap();
         sockets[0].write_all(&request[300..]).unwrap();
-        let mut answer = [0; RESPONSE_BYTES];
-        sockets[0].read_exact(&mut answer).unwrap();
-        assert_eq!(answer, [number + 1; RESPONSE_BYTES]);
+        let mut response = [0; RESPONSE_BYTES];
+        sockets[0].read_exact(&mut response).unwrap();
+        assert_eq!(response, [number + 1; RESPONSE_BYTES]);
         let mut block = aligned::AlignedBuffer::zeroed(aligned::BLOCK_BYTES);
         rustix::io::pread(file.descriptor(), &mut *block, written).unwrap();
         assert_eq!(block[..1024], request);
@@ -83,9 +83,9 @@ fn requests_share_writes(driver: Driver) {
         }
     });
     for number in 0..requests {
-        let mut answer = [0; RESPONSE_BYTES];
-        client.read_exact(&mut answer).unwrap();
-        assert_eq!(answer[..4], number.to_le_bytes());
+        let mut response = [0; RESPONSE_BYTES];
+        client.read_exact(&mut response).unwrap();
+        assert_eq!(response[..4], number.to_le_bytes());
     }
     sending.join().unwrap();
     drop(client);

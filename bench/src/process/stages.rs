@@ -47,9 +47,9 @@ mod tests {
 
     #[test]
     fn only_what_the_span_added_is_reported() {
-        let mut answers = [(90, 0), (100, 40)].into_iter();
+        let mut responses = [(90, 0), (100, 40)].into_iter();
         let counts = move || {
-            let (quick, slow) = answers.next().expect("asked at the beginning and at the end");
+            let (quick, slow) = responses.next().expect("asked at the beginning and at the end");
             let bucket = |upto_ns, count| LatencyBucket { upto_ns, count };
             let buckets = vec![bucket(1_000, quick), bucket(64_000, slow)];
             Ok(vec![StageLatency { stage: "write".to_owned(), longest_ns: 60_000, buckets }])

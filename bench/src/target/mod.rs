@@ -173,7 +173,7 @@ pub struct Link<P: ?Sized> {
 /// The producing side of one connection, without IO.
 pub trait Producer {
     /// Appends a request that writes `records`, at least one, to `partition`. `request` counts up on this connection
-    /// and names the request in its [`Answer`].
+    /// and names the request in its [`Response`].
     fn encode(&mut self, request: u32, partition: Partition, records: &Records, out: &mut Vec<u8>);
 
     /// Takes one whole message from the front of `bytes`; what the protocol wants to be sent in return, such as the
@@ -181,22 +181,22 @@ pub trait Producer {
     ///
     /// # Errors
     /// The bytes cannot be understood; the run ends.
-    fn parse(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<Answered, ProtocolError>;
+    fn parse(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<Parsed, ProtocolError>;
 }
 
 /// What [`Producer::parse`] took.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answered {
+pub struct Parsed {
     /// Bytes taken; 0 while no whole message is there.
     pub length: usize,
     /// The request that is answered with this message; `None` for anything else, such as the first of several
     /// acknowledgements that make up the answer to one request.
-    pub answer: Option<Answer>,
+    pub response: Option<Response>,
 }
 
 /// What became of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The number that [`Producer::encode`] was given.
     pub request: u32,
     /// Why not all of its records were acknowledged, as a short name to count by; `None` where they were.

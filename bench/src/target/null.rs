@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ringmain_wire::batch::Codec;
 
 use super::{
-    Acknowledgement, Answer, Answered, Broker, Consumer, Durability, Link, Partition, ProduceOptions,
-    Producer, ProtocolError, Records, StatedBy, Target, TargetError, TargetUrl,
+    Acknowledgement, Broker, Consumer, Durability, Link, Parsed, Partition, ProduceOptions, Producer,
+    ProtocolError, Records, Response, StatedBy, Target, TargetError, TargetUrl,
 };
 
 /// A message: number of the request, topic, partition, bytes that follow. Then for each record its length and its value.
@@ -183,12 +183,12 @@ impl Producer for NullProducer {
         }
     }
 
-    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
+    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
         Ok(match bytes.first_chunk::<RESPONSE_BYTES>() {
-            None => Answered { length: 0, answer: None },
+            None => Parsed { length: 0, response: None },
             Some(request) => {
-                let answer = Answer { request: u32::from_le_bytes(*request), refused: None };
-                Answered { length: RESPONSE_BYTES, answer: Some(answer) }
+                let response = Response { request: u32::from_le_bytes(*request), refused: None };
+                Parsed { length: RESPONSE_BYTES, response: Some(response) }
             }
         })
     }

@@ -55,7 +55,7 @@ struct Producer {
     streams: (usize, usize),
     /// Requests sent so far. Selects streams round-robin for records without keys.
     turn: usize,
-    unanswered: u32,
+    pending: u32,
     /// Streams with records ready to send, oldest first.
     ready: VecDeque<usize>,
 }
@@ -130,7 +130,7 @@ impl Traffic {
             let first = streams.len();
             streams.extend(routes.iter().map(|&route| Stream::new(producer, route)));
             let streams = (first, streams.len());
-            producers.push(Producer { streams, turn: 0, unanswered: 0, ready: VecDeque::new() });
+            producers.push(Producer { streams, turn: 0, pending: 0, ready: VecDeque::new() });
         }
         Self {
             producers,
@@ -192,7 +192,7 @@ impl Traffic {
 
     /// Handles a response, which frees one of the producer's in-flight slots.
     pub(crate) fn handle_responded(&mut self, producer: usize) {
-        self.producers[producer].unanswered -= 1;
+        self.producers[producer].pending -= 1;
     }
 
     /// Returns the next linger deadline.
@@ -221,7 +221,7 @@ impl Traffic {
         now: u64,
         time: TimestampMs,
     ) -> Option<Request<'_>> {
-        if self.producers[producer].unanswered >= self.outstanding_requests_max {
+        if self.producers[producer].pending >= self.outstanding_requests_max {
             return None;
         }
         while self.closed && self.producers[producer].ready.is_empty() {
@@ -289,7 +289,7 @@ impl Traffic {
         }
         self.gathered -= count;
         self.producers[producer].turn += 1;
-        self.producers[producer].unanswered += 1;
+        self.producers[producer].pending += 1;
         self.settle(index, now);
         let records = self.writer.records();
         let payload_bytes = records.payload_bytes() as u64;

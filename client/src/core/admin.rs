@@ -121,7 +121,7 @@ impl AdminRequests {
     /// Discards a request whose response is no longer needed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.remove(id);
-        self.responses.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(responded, _)| *responded != id);
     }
 
     /// Sends all requests that are due on the control connection.
@@ -194,7 +194,7 @@ impl AdminRequests {
     }
 
     /// Returns the next completed request.
-    pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Outcome)> {
+    pub(super) fn poll_response(&mut self) -> Option<(RequestId, Outcome)> {
         self.responses.pop_front()
     }
 
@@ -257,14 +257,14 @@ mod tests {
         let refused = |code: ErrorCode| Err(ClientError::refused(code.number(), String::new()));
         requests.ask(RequestId(1), AdminRequest::query(Api::DescribeCluster, ()), Duration::from_secs(1));
         requests.handle_response(Duration::ZERO, RequestId(1), refused(ErrorCode::NotLeader), &mut jitter);
-        assert_eq!(requests.poll_answer(), None);
+        assert_eq!(requests.poll_response(), None);
         assert!(requests.deadline(Duration::ZERO).is_some_and(|at| at < Duration::from_secs(1)));
         requests.handle_timeout(Duration::from_secs(1));
-        assert!(matches!(requests.poll_answer(), Some((_, Err(ClientError::TimedOut { .. })))));
+        assert!(matches!(requests.poll_response(), Some((_, Err(ClientError::TimedOut { .. })))));
 
         requests.ask(RequestId(2), AdminRequest::query(Api::DescribeCluster, ()), Duration::from_secs(9));
         let unsupported = refused(ErrorCode::UnsupportedVersion);
         requests.handle_response(Duration::ZERO, RequestId(2), unsupported.clone(), &mut jitter);
-        assert_eq!(requests.poll_answer(), Some((RequestId(2), unsupported)));
+        assert_eq!(requests.poll_response(), Some((RequestId(2), unsupported)));
     }
 }

@@ -23,7 +23,7 @@ const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
 /// A response together with the purpose of its request.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ResponseFrame {
     pub(crate) purpose: Purpose,
     /// The body's bytes, or the error that the broker returned.
     pub(crate) body: Result<Bytes, ClientError>,
@@ -37,7 +37,7 @@ pub(crate) enum Inbound {
     Asked,
     /// The handshake is complete: requests may be sent.
     HandshakeDone(HelloResponse),
-    Answer(Answer),
+    Response(ResponseFrame),
 }
 
 /// Framing and request order of one established connection. Owned by one client; knows no addresses.
@@ -246,7 +246,7 @@ impl Connection {
             return Ok(None);
         };
         let header = found.header;
-        if !header.answer {
+        if !header.is_response {
             return Err(ClientError::Protocol { violation: "a request where an answer was due" });
         }
         let mut body = self.received.split_to(frame_bytes).freeze();
@@ -307,7 +307,7 @@ impl Connection {
             Phase::Ready(ready) => {
                 let purpose = ready.handle_response(&header)?;
                 let body = if header.error == 0 { Ok(body) } else { Err(response_error(&header, &body)) };
-                Ok(Some(Inbound::Answer(Answer { purpose, body, payload })))
+                Ok(Some(Inbound::Response(ResponseFrame { purpose, body, payload })))
             }
         }
     }

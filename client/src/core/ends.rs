@@ -71,7 +71,7 @@ impl OffsetRequests {
     /// Discards a request whose response is no longer needed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
-        self.responses.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(responded, _)| *responded != id);
     }
 
     /// Returns the requests that are ready to send, each with its shard.
@@ -134,7 +134,7 @@ impl OffsetRequests {
     }
 
     /// Returns the next completed request.
-    pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
+    pub(super) fn poll_response(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
         self.responses.pop_front()
     }
 
@@ -195,10 +195,10 @@ mod tests {
         requests.ask(RequestId(1), ShardId(0), Vec::new(), Duration::from_secs(1));
         assert_eq!(requests.due(), [(RequestId(1), ShardId(0))]);
         requests.handle_timeout(Duration::from_millis(999));
-        assert_eq!(requests.poll_answer(), None);
+        assert_eq!(requests.poll_response(), None);
         requests.handle_timeout(Duration::from_secs(1));
-        assert!(matches!(requests.poll_answer(), Some((RequestId(1), Err(ClientError::TimedOut { .. })))));
+        assert!(matches!(requests.poll_response(), Some((RequestId(1), Err(ClientError::TimedOut { .. })))));
         requests.handle_timeout(Duration::from_secs(2));
-        assert_eq!((requests.poll_answer(), requests.deadline()), (None, None));
+        assert_eq!((requests.poll_response(), requests.deadline()), (None, None));
     }
 }

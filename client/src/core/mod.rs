@@ -320,7 +320,7 @@ impl ClientCore {
                 Ok(None) => return completed,
                 Ok(Some(Inbound::Asked)) => Ok(()),
                 Ok(Some(Inbound::HandshakeDone(hello))) => self.handle_handshake(lane, &hello),
-                Ok(Some(Inbound::Answer(response))) => {
+                Ok(Some(Inbound::Response(response))) => {
                     self.links.reset_backoff(lane);
                     self.handle_response(now, lane, response)
                 }

@@ -23,21 +23,21 @@ impl ClientCore {
 
     /// Returns the next event that a caller may be waiting for.
     pub fn poll_event(&mut self) -> Option<Event> {
-        let answered = |(request, outcome)| Event::Answered {
+        let responded = |(request, outcome)| Event::Answered {
             request,
             outcome: self.outages.explained(self.breaker.now(), outcome),
         };
-        self.events.pop_front().or_else(|| self.requests.poll_answer().map(answered))
+        self.events.pop_front().or_else(|| self.requests.poll_response().map(responded))
     }
 
     /// Returns the next response to [`ClientCore::request_ends`].
     pub(crate) fn poll_ends(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
-        self.ends.poll_answer()
+        self.ends.poll_response()
     }
 
     /// Returns the next raw response to [`ClientCore::send_admin`].
     pub(crate) fn poll_admin_response(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
-        let (request, outcome) = self.admin_requests.poll_answer()?;
+        let (request, outcome) = self.admin_requests.poll_response()?;
         Some((request, self.outages.explained(self.breaker.now(), outcome)))
     }
 

@@ -55,9 +55,9 @@ impl ClientCore {
         &mut self,
         now: Duration,
         lane: Lane,
-        response: connection::Answer,
+        response: connection::ResponseFrame,
     ) -> Result<(), ClientError> {
-        let connection::Answer { purpose, body, payload } = response;
+        let connection::ResponseFrame { purpose, body, payload } = response;
         match purpose {
             Purpose::Metadata { includes_leaders } => self.handle_metadata(now, includes_leaders, body),
             // Only the arrival of the response matters.

@@ -172,7 +172,7 @@ impl Requests {
     /// Discards a request whose response is no longer needed. If it was already sent, it is still executed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
-        self.responses.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(responded, _)| *responded != id);
     }
 
     /// Returns the requests that are ready to send.
@@ -324,7 +324,7 @@ impl Requests {
     }
 
     /// Returns the next completed request.
-    pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Result<Answer, ClientError>)> {
+    pub(super) fn poll_response(&mut self) -> Option<(RequestId, Result<Answer, ClientError>)> {
         self.responses.pop_front()
     }
 

@@ -265,9 +265,9 @@ mod tests {
 
     #[test]
     fn a_runtime_ends_while_a_name_is_looked_up() {
-        let (response, answered) = std::sync::mpsc::channel();
+        let (response, responded) = std::sync::mpsc::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let hanging = resolve_on_thread(move || answered.recv().map_err(io::Error::other));
+        let hanging = resolve_on_thread(move || responded.recv().map_err(io::Error::other));
         runtime.block_on(async {
             tokio::time::timeout(Duration::from_millis(10), hanging).await.unwrap_err();
         });

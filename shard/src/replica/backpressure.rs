@@ -6,7 +6,7 @@ use crate::store::Store;
 
 use super::Replicas;
 use super::following::apply_leader_offsets;
-use super::message::{Answer, Append, Body, Message};
+use super::message::{Append, AppendResult, Body, Message};
 use super::replica_state::Role;
 
 impl Replicas {
@@ -65,8 +65,8 @@ impl Replicas {
             let Some(replica) = self.local_replicas.get(&id) else { continue };
             let Role::Follower(following) = &replica.role else { continue };
             let Some(leader) = following.leader else { continue };
-            let response = Answer::Lacks(partition.shape().end_position());
-            let body = Body::Appended { round: following.round, answer: response };
+            let response = AppendResult::Lacks(partition.shape().end_position());
+            let body = Body::Appended { round: following.round, response };
             self.outbox
                 .send(leader.node, Message { partition: id, epoch: replica.epoch, from: replica.me, body });
         }
@@ -131,7 +131,7 @@ mod tests {
         );
         let partition = replica.0.partition(ID).unwrap();
         assert_eq!((partition.high_watermark(), partition.log_start_logged()), (Offset(9), Offset(5)));
-        let lacks = Body::Appended { round: 0, answer: Answer::Lacks(at(9)) };
+        let lacks = Body::Appended { round: 0, response: AppendResult::Lacks(at(9)) };
         let response = hear(&mut replica, (2, 1), append(at(40), Vec::new(), [40, 30]));
         assert_eq!(response, Some(lacks), "what it needs next is gone");
     }
@@ -147,7 +147,7 @@ mod tests {
         following.proven = Position::default();
         let Body::Append(asked) = append(at(20), Vec::new(), [0, 0]) else { unreachable!() };
         let asked = Body::Append(Append { round: 1, ..asked });
-        let has = Body::Appended { round: 1, answer: Answer::Durable(Position::default()) };
+        let has = Body::Appended { round: 1, response: AppendResult::Durable(Position::default()) };
         assert_eq!([(); 2].map(|()| hear(&mut replica, (2, 1), asked.clone())), [Some(has), None]);
     }
 
@@ -157,7 +157,7 @@ mod tests {
         let vote = Body::RequestVote { position: at(20), is_real: true };
         assert_eq!(hear(&mut replica, (3, 2), vote), None, "it is not durable");
         assert_eq!(replica.1.epoch(ID), Some(LeaderEpoch(2)), "it has voted");
-        let lacks = Body::Appended { round: 0, answer: Answer::Lacks(at(9)) };
+        let lacks = Body::Appended { round: 0, response: AppendResult::Lacks(at(9)) };
         assert_eq!(hear(&mut replica, (3, 2), append(at(20), Vec::new(), [0, 0])), Some(lacks));
     }
 
@@ -179,7 +179,7 @@ mod tests {
         assert!(!replicas.is_awaiting_capacity(id, &mut store));
         replicas.handle_store(Mono(1), &mut store);
         let (to, message) = replicas.poll_message(&store).expect("it says so");
-        let Body::Appended { round: 7, answer: Answer::Lacks(_) } = message.body else {
+        let Body::Appended { round: 7, response: AppendResult::Lacks(_) } = message.body else {
             panic!("{message:?}")
         };
         assert_eq!(to, other.node);

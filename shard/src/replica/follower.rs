@@ -22,7 +22,7 @@ const UNACKED_BYTES_MAX: usize = 4 << 20;
 /// The lower limit that applies while catching up from segments. More would only queue for the follower's disk and delay its other work.
 const CATCH_UP_UNACKED_BYTES_MAX: usize = 1 << 20;
 /// A follower that owes a response for this long is probed for whether it has what it was sent.
-pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The initial delay before probing a follower that lacked capacity. It doubles each time the follower still has none.
 pub(super) const CAPACITY_PROBE_DELAY: Duration = Duration::from_millis(50);
 
@@ -39,9 +39,9 @@ pub(super) struct Follower {
     pub(super) accepted: Option<Offset>,
     /// Its progress according to its last response, for reporting. A replica being filled is far behind the start of this leader's epoch.
     pub(super) reached: Option<Offset>,
-    pub(super) unanswered: VecDeque<Sent>,
+    pub(super) pending: VecDeque<Sent>,
     pub(super) unacked_bytes: usize,
-    pub(super) answered: Mono,
+    pub(super) responded: Mono,
     /// It lacked the capacity for what it was sent.
     pub(super) lacks_capacity: bool,
     /// How long it is given to free capacity.
@@ -98,7 +98,7 @@ pub(super) struct Sent {
 }
 
 impl Follower {
-    pub(super) fn new(id: ReplicaId, next: Position, answered: Mono) -> Self {
+    pub(super) fn new(id: ReplicaId, next: Position, responded: Mono) -> Self {
         Self {
             id,
             round: 0,
@@ -106,15 +106,15 @@ impl Follower {
             matched: None,
             accepted: None,
             reached: None,
-            unanswered: VecDeque::new(),
+            pending: VecDeque::new(),
             unacked_bytes: 0,
-            answered,
+            responded,
             lacks_capacity: false,
             capacity_backoff: CAPACITY_PROBE_DELAY,
             tried_again: None,
             sent_high_watermark: Offset(-1),
             sent_log_start: Offset::ZERO,
-            pace: LagTracker::new(answered),
+            pace: LagTracker::new(responded),
             was_in_sync: false,
             said: None,
             was_sent_all: false,
@@ -129,13 +129,13 @@ impl Follower {
 
     /// Returns the position before the oldest unacknowledged append, or `next` if there is none.
     pub(super) fn sent_before(&self) -> Position {
-        self.unanswered.front().map_or(self.next, |sent| sent.previous)
+        self.pending.front().map_or(self.next, |sent| sent.previous)
     }
 
     pub(super) fn go_back(&mut self, next: Position) {
         self.round = self.round.wrapping_add(1);
         self.next = next;
-        self.unanswered.clear();
+        self.pending.clear();
         self.unacked_bytes = 0;
         (self.is_new, self.was_sent_all) = (true, false);
         self.lags = self.replaces.then_some(Lag::Restart);
@@ -162,15 +162,15 @@ impl Follower {
 
     /// Returns whether it has owed a response, or lacked capacity, for too long.
     pub(super) fn is_overdue(&self, now: Mono) -> bool {
-        let within = if self.lacks_capacity { self.capacity_backoff } else { ANSWERED_WITHIN };
-        (!self.unanswered.is_empty() || self.awaits_first_response() || self.confirmations.is_outstanding())
-            && now.since(self.answered) > within
+        let within = if self.lacks_capacity { self.capacity_backoff } else { RESPONSE_TIMEOUT };
+        (!self.pending.is_empty() || self.awaits_first_response() || self.confirmations.is_outstanding())
+            && now.since(self.responded) > within
     }
 
     pub(super) fn probe_overdue(&mut self, now: Mono) {
-        self.answered = now;
+        self.responded = now;
         if core::mem::take(&mut self.lacks_capacity) {
-            self.capacity_backoff = ANSWERED_WITHIN.min(2 * self.capacity_backoff);
+            self.capacity_backoff = RESPONSE_TIMEOUT.min(2 * self.capacity_backoff);
         }
         self.schedule_follower_probe();
     }
@@ -190,7 +190,7 @@ impl Follower {
 
     /// Returns whether it must restart and has not yet been told from where.
     pub(super) fn awaits_restart_message(&self) -> bool {
-        self.replaces && self.unanswered.is_empty()
+        self.replaces && self.pending.is_empty()
     }
 
     /// Cancels the refill, so that it continues with its existing log.
@@ -204,8 +204,8 @@ impl Follower {
         let (position, state) = partition.beginning(offset);
         self.go_back(position);
         self.lags = None;
-        self.answered = now;
-        self.unanswered.push_back(Sent { previous: position, end: position, bytes: 0 });
+        self.responded = now;
+        self.pending.push_back(Sent { previous: position, end: position, bytes: 0 });
         let (round, state) = (self.round, Bytes::from(state.encode()));
         Body::Restart(Restart { round, state, replaces: self.replaces })
     }
@@ -243,8 +243,8 @@ impl Follower {
         if entries.is_empty() && !self.is_new && !has_watermark && self.sent_log_start >= log_start {
             return None;
         }
-        if self.unanswered.is_empty() {
-            self.answered = now;
+        if self.pending.is_empty() {
+            self.responded = now;
             if had_all && self.matched == Some(self.next.offset) {
                 self.pace.handle_caught_up(now);
             }
@@ -253,7 +253,7 @@ impl Follower {
         self.is_new = false;
         let previous = core::mem::replace(&mut self.next, end);
         if !entries.is_empty() {
-            self.unanswered.push_back(Sent { previous, end, bytes });
+            self.pending.push_back(Sent { previous, end, bytes });
             self.unacked_bytes += bytes;
         }
         Some(self.append(partition, previous, entries))
@@ -273,9 +273,9 @@ impl Follower {
 
     /// Records that entries from a segment were sent.
     pub(super) fn handle_sent(&mut self, now: Mono, end: Position, bytes: usize) {
-        self.unanswered.push_back(Sent { previous: self.next, end, bytes });
+        self.pending.push_back(Sent { previous: self.next, end, bytes });
         self.unacked_bytes += bytes;
-        self.answered = now;
+        self.responded = now;
         self.next = end;
         self.is_new = false;
     }
@@ -298,23 +298,23 @@ impl Follower {
     pub(super) fn handle_durable(&mut self, now: Mono, epoch: LeaderEpoch, position: Position, end: Offset) {
         self.replaces = false;
         self.reached = Some(position.offset);
-        self.answered = now;
+        self.responded = now;
         if position.epoch == epoch {
             self.matched = self.matched.max(Some(position.offset));
             self.pace.handle_matched(now, position.offset, end);
         }
         // A follower that only confirms its restart has not accepted any entries yet.
-        let takes = self.unanswered.front().is_some_and(|sent| sent.previous < position);
+        let takes = self.pending.front().is_some_and(|sent| sent.previous < position);
         if takes {
             (self.lacks_capacity, self.capacity_backoff) = (false, CAPACITY_PROBE_DELAY);
         }
         if takes || self.accepted.is_some() {
             self.accepted = self.accepted.max(Some(position.offset));
         }
-        while let Some(sent) = self.unanswered.pop_front_if(|sent| sent.end <= position) {
+        while let Some(sent) = self.pending.pop_front_if(|sent| sent.end <= position) {
             self.unacked_bytes -= sent.bytes;
         }
-        if self.unanswered.is_empty() && self.asked == ProbeState::Yes {
+        if self.pending.is_empty() && self.asked == ProbeState::Yes {
             self.asked = ProbeState::No;
         }
     }
@@ -322,7 +322,7 @@ impl Follower {
     /// Returns whether a follower that lacks the entries after `next` received them but had no capacity. After a probe, it simply does not
     /// have them.
     pub(super) fn has_no_room(&self, next: Position) -> bool {
-        !self.unanswered.is_empty() && self.asked != ProbeState::Yes && next == self.sent_before()
+        !self.pending.is_empty() && self.asked != ProbeState::Yes && next == self.sent_before()
     }
 
     /// Returns whether to resend immediately, since a follower reports missing entries once it has capacity. This happens only once per
@@ -340,7 +340,7 @@ impl Follower {
     }
 
     pub(super) fn is_open(&self, high_watermark: Offset) -> bool {
-        !self.unanswered.is_empty()
+        !self.pending.is_empty()
             || self.sent_high_watermark < high_watermark
             || self.is_new
             || self.awaits_first_response()

@@ -14,7 +14,7 @@ use super::Replicas;
 use super::catching_up::appended_cost;
 use super::election::Head;
 use super::empty_batches::empty_batch_suffix;
-use super::message::{Answer, Append, Body, Entry, Message, Restart};
+use super::message::{Append, AppendResult, Body, Entry, Message, Restart};
 use super::position::{LogShape, Position};
 use super::refill::{is_refill_vote, refill_vote};
 use super::replica_state::{FollowerState, Role};
@@ -32,12 +32,12 @@ impl Replicas {
     ) {
         let Some(replica) = self.local_replicas.get(&id) else { return };
         let (me, known) = (replica.me, replica.epoch);
-        let answer = |epoch, answer| {
-            let body = Body::Appended { round: append.round, answer };
+        let response = |epoch, response| {
+            let body = Body::Appended { round: append.round, response };
             Message { partition: id, epoch, from: me, body }
         };
         if epoch < known {
-            return self.outbox.send(leader.node, answer(known, Answer::Outdated));
+            return self.outbox.send(leader.node, response(known, AppendResult::Outdated));
         }
         self.follow(now, peer, id, epoch, store);
         if store.partition(id).is_none_or(Partition::is_damaged) {
@@ -59,9 +59,9 @@ impl Replicas {
         }
         if let Some(rejection_reason) = self.rejection_reason(id, epoch, &append, store) {
             let is_reported_later =
-                matches!(rejection_reason, Answer::Lacks(_)) && self.is_awaiting_capacity(id, store);
+                matches!(rejection_reason, AppendResult::Lacks(_)) && self.is_awaiting_capacity(id, store);
             if !is_reported_later || self.apply_offsets_while_full(id, &append, store) {
-                self.outbox.send(leader.node, answer(epoch, rejection_reason));
+                self.outbox.send(leader.node, response(epoch, rejection_reason));
             } else {
                 self.acknowledge_new_round(id, append.round, store);
             }
@@ -97,19 +97,19 @@ impl Replicas {
         epoch: LeaderEpoch,
         append: &Append,
         store: &mut Store,
-    ) -> Option<Answer> {
+    ) -> Option<AppendResult> {
         let shape = store.partition(id)?.shape();
         if leader_never_had_start(shape.start, append) {
-            return Some(Answer::Damaged);
+            return Some(AppendResult::Damaged);
         }
         if !shape.holds(append.previous) {
             // The log start may be inside a batch, where nothing could be appended. This replica has that whole batch and more, so report
             // its end.
             let asked = if append.previous < shape.start { shape.end_position() } else { append.previous };
-            return Some(Answer::Lacks(shape.at_most(asked)));
+            return Some(AppendResult::Lacks(shape.at_most(asked)));
         }
         let hears = self.receives_all_tombstones(id, epoch, append.forgotten_upto, store);
-        (!hears).then_some(Answer::Damaged)
+        (!hears).then_some(AppendResult::Damaged)
     }
 
     /// Handles a restart message, sent when the leader's log no longer has what this replica needs next. The replica restarts at the start
@@ -126,7 +126,7 @@ impl Replicas {
         let Some(replica) = self.local_replicas.get(&id) else { return };
         let (me, known) = (replica.me, replica.epoch);
         if epoch < known {
-            let body = Body::Appended { round: restart.round, answer: Answer::Outdated };
+            let body = Body::Appended { round: restart.round, response: AppendResult::Outdated };
             return self.outbox.send(leader.node, Message { partition: id, epoch: known, from: me, body });
         }
         let Ok(mut state) = PartitionState::decode(&restart.state) else { return };
@@ -190,7 +190,7 @@ impl Replicas {
         let durable = partition.durable().min(following.proven);
         if durable > following.reported || is_requested && durable == following.proven {
             following.reported = durable;
-            let body = Body::Appended { round: following.round, answer: Answer::Durable(durable) };
+            let body = Body::Appended { round: following.round, response: AppendResult::Durable(durable) };
             let message = Message { partition: id, epoch: replica.epoch, from: replica.me, body };
             self.outbox.send(leader.node, message);
         }

@@ -127,7 +127,7 @@ impl Replicas {
 
     /// Fails the waiting requests of partitions that have fewer in-sync replicas than required.
     pub(super) fn check_min_in_sync(&mut self, now: Mono, store: &mut Store) {
-        for id in core::mem::take(&mut self.unanswered) {
+        for id in core::mem::take(&mut self.pending) {
             if !store.has_unacknowledged(id) {
                 continue;
             }
@@ -139,7 +139,7 @@ impl Replicas {
             if knows && self.in_sync(now, id, store) < needed {
                 store.time_out_unacknowledged(id);
             } else {
-                self.unanswered.insert(id);
+                self.pending.insert(id);
             }
         }
     }

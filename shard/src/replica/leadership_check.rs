@@ -11,7 +11,7 @@ use crate::store::Store;
 use super::Replicas;
 use super::election::Head;
 use super::follower::{Follower, ProbeState};
-use super::message::Answer;
+use super::message::AppendResult;
 use super::replica_state::Role;
 
 /// Identifies a request to confirm that this node leads a partition.
@@ -38,7 +38,7 @@ pub enum Attendance {
 pub(super) struct Confirmations {
     /// The number of the request that it has yet to respond to, and the round in which that was sent.
     outstanding: Option<(u64, u32)>,
-    answered: u64,
+    responded: u64,
 }
 
 impl Confirmations {
@@ -51,7 +51,7 @@ impl Follower {
     /// Queries the follower with the next append, unless it has responded to the `newest` request. Skipped while it catches up, because a
     /// new round would invalidate its segment read.
     pub(super) fn request_confirmation(&mut self, newest: u64) {
-        if self.confirmations.answered < newest
+        if self.confirmations.responded < newest
             && !self.confirmations.is_outstanding()
             && self.lags.is_none()
             && !self.replaces
@@ -87,7 +87,7 @@ impl Replicas {
         let voters = &log.voters().unwrap_or(&replica.initial).0;
         let has_responded = |voter: &&ReplicaId| {
             let has_confirmed =
-                |follower: &Follower| follower.id == **voter && follower.confirmations.answered >= number;
+                |follower: &Follower| follower.id == **voter && follower.confirmations.responded >= number;
             **voter == replica.me || leading.followers.iter().any(has_confirmed)
         };
         // Replicas of release 0.2.0 do not respond while their disks are full. Nothing can be committed without them, and consumers must be
@@ -100,18 +100,24 @@ impl Replicas {
     }
 
     /// Counts a follower's append response towards leadership confirmation.
-    pub(super) fn note_leadership_ack(&mut self, (id, epoch, from): Head, round: u32, response: Answer) {
+    pub(super) fn note_leadership_ack(
+        &mut self,
+        (id, epoch, from): Head,
+        round: u32,
+        response: AppendResult,
+    ) {
         let Some(replica) = self.local_replicas.get_mut(&id).filter(|replica| replica.epoch == epoch) else {
             return;
         };
         // A damaged replica does not count, because it may have forgotten a vote.
-        if let (Role::Leader(leading), Answer::Durable(_) | Answer::Lacks(_)) = (&mut replica.role, response)
+        if let (Role::Leader(leading), AppendResult::Durable(_) | AppendResult::Lacks(_)) =
+            (&mut replica.role, response)
             && let Some(Follower { confirmations, .. }) =
                 leading.followers.iter_mut().find(|it| it.id == from)
             && let Some((number, _)) =
                 confirmations.outstanding.take_if(|(_, asked)| round.wrapping_sub(*asked) <= u32::MAX / 2)
         {
-            confirmations.answered = number;
+            confirmations.responded = number;
             self.due.insert(id);
         }
     }
@@ -124,7 +130,7 @@ mod tests {
     use ringmain_wire::peer::Peer;
 
     use super::*;
-    use crate::replica::follower::ANSWERED_WITHIN;
+    use crate::replica::follower::RESPONSE_TIMEOUT;
     use crate::replica::leading::LeaderState;
     use crate::replica::message::{Body, Message};
     use crate::replica::testing::{ID, follower, replica_on};
@@ -147,7 +153,7 @@ mod tests {
             replicas.handle_peer_activity(Mono(1), Peer { node: NodeId(2), shard: ShardId(0) });
             let mut leader = Self(store, replicas);
             let round = leader.asks(Mono(1)).unwrap();
-            leader.hear(EPOCH, round, Answer::Durable(end));
+            leader.hear(EPOCH, round, AppendResult::Durable(end));
             leader
         }
 
@@ -160,19 +166,19 @@ mod tests {
             sent.filter_map(|(_, message)| round(message.body)).last()
         }
 
-        fn hear(&mut self, epoch: LeaderEpoch, round: u32, response: Answer) {
+        fn hear(&mut self, epoch: LeaderEpoch, round: u32, response: AppendResult) {
             let message = Message {
                 partition: ID,
                 epoch,
                 from: replica_on(2),
-                body: Body::Appended { round, answer: response },
+                body: Body::Appended { round, response },
             };
             let peer = Peer { node: NodeId(2), shard: ShardId(0) };
             self.1.handle_message::<()>(Mono(1), peer, message, &mut self.0, &mut Vec::new());
         }
 
-        fn has_all(&self) -> Answer {
-            Answer::Durable(self.0.partition(ID).unwrap().shape().end_position())
+        fn has_all(&self) -> AppendResult {
+            AppendResult::Durable(self.0.partition(ID).unwrap().shape().end_position())
         }
 
         fn confirmation_status(&self, request_confirmation: LeadershipCheck) -> Attendance {
@@ -197,7 +203,7 @@ mod tests {
             [Attendance::Leads, Attendance::Open]
         );
         let round = leader.asks(Mono(1)).unwrap();
-        leader.hear(LeaderEpoch(3), round, Answer::Outdated);
+        leader.hear(LeaderEpoch(3), round, AppendResult::Outdated);
         assert_eq!(leader.confirmation_status(second), Attendance::EpochEnded);
         assert!(leader.1.start_leadership_check(ID).is_none());
     }
@@ -207,7 +213,7 @@ mod tests {
         let mut leader = Leader::new();
         let request_confirmation = leader.1.start_leadership_check(ID).unwrap();
         leader.asks(Mono(1)).unwrap();
-        let later = Mono(1) + 2 * ANSWERED_WITHIN;
+        let later = Mono(1) + 2 * RESPONSE_TIMEOUT;
         leader.1.check_overdue_responses(later, &leader.0);
         let round = leader.asks(later).unwrap();
         leader.hear(EPOCH, round, leader.has_all());

@@ -17,7 +17,7 @@ use super::catching_up::SegmentRead;
 use super::election::Head;
 use super::follower::{Follower, Lag};
 use super::loss::has_undurable_recovery_epoch;
-use super::message::{Answer, Message};
+use super::message::{AppendResult, Message};
 use super::position::Position;
 use super::replica_state::Role;
 
@@ -135,7 +135,7 @@ impl Replicas {
         now: Mono,
         (id, epoch, from): Head,
         round: u32,
-        response: Answer,
+        response: AppendResult,
         store: &mut Store,
     ) {
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
@@ -145,7 +145,7 @@ impl Replicas {
         if epoch < replica.epoch {
             return;
         }
-        if response == Answer::Damaged {
+        if response == AppendResult::Damaged {
             return self.handle_damaged(now, id, from, store);
         }
         let Role::Leader(leading) = &mut replica.role else { return };
@@ -153,8 +153,8 @@ impl Replicas {
             return;
         };
         match response {
-            Answer::Durable(_) if !follower.is_current_round(round) => return,
-            Answer::Durable(position) => {
+            AppendResult::Durable(_) if !follower.is_current_round(round) => return,
+            AppendResult::Durable(position) => {
                 let end = store.partition(id).map_or(Offset::ZERO, Partition::end);
                 follower.handle_durable(now, epoch, position, end);
                 if round == follower.round && position.epoch == epoch {
@@ -163,7 +163,7 @@ impl Replicas {
                 self.commit(id, store);
                 self.advance_transfer(now, id, store);
             }
-            Answer::Lacks(position) if round == follower.round => {
+            AppendResult::Lacks(position) if round == follower.round => {
                 if let Some(partition) = store.partition(id) {
                     let shape = partition.shape();
                     let next = shape.at_most(position);
@@ -175,13 +175,13 @@ impl Replicas {
                         self.open.insert(id);
                         return;
                     }
-                    follower.answered = now;
+                    follower.responded = now;
                     follower.go_back(next);
                     follower.reached = Some(next.offset);
                     follower.lags = (position < shape.start).then_some(Lag::Restart);
                 }
             }
-            Answer::Lacks(_) | Answer::Outdated | Answer::Damaged => return,
+            AppendResult::Lacks(_) | AppendResult::Outdated | AppendResult::Damaged => return,
         }
         self.due.insert(id);
     }
@@ -205,12 +205,12 @@ impl Replicas {
         matched.sort_unstable_by(|a, b| b.cmp(a));
         let majority = voters.0.len() / 2;
         let Some(&Some(committed)) = matched.get(majority) else { return };
-        let answered = matched.get(majority.max(replica.in_sync_min - 1)).copied().flatten();
+        let responded = matched.get(majority.max(replica.in_sync_min - 1)).copied().flatten();
         let is_first = !core::mem::replace(&mut leading.is_confirmed, true);
         let before = partition.high_watermark();
-        store.commit_as_leader(id, committed, answered.unwrap_or(Offset(-1)));
-        if answered != Some(committed) {
-            self.unanswered.insert(id);
+        store.commit_as_leader(id, committed, responded.unwrap_or(Offset(-1)));
+        if responded != Some(committed) {
+            self.pending.insert(id);
         }
         if is_first {
             self.note_change(id, Some(self.node));
@@ -315,7 +315,7 @@ impl Replicas {
             let Role::Leader(leading) = &mut replica.role else { continue };
             for follower in &mut leading.followers {
                 if self.congested.contains(&follower.id.node) {
-                    follower.answered = now;
+                    follower.responded = now;
                 }
                 if follower.is_overdue(now) {
                     follower.probe_overdue(now);

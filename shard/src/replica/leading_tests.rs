@@ -40,7 +40,7 @@ fn full_follower_is_probed_soon_and_then_with_backoff() {
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     follower.handle_sent(Mono(0), at(1), 1);
     let mut now = Mono(0);
-    assert!(!follower.is_overdue(now + ANSWERED_WITHIN), "its answer may be on its way");
+    assert!(!follower.is_overdue(now + RESPONSE_TIMEOUT), "its answer may be on its way");
     for within in [50, 100, 200, 400, 800, 1_000, 1_000] {
         follower.lacks_capacity = true;
         now = now + Duration::from_millis(within);
@@ -68,7 +68,7 @@ fn follower_missing_sent_data_gets_an_immediate_resend_and_an_early_probe() {
     let mut replica = LocalReplica::new(me, voters, epoch);
     replica.role = Role::Leader(leading);
     replicas.local_replicas.insert(id, replica);
-    let lacks = Answer::Lacks(Position::default());
+    let lacks = AppendResult::Lacks(Position::default());
     for (round, asked) in [(0, ProbeState::No), (1, ProbeState::Soon)] {
         replicas.handle_response(Mono(1), (id, epoch, other), round, lacks, &mut store);
         replicas.check_overdue_responses(Mono(1) + 2 * CAPACITY_PROBE_DELAY, &store);
@@ -96,8 +96,8 @@ fn known_lag_of_a_catching_up_replica_shrinks() {
         (replica.lag, replica.lacks)
     };
     assert_eq!(reported(&replicas, &store), (None, None), "it has not answered");
-    let has = |offset| Answer::Durable(Position { epoch: LeaderEpoch(1), offset: Offset(offset) });
-    for (response, lacks) in [(Answer::Lacks(Position::default()), 9), (has(4), 5), (has(8), 1)] {
+    let has = |offset| AppendResult::Durable(Position { epoch: LeaderEpoch(1), offset: Offset(offset) });
+    for (response, lacks) in [(AppendResult::Lacks(Position::default()), 9), (has(4), 5), (has(8), 1)] {
         replicas.handle_response(Mono(1), (ID, newer, other), 0, response, &mut store);
         assert_eq!(reported(&replicas, &store), (None, Some(lacks)), "{response:?}");
     }

@@ -31,7 +31,7 @@ pub enum Body {
         /// The append's round.
         round: u32,
         /// The result of the append.
-        answer: Answer,
+        response: AppendResult,
     },
     /// A vote request.
     RequestVote {
@@ -96,7 +96,7 @@ pub enum Entry {
 
 /// A replica's response to an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AppendResult {
     /// Its log durably matches the leader's up to this position.
     Durable(Position),
     /// It lacks the position before the entries. Contains its highest position not beyond that one, or its end if its log starts after that

@@ -127,7 +127,7 @@ pub struct Replicas {
     /// Partitions led here whose followers owe a response or do not know the latest high watermark.
     open: SortedSet<PartitionId>,
     /// Partitions led here whose committed records are not yet on as many replicas as a request requires.
-    unanswered: SortedSet<PartitionId>,
+    pending: SortedSet<PartitionId>,
     /// Partitions followed here with a batch that could not be appended for lack of capacity, and its size.
     awaiting_capacity: SortedMap<PartitionId, usize>,
     /// Partitions led here that cannot commit because full disks leave no majority.
@@ -181,7 +181,7 @@ impl Replicas {
             elections: Elections::default(),
             due: SortedSet::new(),
             open: SortedSet::new(),
-            unanswered: SortedSet::new(),
+            pending: SortedSet::new(),
             awaiting_capacity: SortedMap::new(),
             stuck: SortedSet::new(),
             congested: Vec::new(),
@@ -345,7 +345,7 @@ impl Replicas {
             Body::Restart(restart) => {
                 self.handle_restart(now, peer, (id, epoch, from), &restart, store, effects);
             }
-            Body::Appended { round, answer: response } => {
+            Body::Appended { round, response } => {
                 self.handle_response(now, (id, epoch, from), round, response, store);
                 self.note_follows(now, (id, epoch, from), round, store);
                 self.note_leadership_ack((id, epoch, from), round, response);

@@ -30,7 +30,7 @@ use crate::time::Mono;
 use super::Replicas;
 use super::election::Head;
 use super::leading::LeaderState;
-use super::message::{Answer, Body, Message};
+use super::message::{AppendResult, Body, Message};
 use super::replica_state::{LocalReplica, Role};
 
 /// Epochs above this one never occur.
@@ -118,7 +118,7 @@ impl Replicas {
                 && let Role::Follower(following) = &replica.role
                 && let Some(leader) = following.leader
             {
-                let body = Body::Appended { round: following.round, answer: Answer::Damaged };
+                let body = Body::Appended { round: following.round, response: AppendResult::Damaged };
                 let message = Message { partition: id, epoch: replica.epoch, from: replica.me, body };
                 self.outbox.send(leader.node, message);
             }

@@ -61,7 +61,7 @@ fn silent() -> ([Socket; 2], SocketAddr) {
 }
 
 /// Responds to one hello.
-fn answer(listener: &TcpListener) {
+fn respond(listener: &TcpListener) {
     let (mut stream, _) = listener.accept().expect("dialled");
     stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
     let mut hello = [0; 5];
@@ -76,10 +76,10 @@ pub(crate) fn dialled_connection_behaves_like_an_accepted_one() {
     // A name with both IPv4 and IPv6 addresses, only one of which has a listener.
     for address in [address.to_string(), format!("localhost:{}", address.port())] {
         let (running, reported) = dial(address, TIMEOUT);
-        answer(&listener);
+        respond(&listener);
         assert_eq!(reported.recv_timeout(TIMEOUT), Ok((DialToken(1), Ok(b"welcome".to_vec()))));
         drop(running.connect());
-        answer(&listener);
+        respond(&listener);
         assert_eq!(reported.recv_timeout(TIMEOUT), Ok((DialToken(2), Ok(b"welcome".to_vec()))));
         running.shut_down();
     }

@@ -43,13 +43,13 @@ fn the_example_of_the_standard_is_followed_to_the_letter() {
     let outcome = log_in(kept.clone(), opening, &response);
     assert_eq!(outcome.as_deref(), Ok("v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
 
-    let answered = |from: &str, to: &str| log_in(kept.clone(), opening, &response.replace(from, to));
-    assert_eq!(answered("hNlF$k0", "hNlF$k1"), Err(Refusal::Changed), "the nonce is another one");
-    assert_eq!(answered("r=rOpr", "r=rOprNGfwEbeRWgbNEkqOrOprNGfwEbeRWgbNEkqOrOpr"), Err(Refusal::Changed));
-    assert_eq!(answered("biws", "eSws"), Err(Refusal::Changed), "it could bind, and could not before");
-    assert_eq!(answered("p=dHzb", "p=dHzc"), Err(Refusal::WrongProof));
-    assert_eq!(answered("p=dHzb", "p="), Err(Refusal::Malformed));
-    assert_eq!(answered(",p=", ",q="), Err(Refusal::Malformed));
+    let responded = |from: &str, to: &str| log_in(kept.clone(), opening, &response.replace(from, to));
+    assert_eq!(responded("hNlF$k0", "hNlF$k1"), Err(Refusal::Changed), "the nonce is another one");
+    assert_eq!(responded("r=rOpr", "r=rOprNGfwEbeRWgbNEkqOrOprNGfwEbeRWgbNEkqOrOpr"), Err(Refusal::Changed));
+    assert_eq!(responded("biws", "eSws"), Err(Refusal::Changed), "it could bind, and could not before");
+    assert_eq!(responded("p=dHzb", "p=dHzc"), Err(Refusal::WrongProof));
+    assert_eq!(responded("p=dHzb", "p="), Err(Refusal::Malformed));
+    assert_eq!(responded(",p=", ",q="), Err(Refusal::Malformed));
     assert_eq!(log_in(credentials(Mechanism::Sha256, "pen"), opening, &response), Err(Refusal::WrongProof));
 }
 

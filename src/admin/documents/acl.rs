@@ -3,9 +3,9 @@
 use ringmain_access::permissions::{Force, Kind, Operation};
 use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
 
-use super::answers;
+use super::responses;
 
-answers! {
+responses! {
     /// Allow and deny ACLs, ordered by principal.
     struct AclsDocument {
         acls: Vec<AclDocument>,

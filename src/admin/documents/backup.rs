@@ -2,10 +2,10 @@
 
 use ringmain_client::{BackupReport, TimestampMs};
 
-use super::answers;
+use super::responses;
 use crate::time::format_exact_time;
 
-answers! {
+responses! {
     /// Backups, oldest first.
     struct BackupsDocument {
         backups: Vec<BackupDocument>,

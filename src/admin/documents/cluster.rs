@@ -6,10 +6,10 @@ use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescriptio
 use ringmain_wire::native::layout::{LayoutResponse, MoveProgress};
 use ringmain_wire::native::status::{ClusterStatusResponse, UnhealthyPartition};
 
-use super::answers;
 use super::layout::numbers;
+use super::responses;
 
-answers! {
+responses! {
     /// The nodes, partitions and moves of a cluster. A figure is null if it is unknown, because a node is down or runs an older release.
     struct ClusterStatusDocument {
         cluster_id: String,

@@ -4,11 +4,11 @@ use ringmain_client::{
     GroupListing, GroupMemberDescription, GroupRebalance, TimestampMs, assigned_partitions,
 };
 
-use super::answers;
 use super::queue::QueuePartitionDocument;
+use super::responses;
 use crate::consumers::{ConsumedPartition, Finding, GroupStatus, Move};
 
-answers! {
+responses! {
     /// Consumer groups by name.
     struct GroupsDocument {
         groups: Vec<GroupListingDocument>,

@@ -11,9 +11,9 @@ use ringmain_wire::native::messages::{ShardStats, StatsResponse};
 use ringmain_wire::plural::{agreeing, counted};
 
 use super::tier::tier_problems;
-use super::{HotDocument, TransactionDocument, answers};
+use super::{HotDocument, TransactionDocument, responses};
 
-answers! {
+responses! {
     /// The health of the responding node.
     struct HealthDocument {
         healthy: bool,

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use ringmain_wire::native::hot::{BusyPartition, FrequentKey, HotResponse, ShardHeat};
 use ringmain_wire::plural::{grouped, size};
 
-use super::answers;
 use super::bytes::OwnedBytes;
+use super::responses;
 
 /// The recommended batch size.
 const BATCH_BYTES: u64 = 32 << 10;
@@ -17,7 +17,7 @@ const FORWARDING: &str = "forwarding";
 /// Maximum number of suffixes recommended for a key. More would not spread it better.
 const SUFFIXES_MAX: u32 = 100;
 
-answers! {
+responses! {
     /// The partitions of the cluster that accounted for at least a tenth of a shard's writes in the last seconds.
     struct HotDocument {
         /// Hot ones first, then by bytes.

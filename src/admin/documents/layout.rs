@@ -5,9 +5,9 @@ use ringmain_wire::native::layout::{
     LayoutResponse, MoveProgress, NodeLayout, Orphan, RecoverResponse, Recovery,
 };
 
-use super::answers;
+use super::responses;
 
-answers! {
+responses! {
     /// Members and moves.
     struct LayoutDocument {
         members: Vec<MemberDocument>,

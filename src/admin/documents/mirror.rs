@@ -5,9 +5,9 @@ use ringmain_wire::native::mirror::{MirrorStatus, PartitionStatus, TopicState, T
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{Schema, answers};
+use super::{Schema, responses};
 
-answers! {
+responses! {
     /// Mirrors by name.
     struct MirrorsDocument {
         mirrors: Vec<MirrorDocument>,

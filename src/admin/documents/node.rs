@@ -6,9 +6,9 @@ use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescription, NodeDriver};
 use ringmain_wire::native::messages::{ShardStats, StageLatency, StatsResponse};
 
-use super::{LayoutDocument, answers};
+use super::{LayoutDocument, responses};
 
-answers! {
+responses! {
     /// The cluster's nodes.
     struct InfoDocument {
         cluster_id: String,

@@ -8,9 +8,9 @@ use ringmain_metadata::group_settings::GroupSetting;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{RecordDocument, Schema, answers};
+use super::{RecordDocument, Schema, responses};
 
-answers! {
+responses! {
     /// The state of a queue's jobs in a partition.
     struct QueuePartitionDocument {
         /// Jobs that workers hold.

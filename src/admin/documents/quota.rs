@@ -3,12 +3,12 @@
 use ringmain_access::quotas::{Key, REQUEST_PERCENTAGE, Subject};
 use ringmain_wire::native::quotas::QuotaEntry;
 
-use super::answers;
+use super::responses;
 
 /// The name of the default entity, for each user, client or address without a quota of its own.
 pub const DEFAULT: &str = "*";
 
-answers! {
+responses! {
     /// Quotas, ordered by entity.
     struct QuotasDocument {
         quotas: Vec<QuotaDocument>,

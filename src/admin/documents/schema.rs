@@ -27,7 +27,7 @@ pub struct Field {
 
 /// Declares response documents. A field with a serde attribute is optional.
 #[macro_export]
-macro_rules! answers {
+macro_rules! responses {
     ($($(#[doc = $doc:literal])* struct $name:ident {
         $($(#[doc = $field_doc:literal])* $(#[serde($($serde:tt)*)])? $field:ident: $type:ty,)*
     })*) => {$(
@@ -76,7 +76,7 @@ macro_rules! requests {
     )*};
 }
 
-pub use {answers, requests};
+pub use {requests, responses};
 
 /// Returns the schema of an object with these fields.
 pub fn schema_of(doc: &str, fields: impl IntoIterator<Item = Field>) -> Value {
@@ -152,7 +152,7 @@ mod tests {
         }
     }
 
-    answers! {
+    responses! {
         /// What came of it.
         struct Fulfilled {
             when: Option<i64>,

@@ -7,14 +7,14 @@ use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::native::messages::StatsResponse;
 use ringmain_wire::plural::counted;
 
-use super::{HealthDocument, TopicDocument, answers};
+use super::{HealthDocument, TopicDocument, responses};
 
 /// How long to wait for the other nodes. The rest of a document is useful without them.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 const NO_TIER: &str = "no effect: the cluster has no tier (`serve --tier`), and records stay on the local disks as retention.ms and \
                        retention.bytes say";
 
-answers! {
+responses! {
     /// Where the records of a tiered partition are.
     struct TierDocument {
         /// The first offset that clients can read. Records from here to `local_start_offset` are only in the tier.

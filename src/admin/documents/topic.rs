@@ -9,12 +9,12 @@ use ringmain_wire::native::cluster::{NO_NODE, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, TopicSize, TopicSummary};
 use ringmain_wire::native::trash::DeletedTopic;
 
-use super::{TierDocument, answers};
+use super::{TierDocument, responses};
 
 /// The first and next offset of each queried partition, or why they are unknown.
 pub type Ends = BTreeMap<PartitionIndex, Result<(Offset, Offset), ClientError>>;
 
-answers! {
+responses! {
     /// All topics by name.
     struct TopicsDocument {
         topics: Vec<TopicLine>,

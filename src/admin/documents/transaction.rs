@@ -2,7 +2,7 @@
 
 use ringmain_client::TransactionDescription;
 
-use super::answers;
+use super::responses;
 use crate::consumers::age;
 
 /// A transaction that blocks readers for longer is reported as a problem.
@@ -10,7 +10,7 @@ const OPEN_MS_MAX: u64 = 60_000;
 /// Maximum number of partitions named in a problem's description.
 const PARTITIONS_NAMED_MAX: usize = 8;
 
-answers! {
+responses! {
     /// Transactional ids in order.
     struct TransactionsDocument {
         transactions: Vec<TransactionDocument>,

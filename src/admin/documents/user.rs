@@ -4,9 +4,9 @@ use ringmain_access::users::mechanism_of;
 use ringmain_wire::native::users::UserDescription;
 use ringmain_wire::scram::Mechanism;
 
-use super::answers;
+use super::responses;
 
-answers! {
+responses! {
     /// Users by name.
     struct UsersDocument {
         users: Vec<UserDocument>,

@@ -98,7 +98,7 @@ impl Controller {
     pub fn poll(&mut self, catalog: &Catalog) -> Option<Step> {
         Some(match self.0.poll(&catalog.0)? {
             internal::Step::Log(record) => Step::Log(Change::of(record)),
-            internal::Step::Answer(origin, decision) => Step::Answer(origin, decision),
+            internal::Step::Respond(origin, decision) => Step::Answer(origin, decision),
         })
     }
 

@@ -154,7 +154,7 @@ impl Kind {
 
     /// Returns whether the kind is the response to a request.
     pub const fn is_answer(self) -> bool {
-        self.internal().is_answer()
+        self.internal().is_response()
     }
 
     /// Returns the first protocol version that has this kind.

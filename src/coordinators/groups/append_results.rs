@@ -7,7 +7,7 @@ use super::coordinator::Coordinator;
 use super::group::Group;
 use super::journal::{AppendAction, Settled};
 use super::record::{ConsumerRecord, Record};
-use super::{Answer, GroupError, Topics};
+use super::{GroupError, GroupReply, Topics};
 use ringmain_scheduling::allowance::Allowance;
 
 /// The number of records applied in one chunk.
@@ -136,38 +136,38 @@ impl Coordinator {
         match then {
             AppendAction::Nothing => {}
             AppendAction::Commit(ticket, results) => {
-                self.answer(ticket, Answer::Commit(result.map(|()| results)));
+                self.respond(ticket, GroupReply::Commit(result.map(|()| results)));
             }
             AppendAction::DeleteOffsets(ticket, results) => {
-                self.answer(ticket, Answer::DeleteOffsets(result.map(|()| results)));
+                self.respond(ticket, GroupReply::DeleteOffsets(result.map(|()| results)));
             }
             AppendAction::EndTransaction(ticket, ..) if result == Err(GroupError::NotCoordinator) => {
-                self.answer(ticket, Answer::EndTransaction(result));
+                self.respond(ticket, GroupReply::EndTransaction(result));
             }
             AppendAction::EndTransaction(ticket, marker) => {
                 self.end_transaction(now, &marker);
-                self.answer(ticket, Answer::EndTransaction(Ok(())));
+                self.respond(ticket, GroupReply::EndTransaction(Ok(())));
             }
-            AppendAction::Delete(ticket) => self.answer(ticket, Answer::Delete(result)),
+            AppendAction::Delete(ticket) => self.respond(ticket, GroupReply::Delete(result)),
             AppendAction::Fetch(ticket, fetch, hidden) => {
                 let offsets = match result {
                     Err(GroupError::NotCoordinator) => Err(GroupError::NotCoordinator),
                     // Records whose append failed are written again later and take effect then.
                     _ => self.fetch(&fetch, &hidden),
                 };
-                self.answer(ticket, Answer::FetchOffsets(offsets));
+                self.respond(ticket, GroupReply::FetchOffsets(offsets));
             }
             AppendAction::Heard(ticket, heard, refusals) => {
                 let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
-                self.answer(ticket, Answer::ConsumerHeartbeat(result.map(|()| heard)));
+                self.respond(ticket, GroupReply::ConsumerHeartbeat(result.map(|()| heard)));
             }
             AppendAction::Joined(ticket, joined, refusals) => {
                 let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
-                self.answer(ticket, Answer::Join(result.map(|()| joined)));
+                self.respond(ticket, GroupReply::Join(result.map(|()| joined)));
             }
             AppendAction::Removed(ticket, results, refusals) => {
                 let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
-                self.answer(ticket, Answer::Leave(result.map(|()| results)));
+                self.respond(ticket, GroupReply::Leave(result.map(|()| results)));
             }
             AppendAction::Assign { group, generation, assignments } => {
                 self.with_group(now, &group, |group, cx| {

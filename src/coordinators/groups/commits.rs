@@ -11,7 +11,7 @@ use super::journal::{AppendAction, Entry};
 use super::offsets::Offsets;
 use super::record::{Record, TEXT_BYTES_MAX};
 use super::{
-    Answer, Caller, CommitOffset, CommitOffsets, Committed, Enrolment, GROUP_BYTES_MAX, GroupError, Name,
+    Caller, CommitOffset, CommitOffsets, Committed, Enrolment, GROUP_BYTES_MAX, GroupError, GroupReply, Name,
     Request, Ticket, TopicShape, Topics,
 };
 use ringmain_scheduling::allowance::Allowance;
@@ -76,7 +76,7 @@ impl Coordinator {
         topics: &dyn Topics,
     ) {
         if commit.from.group.len() > TEXT_BYTES_MAX {
-            return self.answer(ticket, Answer::Commit(Err(GroupError::InvalidName)));
+            return self.respond(ticket, GroupReply::Commit(Err(GroupError::InvalidName)));
         }
         let mut commit = Commit::new(now, ticket, commit);
         commit.entry.transaction = transaction;
@@ -84,7 +84,7 @@ impl Coordinator {
         if commit.offsets.len() > 0 {
             self.commits.push_back(commit);
         } else if let Err(error) = self.finish_commit(now, commit) {
-            self.answer(ticket, Answer::Commit(Err(error)));
+            self.respond(ticket, GroupReply::Commit(Err(error)));
         }
     }
 
@@ -99,7 +99,7 @@ impl Coordinator {
         }
         let (ticket, behind) = (commit.ticket, core::mem::take(&mut commit.behind));
         if let Err(error) = self.finish_commit(now, commit) {
-            self.answer(ticket, Answer::Commit(Err(error)));
+            self.respond(ticket, GroupReply::Commit(Err(error)));
         }
         for (ticket, request) in behind {
             self.handle(now, ticket, request, topics);
@@ -123,9 +123,9 @@ impl Coordinator {
         let (refused, others): (Vec<Commit>, Vec<Commit>) = commits.partition(is_affected);
         self.commits = others.into();
         for commit in refused {
-            self.answer(commit.ticket, Answer::Commit(Err(error.clone())));
+            self.respond(commit.ticket, GroupReply::Commit(Err(error.clone())));
             for (ticket, request) in commit.behind {
-                self.answer(ticket, request.refuse(error.clone()));
+                self.respond(ticket, request.refuse(error.clone()));
             }
         }
     }

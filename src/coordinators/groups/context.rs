@@ -9,7 +9,7 @@ use super::journal::Journal;
 use super::member_ids::MemberIds;
 use super::timers::Timers;
 use super::topic_log::TopicLog;
-use super::{Answer, Ticket};
+use super::{GroupReply, Ticket};
 
 /// The current time and the parts of the coordinator that a group may use.
 #[derive(Debug)]
@@ -22,8 +22,8 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) fn answer(&mut self, ticket: Ticket, answer: Answer) {
-        self.out.answers.push_back((ticket, answer));
+    pub(super) fn respond(&mut self, ticket: Ticket, response: GroupReply) {
+        self.out.responses.push_back((ticket, response));
     }
 }
 
@@ -32,5 +32,5 @@ impl Context<'_> {
 pub(super) struct Outbox {
     pub(super) timers: Timers,
     pub(super) journal: Journal,
-    pub(super) answers: VecDeque<(Ticket, Answer)>,
+    pub(super) responses: VecDeque<(Ticket, GroupReply)>,
 }

@@ -25,8 +25,8 @@ use super::uncertain_offsets::GroupOffsetKey;
 use super::walks::{GroupsByTopic, TopicEvent, TopicScan};
 use super::work::Busy;
 use super::{
-    Answer, Caller, DeleteOffsets, FetchOffsets, GroupError, GroupSummary, ListGroups, Name, Request, Ticket,
-    TopicChange, TopicOffsets, Topics,
+    Caller, DeleteOffsets, FetchOffsets, GroupError, GroupReply, GroupSummary, ListGroups, Name, Request,
+    Ticket, TopicChange, TopicOffsets, Topics,
 };
 
 /// The maximum number of expired timers that are handled at once.
@@ -144,19 +144,19 @@ impl Coordinator {
         match request {
             Request::Join(join) => {
                 if let Err(error) = self.join(now, ticket, join, topics) {
-                    self.answer(ticket, Answer::Join(Err(error)));
+                    self.respond(ticket, GroupReply::Join(Err(error)));
                 }
             }
             Request::Sync(sync) => {
                 let group = sync.from.group.clone();
                 let known = self.with_group(now, &group, |group, cx| group.sync(cx, topics, ticket, sync));
                 if known.is_none() {
-                    self.answer(ticket, Answer::Sync(Err(GroupError::UnknownMember)));
+                    self.respond(ticket, GroupReply::Sync(Err(GroupError::UnknownMember)));
                 }
             }
             Request::Heartbeat(from) => {
                 let heard = self.with_group(now, &from.group, |group, cx| group.heartbeat(cx, &from));
-                self.answer(ticket, Answer::Heartbeat(heard.unwrap_or(Err(GroupError::UnknownMember))));
+                self.respond(ticket, GroupReply::Heartbeat(heard.unwrap_or(Err(GroupError::UnknownMember))));
             }
             Request::Leave(leave) => self.leave(now, ticket, leave),
             Request::Commit(commit) => self.commit(now, ticket, commit, None, topics),
@@ -182,36 +182,36 @@ impl Coordinator {
                 if has_news {
                     self.after_appends(now, AppendAction::Fetch(ticket, fetch, hidden));
                 } else {
-                    self.answer(ticket, Answer::FetchOffsets(offsets));
+                    self.respond(ticket, GroupReply::FetchOffsets(offsets));
                 }
             }
             Request::DeleteOffsets(delete) => {
                 if let Err(error) = self.delete_offsets(now, ticket, delete) {
-                    self.answer(ticket, Answer::DeleteOffsets(Err(error)));
+                    self.respond(ticket, GroupReply::DeleteOffsets(Err(error)));
                 }
             }
             Request::Describe(group) => {
                 let group = self.groups.get(group.as_str()).ok_or(GroupError::UnknownGroup);
                 let description = group.map(|group| group.describe(now.mono));
-                self.answer(ticket, Answer::Describe(description));
+                self.respond(ticket, GroupReply::Describe(description));
             }
             Request::DescribeConsumers(group) => {
                 let group = self.groups.get(group.as_str()).ok_or(GroupError::UnknownGroup);
                 let description = group.and_then(Group::describe_consumers);
-                self.answer(ticket, Answer::DescribeConsumers(description));
+                self.respond(ticket, GroupReply::DescribeConsumers(description));
             }
             Request::ConsumerHeartbeat(beat) => {
                 if let Err(error) = self.consumer_heartbeat(now, ticket, beat, topics) {
-                    self.answer(ticket, Answer::ConsumerHeartbeat(Err(error)));
+                    self.respond(ticket, GroupReply::ConsumerHeartbeat(Err(error)));
                 }
             }
             Request::List(ListGroups { prefix, after }) => {
                 let groups = self.list(&prefix, after.as_deref()).collect();
-                self.answer(ticket, Answer::List(Ok(groups)));
+                self.respond(ticket, GroupReply::List(Ok(groups)));
             }
             Request::Delete(group) => {
                 if let Err(error) = self.delete(now, ticket, &group) {
-                    self.answer(ticket, Answer::Delete(Err(error)));
+                    self.respond(ticket, GroupReply::Delete(Err(error)));
                 }
             }
         }
@@ -312,15 +312,15 @@ impl Coordinator {
     }
 
     /// Returns the next response.
-    pub fn poll_answer(&mut self) -> Option<(Ticket, Answer)> {
-        self.out.answers.pop_front()
+    pub fn poll_answer(&mut self) -> Option<(Ticket, GroupReply)> {
+        self.out.responses.pop_front()
     }
 
     /// Prepares for shutdown: members that are waiting for each other are told to find another coordinator. Appends in flight still
     /// complete and get their responses.
     pub fn dismiss(&mut self, now: Now) {
         for (ticket, request) in core::mem::take(&mut self.behind) {
-            self.answer(ticket, request.refuse(GroupError::NotCoordinator));
+            self.respond(ticket, request.refuse(GroupError::NotCoordinator));
         }
         // Most groups have no waiting members.
         let groups = self.groups.iter().filter(|(_, group)| !group.is_deserted());
@@ -332,17 +332,17 @@ impl Coordinator {
 
     /// Closes the coordinator because its partition is led elsewhere or was deleted. Returns a response that says so for every waiting
     /// request.
-    pub fn close(mut self, now: Now) -> Vec<(Ticket, Answer)> {
+    pub fn close(mut self, now: Now) -> Vec<(Ticket, GroupReply)> {
         self.refuse_commits(None, &GroupError::NotCoordinator);
         for then in self.out.journal.abandon() {
             self.run_action(now, then, &Err(GroupError::NotCoordinator));
         }
         self.dismiss(now);
-        self.out.answers.into()
+        self.out.responses.into()
     }
 
-    pub(super) fn answer(&mut self, ticket: Ticket, answer: Answer) {
-        self.out.answers.push_back((ticket, answer));
+    pub(super) fn respond(&mut self, ticket: Ticket, response: GroupReply) {
+        self.out.responses.push_back((ticket, response));
     }
 
     /// Runs `act` on an existing group, and removes the group if it has no state left afterwards.

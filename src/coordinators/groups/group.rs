@@ -10,8 +10,8 @@ use super::membership::Membership;
 use super::offsets::{Offsets, Retention};
 use super::record::Record;
 use super::{
-    Answer, Caller, ConsumerGroupDescription, ConsumerHeartbeat, GroupDescription, GroupError, GroupSummary,
-    LeaveGroup, Name, SyncGroup, Ticket, Topics,
+    Caller, ConsumerGroupDescription, ConsumerHeartbeat, GroupDescription, GroupError, GroupReply,
+    GroupSummary, LeaveGroup, Name, SyncGroup, Ticket, Topics,
 };
 
 /// The fixed memory cost of a group.
@@ -142,7 +142,7 @@ impl Group {
         match &mut self.consumers {
             Some(consumers) => {
                 let synced = consumers.sync(cx, topics, &sync);
-                cx.answer(ticket, Answer::Sync(synced));
+                cx.respond(ticket, GroupReply::Sync(synced));
             }
             None => self.membership.sync(cx, ticket, sync),
         }

@@ -8,7 +8,9 @@ use super::group::{GROUP_BYTES, Group};
 use super::journal::AppendAction;
 use super::membership::join_bytes;
 use super::record::TEXT_BYTES_MAX;
-use super::{Answer, ConsumerHeartbeat, GROUP_BYTES_MAX, GroupError, JoinGroup, LeaveGroup, Ticket, Topics};
+use super::{
+    ConsumerHeartbeat, GROUP_BYTES_MAX, GroupError, GroupReply, JoinGroup, LeaveGroup, Ticket, Topics,
+};
 
 impl Coordinator {
     pub(super) fn join(
@@ -119,7 +121,7 @@ impl Coordinator {
             self.after_appends(now, AppendAction::Removed(ticket, results, failure_count));
         } else {
             // In the classic protocol nothing is logged: a member that is still in the log expires after its session timeout.
-            self.answer(ticket, Answer::Leave(Ok(results)));
+            self.respond(ticket, GroupReply::Leave(Ok(results)));
         }
     }
 }

@@ -46,10 +46,10 @@ pub use journal::{Append, AppendNumber, BATCH_BYTES_MAX};
 pub use loading::{Loading, Passed};
 pub use membership::{Cause, GroupState, GroupType, MemberStep, Rebalance};
 pub use request::{
-    Answer, Caller, ClassicMember, CommitOffset, CommitOffsets, Committed, ConsumerHeard, ConsumerHeartbeat,
-    DeleteOffsets, Enrolment, FetchOffsets, GroupDescription, GroupSummary, JoinGroup, Joined, JoinedMember,
-    LeaveGroup, Leaving, ListGroups, MemberDescription, Protocol, Request, SyncGroup, Synced, Ticket,
-    TopicOffsets,
+    Caller, ClassicMember, CommitOffset, CommitOffsets, Committed, ConsumerHeard, ConsumerHeartbeat,
+    DeleteOffsets, Enrolment, FetchOffsets, GroupDescription, GroupReply, GroupSummary, JoinGroup, Joined,
+    JoinedMember, LeaveGroup, Leaving, ListGroups, MemberDescription, Protocol, Request, SyncGroup, Synced,
+    Ticket, TopicOffsets,
 };
 pub use ringmain_access::internal_topics::OFFSETS_TOPIC;
 pub use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};

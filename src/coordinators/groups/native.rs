@@ -16,8 +16,8 @@ use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::EnrolledCommit;
 
 use super::{
-    Answer, Caller, CommitOffset, CommitOffsets, Committed, DeleteOffsets, Enrolment, FetchOffsets,
-    GroupDescription, GroupError, GroupSummary, JoinGroup, Joined, LeaveGroup, Leaving, ListGroups,
+    Caller, CommitOffset, CommitOffsets, Committed, DeleteOffsets, Enrolment, FetchOffsets, GroupDescription,
+    GroupError, GroupReply, GroupSummary, JoinGroup, Joined, LeaveGroup, Leaving, ListGroups,
     MemberDescription, MemberStep, Protocol, Rebalance, Request, SyncGroup, Synced, TopicOffsets,
 };
 
@@ -60,21 +60,21 @@ pub fn encode_listing(header: NativeHeader, groups: Result<Vec<GroupListing>, Gr
 }
 
 /// Encodes a coordinator's response. Every native request maps to exactly one group request.
-pub fn encode_response(header: NativeHeader, response: Answer) -> Bytes {
+pub fn encode_response(header: NativeHeader, response: GroupReply) -> Bytes {
     match response {
-        Answer::Join(joined) => header.encode(&joined_body(joined)),
-        Answer::Sync(synced) => {
+        GroupReply::Join(joined) => header.encode(&joined_body(joined)),
+        GroupReply::Sync(synced) => {
             let (error, assignment) = split(synced.map(|Synced { assignment, .. }| assignment));
             header.encode(&SyncGroupResponse { error, assignment: assignment.to_vec() })
         }
-        Answer::Heartbeat(result) | Answer::Delete(result) => {
+        GroupReply::Heartbeat(result) | GroupReply::Delete(result) => {
             header.encode(&GroupResponse { error: number(&result) })
         }
-        Answer::Leave(results) | Answer::Commit(results) | Answer::DeleteOffsets(results) => {
+        GroupReply::Leave(results) | GroupReply::Commit(results) | GroupReply::DeleteOffsets(results) => {
             let (error, results) = split(results);
             header.encode(&GroupResults { error, results: results.iter().map(number).collect() })
         }
-        Answer::FetchOffsets(topics) => {
+        GroupReply::FetchOffsets(topics) => {
             // Released clients know this code, and retry.
             let is_stable = |topics: &[TopicOffsets]| topics.iter().all(|topic| topic.unstable.is_empty());
             let (error, topics) =
@@ -84,15 +84,15 @@ pub fn encode_response(header: NativeHeader, response: Answer) -> Bytes {
             let offsets = topics.into_iter().flat_map(offsets).collect();
             header.encode(&CommittedOffsetsResponse { error, offsets })
         }
-        Answer::ConsumerHeartbeat(_) | Answer::DescribeConsumers(_) => {
+        GroupReply::ConsumerHeartbeat(_) | GroupReply::DescribeConsumers(_) => {
             unreachable!("native clients speak the classic protocol")
         }
-        Answer::Describe(description) => match description {
+        GroupReply::Describe(description) => match description {
             Ok(description) => header.encode(&described(description)),
             Err(error) => header.encode(&DescribeGroupResponse { error: code(&error), ..Default::default() }),
         },
-        Answer::EndTransaction(_) => unreachable!("no client writes markers"),
-        Answer::List(_) => unreachable!("a list is made of several answers"),
+        GroupReply::EndTransaction(_) => unreachable!("no client writes markers"),
+        GroupReply::List(_) => unreachable!("a list is made of several answers"),
     }
 }
 

@@ -55,7 +55,7 @@ pub enum Request {
 /// The responses. Each variant responds to the request of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each answers the request of its name")]
-pub enum Answer {
+pub enum GroupReply {
     Join(Result<Joined, GroupError>),
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
@@ -125,26 +125,26 @@ impl Request {
     }
 
     /// Returns the response that rejects this request with `error`.
-    pub fn refuse(&self, error: GroupError) -> Answer {
+    pub fn refuse(&self, error: GroupError) -> GroupReply {
         match self {
-            Self::Join(_) => Answer::Join(Err(error)),
-            Self::Sync(_) => Answer::Sync(Err(error)),
-            Self::Heartbeat(_) => Answer::Heartbeat(Err(error)),
-            Self::Leave(_) => Answer::Leave(Err(error)),
-            Self::Commit(_) | Self::CommitInTransaction(..) => Answer::Commit(Err(error)),
-            Self::EndTransaction(_) => Answer::EndTransaction(Err(error)),
-            Self::FetchOffsets(_) => Answer::FetchOffsets(Err(error)),
-            Self::DeleteOffsets(_) => Answer::DeleteOffsets(Err(error)),
-            Self::ConsumerHeartbeat(_) => Answer::ConsumerHeartbeat(Err(error)),
-            Self::Describe(_) => Answer::Describe(Err(error)),
-            Self::DescribeConsumers(_) => Answer::DescribeConsumers(Err(error)),
-            Self::List(_) => Answer::List(Err(error)),
-            Self::Delete(_) => Answer::Delete(Err(error)),
+            Self::Join(_) => GroupReply::Join(Err(error)),
+            Self::Sync(_) => GroupReply::Sync(Err(error)),
+            Self::Heartbeat(_) => GroupReply::Heartbeat(Err(error)),
+            Self::Leave(_) => GroupReply::Leave(Err(error)),
+            Self::Commit(_) | Self::CommitInTransaction(..) => GroupReply::Commit(Err(error)),
+            Self::EndTransaction(_) => GroupReply::EndTransaction(Err(error)),
+            Self::FetchOffsets(_) => GroupReply::FetchOffsets(Err(error)),
+            Self::DeleteOffsets(_) => GroupReply::DeleteOffsets(Err(error)),
+            Self::ConsumerHeartbeat(_) => GroupReply::ConsumerHeartbeat(Err(error)),
+            Self::Describe(_) => GroupReply::Describe(Err(error)),
+            Self::DescribeConsumers(_) => GroupReply::DescribeConsumers(Err(error)),
+            Self::List(_) => GroupReply::List(Err(error)),
+            Self::Delete(_) => GroupReply::Delete(Err(error)),
         }
     }
 }
 
-impl Answer {
+impl GroupReply {
     /// Returns the cost of the response beyond the estimate for its request, in steps.
     pub fn steps(&self) -> usize {
         match self {

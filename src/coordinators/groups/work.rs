@@ -87,7 +87,7 @@ impl Coordinator {
                 }
                 Err(error) => {
                     let (ticket, response) = waiter.refuse(error);
-                    self.answer(ticket, response);
+                    self.respond(ticket, response);
                 }
             }
         }

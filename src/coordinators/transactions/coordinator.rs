@@ -12,7 +12,7 @@ use ringmain_wire::batch::{BatchBuilder, BatchError, Codec, CoordinatorPosition,
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::rules::{self, Decision, NewId, PARTITIONS_MAX, TOPICS_MAX};
 use super::transaction::{State, Transaction};
@@ -74,7 +74,7 @@ pub struct Coordinator {
     in_flight: SortedMap<u64, Vec<(Name, u32)>>,
     appended: u64,
     deliveries: VecDeque<Delivery>,
-    responses: VecDeque<(Ticket, Answer)>,
+    responses: VecDeque<(Ticket, TransactionReply)>,
 }
 
 #[derive(Debug, Default)]
@@ -149,13 +149,15 @@ impl Entry {
     }
 
     /// Returns the response to a granted request.
-    fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, action: &Action) -> Answer {
+    fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, action: &Action) -> TransactionReply {
         let Some((known, offset)) = &self.logged else { return Code::UnknownId.into() };
         match action {
-            Action::Enrol { .. } => Answer::Enrolled(CoordinatorPosition { epoch, offset: *offset }),
-            Action::Describe => Answer::Described(vec![known.describe(id, now, &self.unmarked)]),
+            Action::Enrol { .. } => {
+                TransactionReply::Enrolled(CoordinatorPosition { epoch, offset: *offset })
+            }
+            Action::Describe => TransactionReply::Described(vec![known.describe(id, now, &self.unmarked)]),
             Action::Init { .. } | Action::End { .. } | Action::Abort | Action::AbortOnly(_) => {
-                Answer::Holder(known.holder)
+                TransactionReply::Holder(known.holder)
             }
         }
     }
@@ -193,12 +195,12 @@ impl Entry {
 }
 
 /// Rejects an invalid transactional id.
-pub fn check_id(id: &str) -> Result<(), Answer> {
+pub fn check_id(id: &str) -> Result<(), TransactionReply> {
     let problem = || Some("a transactional id has 1 to 32,767 bytes".to_owned());
     if (1..=record::ID_BYTES_MAX).contains(&id.len()) {
         Ok(())
     } else {
-        Err(Answer::Refused(Code::InvalidRequest, problem()))
+        Err(TransactionReply::Refused(Code::InvalidRequest, problem()))
     }
 }
 
@@ -260,7 +262,7 @@ impl Coordinator {
             None if matches!(action, Action::Init { .. }) && self.bytes >= BYTES_MAX => {
                 let problem =
                     "the coordinator has no capacity for more transactional ids; reuse existing ones";
-                Answer::Refused(Code::Unavailable, Some(problem.to_owned()))
+                TransactionReply::Refused(Code::Unavailable, Some(problem.to_owned()))
             }
             _ => {
                 let queued =
@@ -442,12 +444,12 @@ impl Coordinator {
     }
 
     /// Returns the next response.
-    pub fn poll_answer(&mut self) -> Option<(Ticket, Answer)> {
+    pub fn poll_response(&mut self) -> Option<(Ticket, TransactionReply)> {
         self.responses.pop_front()
     }
 
     /// Closes the coordinator because another one takes over. Returns the responses for all waiting requests.
-    pub fn close(self) -> impl Iterator<Item = (Ticket, Answer)> {
+    pub fn close(self) -> impl Iterator<Item = (Ticket, TransactionReply)> {
         let waiting = self.ids.into_values().flat_map(|entry| entry.queued_requests);
         self.responses.into_iter().chain(waiting.map(|queued| (queued.ticket, Code::NotLeader.into())))
     }

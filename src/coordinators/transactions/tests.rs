@@ -10,7 +10,7 @@ use ringmain_wire::ids::{
 use ringmain_wire::native::transactions::{
     AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
 };
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::coordinator::{Coordinator, Delivery};
 use super::rules;
@@ -29,11 +29,11 @@ struct World {
     end: Offset,
     /// Whether batches are stored but reported to the coordinator with an unknown outcome.
     is_in_doubt: bool,
-    /// Whether partitions accept markers. If not, markers wait in `unanswered`.
+    /// Whether partitions accept markers. If not, markers wait in `pending`.
     takes_markers: bool,
     markers: Vec<Marker>,
-    unanswered: Vec<Delivery>,
-    answers: Vec<Answer>,
+    pending: Vec<Delivery>,
+    responses: Vec<TransactionReply>,
     ids: i64,
 }
 
@@ -48,8 +48,8 @@ impl World {
             is_in_doubt: false,
             takes_markers: true,
             markers: Vec::new(),
-            unanswered: Vec::new(),
-            answers: Vec::new(),
+            pending: Vec::new(),
+            responses: Vec::new(),
             ids: 0,
         }
     }
@@ -58,7 +58,7 @@ impl World {
     fn ongoing() -> (Self, Incarnation) {
         let mut world = Self::new();
         let holder = world.holder(INIT);
-        assert!(matches!(world.ask(enrol(holder, 0, false)), Some(Answer::Enrolled(_))));
+        assert!(matches!(world.ask(enrol(holder, 0, false)), Some(TransactionReply::Enrolled(_))));
         (world, holder)
     }
 
@@ -91,11 +91,12 @@ impl World {
                 if self.takes_markers {
                     self.coordinator.handle_delivered(self.now.mono, delivery, true);
                 } else {
-                    self.unanswered.push(delivery);
+                    self.pending.push(delivery);
                 }
             }
-            self.answers
-                .extend(core::iter::from_fn(|| self.coordinator.poll_answer()).map(|(_, response)| response));
+            self.responses.extend(
+                core::iter::from_fn(|| self.coordinator.poll_response()).map(|(_, response)| response),
+            );
             let due = self.coordinator.deadline().filter(|due| *due <= end);
             let next = due.unwrap_or(end).max(self.now.mono);
             self.now.wall.0 += i64::try_from(next.since(self.now.mono).as_millis()).unwrap();
@@ -107,22 +108,22 @@ impl World {
     }
 
     /// Sends a request and returns the response, if it is immediate.
-    fn ask(&mut self, action: Action) -> Option<Answer> {
+    fn ask(&mut self, action: Action) -> Option<TransactionReply> {
         self.coordinator.handle(self.now, 0, ID, action);
         self.pass(Duration::ZERO);
-        self.answers.pop()
+        self.responses.pop()
     }
 
     fn holder(&mut self, action: Action) -> Incarnation {
         match self.ask(action) {
-            Some(Answer::Holder(holder)) => holder,
+            Some(TransactionReply::Holder(holder)) => holder,
             other => panic!("{other:?}"),
         }
     }
 
     fn refusal(&mut self, action: Action) -> Code {
         match self.ask(action) {
-            Some(Answer::Refused(code, _)) => code,
+            Some(TransactionReply::Refused(code, _)) => code,
             other => panic!("{other:?}"),
         }
     }
@@ -200,13 +201,13 @@ fn the_next_transaction_waits_for_the_markers_which_a_successor_sends_again() {
     world.takes_markers = false;
     let then = world.holder(end(holder, true, true));
     assert_eq!(world.ask(enrol(then, 1, false)), None);
-    let refused = world.unanswered.remove(0);
+    let refused = world.pending.remove(0);
     world.coordinator.handle_delivered(world.now.mono, refused, false);
     world.pass(Duration::from_secs(4));
-    assert_eq!((world.answers.pop(), world.markers.len()), (Some(Code::Busy.into()), 2));
+    assert_eq!((world.responses.pop(), world.markers.len()), (Some(Code::Busy.into()), 2));
     world.takes_markers = true;
     world.replace();
-    let Some(Answer::Enrolled(enrolled)) = world.ask(enrol(then, 1, false)) else { panic!() };
+    let Some(TransactionReply::Enrolled(enrolled)) = world.ask(enrol(then, 1, false)) else { panic!() };
     let [first, .., last] = &world.markers[..] else { panic!() };
     assert!(last.commits && first.position() < last.position() && last.position() < Some(enrolled));
 }
@@ -249,7 +250,7 @@ fn nothing_else_is_decided_while_the_log_may_have_an_outcome() {
     world.is_in_doubt = true;
     assert_eq!(world.ask(end(holder, true, true)), None);
     world.pass(2 * TIMEOUT);
-    assert_eq!((world.answers.pop(), world.markers.len()), (Some(Code::Unavailable.into()), 0));
+    assert_eq!((world.responses.pop(), world.markers.len()), (Some(Code::Unavailable.into()), 0));
     world.is_in_doubt = false;
     world.pass(Duration::from_secs(1));
     assert!(world.markers[0].commits);
@@ -262,7 +263,7 @@ fn partitions_added_together_take_one_record() {
     let holder = world.holder(INIT);
     (0..9).for_each(|index| world.coordinator.handle(world.now, 0, ID, enrol(holder, index, false)));
     world.pass(Duration::ZERO);
-    assert_eq!((world.answers.len(), world.end), (9, Offset(2)));
+    assert_eq!((world.responses.len(), world.end), (9, Offset(2)));
 }
 
 #[test]
@@ -275,7 +276,7 @@ fn a_transaction_takes_no_more_topics_than_a_record_holds() {
         world.coordinator.handle(world.now, 0, ID, Action::Enrol { holder, topics, only_checks: false });
     }
     world.pass(Duration::ZERO);
-    assert_eq!(world.answers.len(), rules::TOPICS_MAX + 1);
+    assert_eq!(world.responses.len(), rules::TOPICS_MAX + 1);
     assert_eq!(world.coordinator.list(world.now.wall, true)[0].topics.len(), rules::TOPICS_MAX);
 }
 
@@ -332,7 +333,7 @@ fn a_repeated_abort_succeeds_again_and_spares_the_next_producer() {
     world.replace();
     assert_eq!(world.holder(abort.clone()), next(holder));
     let successor = world.holder(INIT);
-    assert!(matches!(world.ask(enrol(successor, 0, false)), Some(Answer::Enrolled(_))));
+    assert!(matches!(world.ask(enrol(successor, 0, false)), Some(TransactionReply::Enrolled(_))));
     assert_eq!(world.refusal(abort), Code::InvalidState);
     assert_eq!(world.holder(end(successor, true, false)), successor);
 }
@@ -344,7 +345,7 @@ fn a_late_abort_spares_the_next_transaction_of_the_same_producer() {
         let abort = abort_of_open(&world);
         let holder = world.holder(end(holder, true, raises_epoch));
         world.pass(Duration::from_millis(1));
-        assert!(matches!(world.ask(enrol(holder, 0, false)), Some(Answer::Enrolled(_))));
+        assert!(matches!(world.ask(enrol(holder, 0, false)), Some(TransactionReply::Enrolled(_))));
         assert_eq!(world.refusal(abort), Code::InvalidState);
         assert_eq!(world.state().as_deref(), Some("Ongoing"));
     }

@@ -116,7 +116,7 @@ async fn list(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         let client = caller.broker.client().await?;
         Ok(AclsDocument::new(acls::list(client).await?))
     })

@@ -46,7 +46,7 @@ async fn list(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         Ok(BackupsDocument::new(&caller.broker.client().await?.list_backups().await.map_err(problem)?))
     })
     .await

@@ -72,7 +72,7 @@ async fn list(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         let client = caller.broker.client().await?;
         mirrors::status(client, None).await.map_err(problem)
     })

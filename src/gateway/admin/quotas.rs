@@ -90,7 +90,7 @@ async fn list(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         Ok(QuotasDocument::new(&caller.broker.client().await?.list_quotas().await?.quotas))
     })
     .await

@@ -56,7 +56,7 @@ async fn list(
     uri: Uri,
 ) -> Result<Response, Problem> {
     let only_open = Query::parse(&uri, LIST)?.boolean("open")?;
-    live::answer(app, by, watching, move |caller| async move {
+    live::respond(app, by, watching, move |caller| async move {
         let client = caller.broker.client().await?;
         transactions::list(client, only_open).await.map_err(problem)
     })

@@ -68,7 +68,7 @@ async fn list(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         Ok(TrashDocument::new(&caller.broker.client().await?.list_deleted_topics().await?))
     })
     .await

@@ -98,7 +98,7 @@ async fn list(
     by: RequestCaller,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, |caller| async move {
+    live::respond(app, by, watching, |caller| async move {
         Ok(UsersDocument::new(caller.broker.client().await?.list_users().await?))
     })
     .await

@@ -58,7 +58,7 @@ pub(super) async fn list(
     watching: WantsStream,
 ) -> Result<Response, Problem> {
     let prefix = Query::parse(&uri, LIST)?.text("prefix").unwrap_or_default().to_owned();
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let prefix = prefix.clone();
         async move { Ok(GroupsDocument::new(caller.broker.client().await?.list_groups(&prefix).await?)) }
     })
@@ -72,7 +72,7 @@ pub(super) async fn describe(
     PathParameters(group): PathParameters<String>,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let group = group.clone();
         async move { Ok(GroupDocument::new(&look(caller.broker.client().await?, &group).await?)) }
     })
@@ -86,7 +86,7 @@ pub(super) async fn explain(
     PathParameters(group): PathParameters<String>,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let group = group.clone();
         async move {
             let state = look(caller.broker.client().await?, &group).await?;

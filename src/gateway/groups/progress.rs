@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use ringmain_admin::consumers::unknown_ends;
-use ringmain_admin::documents::{answers, requests};
+use ringmain_admin::documents::{requests, responses};
 use ringmain_client::{GroupOffset, Offset, PartitionIndex};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
 
@@ -29,7 +29,7 @@ requests! {
     }
 }
 
-answers! {
+responses! {
     /// A group's position in a partition.
     struct ProgressDocument {
         partition: u32,
@@ -103,7 +103,7 @@ pub(crate) async fn committed(
 ) -> Result<Response, Problem> {
     // A client that watches only displays the offsets, so it does not count as a reader.
     let is_reader = !watching.0;
-    live::answer(app, by, watching, move |caller| {
+    live::respond(app, by, watching, move |caller| {
         let (topic, group) = (topic.clone(), group.clone());
         async move {
             let client = caller.broker.client().await?;

@@ -6,11 +6,11 @@ use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use ringmain_admin::documents::{Schema, answers};
+use ringmain_admin::documents::{Schema, responses};
 use ringmain_client::{ClientError, Delivered, ErrorCode};
 use serde_json::{Value, json};
 
-use super::idempotency::{Answered, Clients, check_key, name_of};
+use super::idempotency::{Clients, Outcome, check_key, name_of};
 use super::parsing::{BodyFormat, NewRecord, Records};
 use crate::callers::RequestCaller;
 use crate::problem::Problem;
@@ -41,7 +41,7 @@ pub(crate) const HEADERS: &[Parameter] = &[Parameter {
     schema: || json!({ "type": "string", "minLength": 1, "maxLength": 255 }),
 }];
 
-answers! {
+responses! {
     /// The position of a stored record.
     struct RecordPositionDocument {
         partition: u32,
@@ -129,13 +129,13 @@ pub(crate) async fn produce(
                 // The topic was recreated, and the records were sent to the previous one.
                 outcomes = producers.produce(client, &topic, records.as_slice()).await;
             }
-            return answer(&records, &outcomes);
+            return respond(&records, &outcomes);
         };
         let clients = Clients { node: app.node.broker.client().await?, caller: client };
         let name = name_of(name, caller.user.as_deref());
         match app.once.produce(clients, &topic, &name, fingerprint, records.as_mut_slice()).await? {
-            Answered::Now(outcomes) => answer(&records, &outcomes),
-            Answered::Replayed(positions) => {
+            Outcome::Now(outcomes) => respond(&records, &outcomes),
+            Outcome::Replayed(positions) => {
                 let positions =
                     positions.iter().map(|&(partition, offset)| RecordPositionDocument { partition, offset });
                 Ok(([("idempotency-replayed", "true")], stored(&records, positions)).into_response())
@@ -176,7 +176,7 @@ fn stored(records: &Records, mut positions: impl Iterator<Item = RecordPositionD
 }
 
 /// Returns the positions of all records, or the first error together with each record's outcome.
-fn answer(records: &Records, outcomes: &[Result<Delivered, ClientError>]) -> Result<Response, Problem> {
+fn respond(records: &Records, outcomes: &[Result<Delivered, ClientError>]) -> Result<Response, Problem> {
     let Some(error) = outcomes.iter().find_map(|outcome| outcome.as_ref().err()) else {
         return Ok(stored(records, outcomes.iter().flatten().map(RecordPositionDocument::new)));
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
-use ringmain_admin::documents::{RecordDocument, Schema, answers};
+use ringmain_admin::documents::{RecordDocument, Schema, responses};
 use ringmain_client::Start;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -23,7 +23,7 @@ use crate::callers::{Caller, RequestCaller};
 use crate::live::{WantsStream, reconnect_later};
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
-use crate::response::{PathParameters, json as answer};
+use crate::response::{PathParameters, json as json_response};
 use crate::response_budget::Place;
 use crate::server::closed;
 use crate::{App, traffic};
@@ -99,7 +99,7 @@ pub(crate) const HEADERS: &[Parameter] = &[Parameter {
     schema: String::schema,
 }];
 
-answers! {
+responses! {
     /// The read position in a partition.
     struct PositionDocument {
         partition: u32,
@@ -241,7 +241,7 @@ async fn respond(
         end_offset: reading.end.get(),
     });
     let scanned = limits.scan.zip(left.scan).map(|(limit, left)| limit - left);
-    Ok(answer(&MessagesDocument { messages, next: next.collect(), scanned }))
+    Ok(json_response(&MessagesDocument { messages, next: next.collect(), scanned }))
 }
 
 /// Collects records until the limit, the end or the deadline is reached. Returns their text, because a record would keep its whole fetch in
@@ -370,9 +370,9 @@ mod tests {
         let record = to_raw_value("tea").unwrap();
         let counted = envelope_bytes(2) + 2 * (record.get().len() + 1);
         let messages = vec![record.clone(), record];
-        let answer =
+        let response =
             MessagesDocument { messages, next: vec![position(), position()], scanned: Some(u32::MAX) };
-        let text = serde_json::to_string(&answer).unwrap();
+        let text = serde_json::to_string(&response).unwrap();
         assert!(text.len() <= counted, "{text}");
     }
 }

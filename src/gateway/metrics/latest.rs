@@ -76,8 +76,8 @@ mod tests {
     async fn nobody_waits_for_a_node_that_does_not_answer_and_all_get_what_it_says_later() {
         let latest = Latest::default();
         let patient = now() + Duration::from_secs(60);
-        let (response, answered) = oneshot::channel();
-        let refresh = async move { answered.await.map_err(|_| ClientError::Closed) };
+        let (response, responded) = oneshot::channel();
+        let refresh = async move { responded.await.map_err(|_| ClientError::Closed) };
         assert_eq!(latest.get(now(), refresh).await, None);
         assert_eq!(latest.get(now(), async { Ok(7) }).await, None, "it is asked once");
         response.send(1).unwrap();

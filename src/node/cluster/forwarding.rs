@@ -99,7 +99,7 @@ impl ShardHost {
             .state
             .cluster
             .as_mut()
-            .and_then(|cluster| cluster.remote.answer(response.request, is_produce));
+            .and_then(|cluster| cluster.remote.respond(response.request, is_produce));
         let Some(RemoteRequest::Produce(ticket, _)) = found else { return };
         let ProducedOn {
             error, message, lacks_replicas, base_offset, log_start, duplicate, append_time, ..
@@ -146,7 +146,7 @@ impl ShardHost {
             return;
         };
         let is_find = |request: &RemoteRequest| matches!(request, RemoteRequest::Find(..));
-        let found = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_find));
+        let found = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_find));
         let Some(RemoteRequest::Find(sub_request, index)) = found else { return };
         let listed = match reasons::reason_of(error) {
             None => Ok(OffsetFound { offset, timestamp, leader_epoch }),
@@ -281,7 +281,7 @@ impl ShardHost {
         let Ok(DecidedOn { request, metadata, outcome }) = frame::decode(frame.body) else { return };
         let Some(cluster) = &mut self.state.cluster else { return };
         let is_decide = |request: &RemoteRequest| matches!(request, RemoteRequest::Decide { .. });
-        if let Some(RemoteRequest::Decide { origin, .. }) = cluster.remote.answer(request, is_decide) {
+        if let Some(RemoteRequest::Decide { origin, .. }) = cluster.remote.respond(request, is_decide) {
             let due = cluster.now + FORWARDING_TIMEOUT;
             cluster.decided.push(DecidedThere { origin, decision: decision_of(outcome), metadata, due });
         }
@@ -326,9 +326,9 @@ impl ShardState {
             Unsent::Full => Reason::OverBudget,
         })?;
         let due = cluster.now + FORWARDING_TIMEOUT;
-        let unanswered = cluster.remote.unacknowledged_forwarded_bytes(peer);
+        let pending = cluster.remote.unacknowledged_forwarded_bytes(peer);
         cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
-        Ok(unanswered)
+        Ok(pending)
     }
 
     /// Responds to a batch that another node has forwarded.

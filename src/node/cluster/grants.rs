@@ -165,7 +165,7 @@ impl ShardState {
         }
         cluster.grants.unconfirmed = unconfirmed;
         let (inherited, _) = cluster.grants.inherited;
-        for Released { answer: (node, request), holds } in released {
+        for Released { response: (node, request), holds } in released {
             if holds && request.applied >= inherited {
                 self.grant(node, request, LEASE_DURATION, true);
             }

@@ -52,7 +52,7 @@ impl ShardHost {
     pub(super) fn complete_heat_query(&mut self, request: u64, heat: Option<ShardHeat>) {
         let is_requested = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
         let pending =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_requested));
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_requested));
         if let Some(RemoteRequest::Heat(number)) = pending {
             self.handle_report(number, ShardReport::Heat(heat));
         }

@@ -18,7 +18,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// A response that is no longer held back.
 #[derive(Debug)]
 pub(crate) struct Released<T> {
-    pub(crate) answer: T,
+    pub(crate) response: T,
     /// Whether leadership was confirmed. If not, the client must look up the leader again.
     pub(crate) holds: bool,
 }
@@ -54,13 +54,13 @@ impl<T> AwaitingConfirmation<T> {
         // A cluster also has partitions that are not replicated.
         let Some(Cluster { replicas, .. }) = cluster.filter(|cluster| cluster.replicas.epoch(id).is_some())
         else {
-            return Some(Released { answer: response, holds: store.partition(id).is_some() });
+            return Some(Released { response, holds: store.partition(id).is_some() });
         };
         let Some(call) = replicas.start_leadership_check(id) else {
-            return Some(Released { answer: response, holds: false });
+            return Some(Released { response, holds: false });
         };
         if replicas.confirmation_status(call, store) == Attendance::Leads {
-            return Some(Released { answer: response, holds: true });
+            return Some(Released { response, holds: true });
         }
         self.0.entry(id).or_default().push_back((call, now + CONFIRMATION_TIMEOUT, response));
         None
@@ -83,7 +83,7 @@ impl<T> AwaitingConfirmation<T> {
                     break;
                 }
                 let holds = confirmation_status == Attendance::Leads;
-                released.extend(queue.pop_front().map(|(.., response)| Released { answer: response, holds }));
+                released.extend(queue.pop_front().map(|(.., response)| Released { response, holds }));
             }
             !queue.is_empty()
         });

@@ -211,7 +211,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.now = now.mono;
         cluster.replicas.handle_peer_activity(now.mono, from);
-        if frame.kind.is_answer() {
+        if frame.kind.is_response() {
             cluster.echoes.handle_response(from);
         }
         match frame.kind {
@@ -240,9 +240,9 @@ impl ShardHost {
             Kind::Held => self.state.handle_replicated_offsets(from, frame),
             Kind::ShardPorts => self.state.handle_shard_ports(from, frame),
             Kind::AskGroup => self.handle_forwarded_group_request(now, from, frame, effects),
-            Kind::GroupAnswered => self.handle_group_response_frame(frame),
+            Kind::PeerGroupResponse => self.handle_group_response_frame(frame),
             Kind::AskTransaction => self.handle_peer_transaction_request(from, frame),
-            Kind::TransactionAnswered => self.handle_peer_transaction_response(frame),
+            Kind::PeerTransactionResponse => self.handle_peer_transaction_response(frame),
             Kind::ShareRequest => crate::queues::handle_peer_request(&mut self.data.queues, from, frame),
             Kind::ShareResponse => crate::queues::handle_peer_response(self, frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),

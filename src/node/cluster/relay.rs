@@ -36,7 +36,7 @@ pub enum RelayMail {
 #[derive(Debug)]
 pub enum Relayed {
     /// No response arrived, and none will.
-    Unanswered,
+    NoResponse,
     /// The state of replicas.
     Replicas(Vec<PartitionReplicas>),
     /// The response frame for a client's group request.
@@ -93,7 +93,7 @@ impl ShardHost {
             .state
             .cluster
             .as_mut()
-            .and_then(|cluster| cluster.remote.answer(request, is_carried))
+            .and_then(|cluster| cluster.remote.respond(request, is_carried))
             .is_some()
         {
             return self.return_to_requester(request, relayed);
@@ -103,7 +103,7 @@ impl ShardHost {
             Relayed::Group(frame) => self.complete_forwarded_group_request(request, frame),
             Relayed::Heat(heat) => self.complete_heat_query(request, Some(heat)),
             Relayed::Status(status) => super::shard_status::complete(self, request, Some(status)),
-            Relayed::Unanswered => {
+            Relayed::NoResponse => {
                 // Treat it as an empty response. The number matches only one of these kinds.
                 self.complete_replicas_query(request, Vec::new());
                 self.complete_forwarded_group_request(request, Bytes::new());
@@ -136,7 +136,7 @@ impl ShardHost {
                 if !is_late && links.send(to, frame).is_ok() {
                     cluster.remote.insert(request, to, due, RemoteRequest::Carried);
                 } else {
-                    self.return_to_requester(request, Relayed::Unanswered);
+                    self.return_to_requester(request, Relayed::NoResponse);
                 }
             }
             RelayMail::Response(request, relayed) => self.handle_relayed(request, relayed),

@@ -102,7 +102,7 @@ impl RemoteRequests {
     }
 
     /// Removes and returns the request that a response is for. Returns `None` if it is of another kind or no longer outstanding.
-    pub(crate) fn answer(
+    pub(crate) fn respond(
         &mut self,
         number: u64,
         is_such: impl Fn(&RemoteRequest) -> bool,
@@ -116,7 +116,7 @@ impl RemoteRequests {
         self.due.remove(&(due, number));
         if let RemoteRequest::Produce(_, bytes) = request {
             self.produces -= 1;
-            self.produced_bytes.entry(to).and_modify(|unanswered| *unanswered -= bytes as u64);
+            self.produced_bytes.entry(to).and_modify(|pending| *pending -= bytes as u64);
         }
         Some(request)
     }
@@ -237,11 +237,11 @@ impl ShardHost {
                 }
             }
             RemoteRequest::Transaction(origin) => {
-                self.transactions.answer(origin, TransactionErrorCode::NotLeader);
+                self.transactions.respond(origin, TransactionErrorCode::NotLeader);
             }
             RemoteRequest::Queue(ticket) => self.data.queues.respond(ticket, QueueError::NotLeader),
             RemoteRequest::Group(waiting) => self.handle_group_no_response(waiting),
-            RemoteRequest::Carried => self.return_to_requester(number, Relayed::Unanswered),
+            RemoteRequest::Carried => self.return_to_requester(number, Relayed::NoResponse),
         }
     }
 }
@@ -269,8 +269,8 @@ mod tests {
     fn response_completes_only_a_request_of_its_kind() {
         let mut requests = asked();
         let first = 1 << SHARD_BITS;
-        assert!(requests.answer(first, |request| matches!(request, RemoteRequest::Find(..))).is_none());
-        assert!(requests.answer(first, |_| true).is_some() && requests.answer(first, |_| true).is_none());
+        assert!(requests.respond(first, |request| matches!(request, RemoteRequest::Find(..))).is_none());
+        assert!(requests.respond(first, |_| true).is_some() && requests.respond(first, |_| true).is_none());
         assert_eq!((requests.open.len(), requests.deadline()), (3, Some(Mono(10))));
     }
 
@@ -291,7 +291,7 @@ mod tests {
         }
         assert_eq!(PEERS.map(|peer| requests.unacknowledged_forwarded_bytes(peer)), [123, 7]);
         requests.take_expired(Mono(1));
-        requests.answer(2, |_| true);
+        requests.respond(2, |_| true);
         requests.take(|to, _| to == PEERS[1]);
         assert_eq!(PEERS.map(|peer| requests.unacknowledged_forwarded_bytes(peer)), [3, 0]);
     }

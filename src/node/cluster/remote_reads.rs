@@ -114,7 +114,7 @@ impl RemoteReads {
     }
 
     /// Stores the result of a remote read, and returns the sub-fetches that wait for it.
-    fn answer(
+    fn respond(
         &mut self,
         (request, place): (u64, Place),
         reported: FetchedPart,
@@ -235,7 +235,7 @@ impl ShardHost {
                 cluster.remote.insert(request, peer, due, RemoteRequest::Read(place));
             } else {
                 let failed = FetchedPart::failed(Reason::NotLeader);
-                cluster.remote_read_cache.answer((request, place), failed, Bytes::new(), now + TIMEOUT);
+                cluster.remote_read_cache.respond((request, place), failed, Bytes::new(), now + TIMEOUT);
             }
         }
     }
@@ -285,7 +285,7 @@ impl ShardHost {
         }
         let is_read = |request: &RemoteRequest| matches!(request, RemoteRequest::Read(_));
         let in_flight =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_read));
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_read));
         if let Some(RemoteRequest::Read(place)) = in_flight {
             self.complete_remote_read((request, place), reported, frame.keep(frame.payload), effects);
         }
@@ -306,7 +306,7 @@ impl ShardHost {
     ) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let until = cluster.now + TIMEOUT;
-        for number in cluster.remote_read_cache.answer(in_flight, reported, batches, until) {
+        for number in cluster.remote_read_cache.respond(in_flight, reported, batches, until) {
             self.retry_local_fetch(number, effects);
         }
     }
@@ -447,7 +447,7 @@ mod tests {
         assert!(!remote_read_cache.lacks(place(3)), "it is asked once");
         let three = batches(3, 3);
         let length = three.len() / 3;
-        assert_eq!(remote_read_cache.answer((1, place(3)), reported(), three.clone(), LATER), [70]);
+        assert_eq!(remote_read_cache.respond((1, place(3)), reported(), three.clone(), LATER), [70]);
         assert_eq!(remote_read_cache.readable(place(3)), Ok(3 * length));
         assert_eq!(remote_read_cache.take(place(3), 0, false).1, Bytes::new());
         let (part, taken) = remote_read_cache.take(place(3), 0, true);
@@ -464,7 +464,7 @@ mod tests {
         remote_read_cache.wait(place(0), 70);
         remote_read_cache.wait(place(0), 71);
         let one = batches(0, 1);
-        assert_eq!(remote_read_cache.answer((1, place(0)), reported(), one.clone(), LATER), [70, 71]);
+        assert_eq!(remote_read_cache.respond((1, place(0)), reported(), one.clone(), LATER), [70, 71]);
         assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
         assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
         assert!(remote_read_cache.lacks(place(0)) && remote_read_cache.cached_bytes == 0);
@@ -476,10 +476,10 @@ mod tests {
         remote_read_cache.ask(place(3), 1, LATER);
         remote_read_cache.wait(place(3), 70);
         assert!(
-            remote_read_cache.answer((2, place(3)), reported(), Bytes::new(), LATER).is_empty(),
+            remote_read_cache.respond((2, place(3)), reported(), Bytes::new(), LATER).is_empty(),
             "it answers an older one"
         );
-        remote_read_cache.answer((1, place(3)), FetchedPart::failed(Reason::NotLeader), Bytes::new(), LATER);
+        remote_read_cache.respond((1, place(3)), FetchedPart::failed(Reason::NotLeader), Bytes::new(), LATER);
         assert_eq!(remote_read_cache.readable(place(3)), Err(Reason::NotLeader));
         assert_eq!(remote_read_cache.take(place(3), 9, true).0.error, Some(Reason::NotLeader));
         assert!(remote_read_cache.lacks(place(3)), "the next one asks again");
@@ -489,7 +489,7 @@ mod tests {
     fn empty_response_is_requested_again_and_its_watermarks_are_kept() {
         let mut remote_read_cache = RemoteReads::default();
         remote_read_cache.ask(place(7), 1, LATER);
-        remote_read_cache.answer((1, place(7)), reported(), Bytes::new(), LATER);
+        remote_read_cache.respond((1, place(7)), reported(), Bytes::new(), LATER);
         assert!(remote_read_cache.lacks(place(7)));
         assert_eq!(remote_read_cache.take(place(7), 9, true).0.high_watermark, Offset(7));
     }

@@ -44,7 +44,7 @@ impl ShardHost {
     pub(super) fn complete_replicas_query(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
         let is_requested = |request: &RemoteRequest| matches!(request, RemoteRequest::Replicas(_));
         let pending =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_requested));
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_requested));
         if let Some(RemoteRequest::Replicas(number)) = pending {
             self.handle_report(number, ShardReport::Replicas(partitions));
         }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
 use ringmain_shard::effect::Effects;
-use ringmain_shard::replica::message::{Answer, Append, Body, Entry, Message, Restart};
+use ringmain_shard::replica::message::{Append, AppendResult, Body, Entry, Message, Restart};
 use ringmain_shard::replica::position::Position;
 use ringmain_shard::time::Mono;
 use ringmain_wal::state::{ReplicaId, Voters};
@@ -207,14 +207,14 @@ fn part_of(message: Message, payload: &mut Vec<Bytes>) -> ReplicationPart {
             payload.push(state);
             ReplicationMessage::Restart { round, length, replaces }
         }
-        Body::Appended { round, answer: Answer::Durable(position) } => {
+        Body::Appended { round, response: AppendResult::Durable(position) } => {
             ReplicationMessage::Durable { round, position: wire(position) }
         }
-        Body::Appended { round, answer: Answer::Lacks(position) } => {
+        Body::Appended { round, response: AppendResult::Lacks(position) } => {
             ReplicationMessage::Lacks { round, position: wire(position) }
         }
-        Body::Appended { round, answer: Answer::Outdated } => ReplicationMessage::Outdated { round },
-        Body::Appended { round, answer: Answer::Damaged } => ReplicationMessage::Damaged { round },
+        Body::Appended { round, response: AppendResult::Outdated } => ReplicationMessage::Outdated { round },
+        Body::Appended { round, response: AppendResult::Damaged } => ReplicationMessage::Damaged { round },
         Body::RequestVote { position, is_real } => {
             ReplicationMessage::RequestVote { position: wire(position), is_real }
         }
@@ -262,13 +262,13 @@ fn message_of(
             Body::Restart(Restart { round, state: take(payload, length, frame)?, replaces })
         }
         ReplicationMessage::Durable { round, position } => {
-            Body::Appended { round, answer: Answer::Durable(neutral(position)) }
+            Body::Appended { round, response: AppendResult::Durable(neutral(position)) }
         }
         ReplicationMessage::Lacks { round, position } => {
-            Body::Appended { round, answer: Answer::Lacks(neutral(position)) }
+            Body::Appended { round, response: AppendResult::Lacks(neutral(position)) }
         }
-        ReplicationMessage::Outdated { round } => Body::Appended { round, answer: Answer::Outdated },
-        ReplicationMessage::Damaged { round } => Body::Appended { round, answer: Answer::Damaged },
+        ReplicationMessage::Outdated { round } => Body::Appended { round, response: AppendResult::Outdated },
+        ReplicationMessage::Damaged { round } => Body::Appended { round, response: AppendResult::Damaged },
         ReplicationMessage::RequestVote { position, is_real } => {
             Body::RequestVote { position: neutral(position), is_real }
         }

@@ -85,7 +85,7 @@ pub(super) fn handle_response(host: &mut ShardHost, frame: &PeerFrame<'_>) {
 pub(super) fn complete(host: &mut ShardHost, request: u64, status: Option<Box<ShardStatus>>) {
     let is_requested = |request: &RemoteRequest| matches!(request, RemoteRequest::Status(_));
     let pending =
-        host.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_requested));
+        host.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_requested));
     if let Some(RemoteRequest::Status(number)) = pending {
         host.handle_report(number, ShardReport::Status(status));
     }

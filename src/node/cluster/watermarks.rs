@@ -75,7 +75,7 @@ impl ShardState {
             // A leader that cannot be queried now still notifies its followers later.
             if links.send(leader, encode(Kind::Read, &body, [])).is_ok() {
                 if let Some((last, _)) = cluster.watermarks.queries.insert(partition, (request, question)) {
-                    cluster.remote.answer(last, |_| true);
+                    cluster.remote.respond(last, |_| true);
                 }
                 let due = cluster.now + QUERY_TIMEOUT;
                 cluster.remote.insert(request, leader, due, RemoteRequest::Watermark(partition));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     /// Delivers node 2's response to a request.
-    fn answer(node: &mut TestNode, request: &ReadOn, high_watermark: i64) {
+    fn respond(node: &mut TestNode, request: &ReadOn, high_watermark: i64) {
         let fetched = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::PENDING };
         assert!(node.shard_mut(0).state.handle_watermark(request.request, &fetched));
         // Triggers another iteration without advancing time.
@@ -204,7 +204,7 @@ mod tests {
             queries.iter().map(|read| (read.partition, read.offset, read.bytes_max, read.leader_epoch));
         assert_eq!(wanted.collect::<Vec<_>>(), [(ID, Offset::ZERO, 0, LeaderEpoch(4))]);
 
-        answer(&mut node, &queries[0], 1);
+        respond(&mut node, &queries[0], 1);
         assert!(!node.take_sent(client).is_empty());
     }
 
@@ -213,13 +213,13 @@ mod tests {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1_000);
         let queries = questions(&mut node);
-        answer(&mut node, &queries[0], 1);
+        respond(&mut node, &queries[0], 1);
         assert!(questions(&mut node).is_empty(), "one record is not enough for who waits");
 
         fetch(&mut node, 1, 1);
         let queries = questions(&mut node);
         assert_eq!(queries.len(), 1);
-        answer(&mut node, &queries[0], 9);
+        respond(&mut node, &queries[0], 9);
         fetch(&mut node, 1, 1);
         assert!(questions(&mut node).is_empty(), "the copy is behind");
     }
@@ -229,11 +229,11 @@ mod tests {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1);
         let queries = questions(&mut node);
-        answer(&mut node, &queries[0], 0);
+        respond(&mut node, &queries[0], 0);
         assert!(questions(&mut node).is_empty(), "it answers at once while it stops");
         let cluster = node.shard_mut(0).state.cluster.as_mut().unwrap();
         cluster.now = cluster.now + RENEWED_AFTER;
-        answer(&mut node, &queries[0], 0);
+        respond(&mut node, &queries[0], 0);
         assert_eq!(questions(&mut node).len(), 1);
     }
 

@@ -69,7 +69,7 @@ impl ShardHost {
             }
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), context };
+        let reply = Reply { key: connection.reserve_response(), context };
         if sub_fetches.is_empty() {
             reply.respond(self, Response::Fetched(parts));
             return Flow::Next;
@@ -506,7 +506,7 @@ impl ShardHost {
                 self.handle_fetched(shard, request, fetched, effects);
             }
             RequestSender::Shard(shard, request) => {
-                self.peers.fetch_outbox.push(shard, FetchMail::Answer { request, parts: fetched });
+                self.peers.fetch_outbox.push(shard, FetchMail::Response { request, parts: fetched });
             }
             RequestSender::Peer(..) | RequestSender::Queue(_) => {}
         }

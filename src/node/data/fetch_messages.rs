@@ -15,7 +15,7 @@ use crate::host::requests::{LocalFetch, RequestSender};
 /// A fetch message in an envelope between shards.
 #[derive(Debug)]
 pub enum FetchMail {
-    /// Requests a sub-fetch from the receiver's partitions. The response is `Answer`.
+    /// Requests a sub-fetch from the receiver's partitions. The response is `Response`.
     Ask {
         /// The sender's request.
         request: RequestNumber,
@@ -50,7 +50,7 @@ pub enum FetchMail {
         request: RequestNumber,
     },
     /// The response to `Ask`. The memory belongs to the sender and is returned with `Release`.
-    Answer {
+    Response {
         /// The request.
         request: RequestNumber,
         /// The results, each with its index in the request.
@@ -88,7 +88,7 @@ impl ShardHost {
                     self.set_fetch_step(from, request, step_bytes, effects);
                 }
                 FetchMail::Cancel { request } => self.cancel_local_fetch(from, request, effects),
-                FetchMail::Answer { request, parts } => self.handle_fetched(from, request, parts, effects),
+                FetchMail::Response { request, parts } => self.handle_fetched(from, request, parts, effects),
                 FetchMail::Release { segments } => {
                     self.data.lending.give_back(segments.iter().map(Bytes::len).sum());
                 }

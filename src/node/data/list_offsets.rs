@@ -118,7 +118,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), context };
+        let reply = Reply { key: connection.reserve_response(), context };
         if missing == 0 {
             reply.respond(self, Response::Offsets(parts));
             return Flow::Next;

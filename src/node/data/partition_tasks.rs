@@ -185,7 +185,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), context };
+        let reply = Reply { key: connection.reserve_response(), context };
         let change = PendingChange::begin(self, from, || describe(&self.state.catalog, &tasks));
         let number = self.requests.insert(Waiting::Tasks(TaskGather {
             reply,

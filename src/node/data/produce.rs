@@ -116,7 +116,7 @@ impl ShardHost {
         let is_for_leader = context.as_ref().is_some_and(ResponseContext::is_for_leader);
         let api = context.as_ref().and_then(ResponseContext::native_api);
         let context = context.filter(|_| acks != Acks::None);
-        let reply = context.map(|context| Reply { key: connection.reserve_answer(), context });
+        let reply = context.map(|context| Reply { key: connection.reserve_response(), context });
         let missing = parts.clone().count();
         let number = self.requests.insert(Waiting::Produce(ProduceGather {
             connection: from.connection,
@@ -400,8 +400,8 @@ impl ShardHost {
             }
             Ok(Some(peer)) => {
                 return match self.state.forward_batch(peer, partition, acks, batch, ticket) {
-                    Ok(unanswered) => {
-                        note_forwarded(self, now.mono, partition, header.records, batch.len(), unanswered);
+                    Ok(pending) => {
+                        note_forwarded(self, now.mono, partition, header.records, batch.len(), pending);
                         Begun { result: None, append_time: None, log_start }
                     }
                     Err(code) => refused(code.into()),

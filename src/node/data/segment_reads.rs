@@ -328,10 +328,10 @@ mod tests {
         let wanted = FetchRequest { wait_ms_max: 500, bytes_min: 1, bytes_max: 1 << 20, parts: vec![part] };
         node.send(connection, &request(Api::Fetch, &wanted, &[]));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("an answer at once");
-        let response: FetchResponse = frame::decode(answer.body).unwrap();
+        let (reply, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("an answer at once");
+        let response: FetchResponse = frame::decode(reply.body).unwrap();
         assert_eq!(response.parts[0].error, 0);
-        reported(answer.payload)
+        reported(reply.payload)
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Determines which group requests go into the audit log, and derives their outcome from their responses.
 
 use ringmain_access::audit::Description;
-use ringmain_coordinators::groups::{Answer, CommitOffset, CommitOffsets, GroupError, Leaving, Request};
+use ringmain_coordinators::groups::{CommitOffset, CommitOffsets, GroupError, GroupReply, Leaving, Request};
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::native::groups::{GroupResponse, GroupResults};
 
@@ -44,16 +44,18 @@ pub(crate) fn describe_commit(commit: &CommitOffsets) -> Option<Description> {
 }
 
 /// Logs a change that a coordinator of this node has responded to.
-pub(super) fn finish(audit: &mut Audit, change: PendingChange, response: &Answer) {
+pub(super) fn finish(audit: &mut Audit, change: PendingChange, response: &GroupReply) {
     let of_error = |error: &GroupError| outcome(error.kafka_code().cast_unsigned());
     let of_result =
         |result: &Result<(), GroupError>| result.as_ref().map_or_else(of_error, |()| Outcome::Done);
     match response {
-        Answer::Delete(result) => audit.finish(change, of_result(result)),
-        Answer::Commit(results) | Answer::DeleteOffsets(results) | Answer::Leave(results) => match results {
-            Ok(results) => audit.finish_each(change, results.iter().map(of_result)),
-            Err(error) => audit.finish(change, of_error(error)),
-        },
+        GroupReply::Delete(result) => audit.finish(change, of_result(result)),
+        GroupReply::Commit(results) | GroupReply::DeleteOffsets(results) | GroupReply::Leave(results) => {
+            match results {
+                Ok(results) => audit.finish_each(change, results.iter().map(of_result)),
+                Err(error) => audit.finish(change, of_error(error)),
+            }
+        }
         _ => {}
     }
 }
@@ -121,11 +123,11 @@ mod tests {
             (Err(GroupError::Unavailable), r#"may have changed: group "g" deleted"#),
             (Err(GroupError::NotEmpty), ""),
         ] {
-            assert_eq!(logged(Api::DeleteGroup, &delete, Answer::Delete(result)), expected);
+            assert_eq!(logged(Api::DeleteGroup, &delete, GroupReply::Delete(result)), expected);
         }
         let partitions = ["a", "b"].map(|topic| (topic.to_owned(), PartitionIndex(0))).to_vec();
         let delete = Request::DeleteOffsets(DeleteOffsets { group: "g".to_owned(), partitions });
-        let response = Answer::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())]));
+        let response = GroupReply::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())]));
         assert_eq!(
             logged(Api::DeleteOffsets, &delete, response),
             r#"changed: offsets of group "g" deleted: "b"/0"#

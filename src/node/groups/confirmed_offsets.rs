@@ -1,7 +1,7 @@
 //! Holds back offsets that consumers resume from until the coordinator has confirmed that it is still the leader. A coordinator that has
 //! just been replaced has stale offsets, and an application would redo work that its transactions have committed since.
 
-use ringmain_coordinators::groups::{Answer, GroupError, TopicOffsets};
+use ringmain_coordinators::groups::{GroupError, GroupReply, TopicOffsets};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
@@ -32,10 +32,10 @@ impl ShardHost {
     }
 
     fn send_held_offsets(&mut self, released: impl IntoIterator<Item = Released<HeldOffsets>>) {
-        for Released { answer: (sender, offsets), holds } in released {
+        for Released { response: (sender, offsets), holds } in released {
             self.respond_to_sender(
                 sender,
-                Answer::FetchOffsets(holds.then_some(offsets).ok_or(GroupError::NotCoordinator)),
+                GroupReply::FetchOffsets(holds.then_some(offsets).ok_or(GroupError::NotCoordinator)),
             );
         }
     }

@@ -4,14 +4,14 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
-use ringmain_coordinators::groups::{Answer, GroupError, ListGroups, Request, native, partition_of};
+use ringmain_coordinators::groups::{GroupError, GroupReply, ListGroups, Request, native, partition_of};
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::native::frame::{self, Api, NativeHeader};
-use ringmain_wire::peer::{AskGroup, GroupAnswered};
+use ringmain_wire::peer::{AskGroup, PeerGroupResponse};
 
 use super::RequestSender;
 use super::list::Recipient;
@@ -36,7 +36,7 @@ pub(crate) struct ForwardedGroupRequest {
     request: RequestNumber,
     place: u32,
     /// The response for the client if the other node does not respond.
-    fallback_response: Answer,
+    fallback_response: GroupReply,
 }
 
 impl ShardHost {
@@ -153,14 +153,14 @@ impl ShardHost {
 
     /// Handles the response of another node.
     pub(crate) fn handle_group_response_frame(&mut self, frame: &PeerFrame<'_>) {
-        let Ok(GroupAnswered { request }) = frame::decode(frame.body) else { return };
+        let Ok(PeerGroupResponse { request }) = frame::decode(frame.body) else { return };
         self.handle_relayed(request, Relayed::Group(frame.keep(frame.payload)));
     }
 
     /// Handles another node's response to a request of this shard.
     pub(crate) fn complete_forwarded_group_request(&mut self, request: u64, response: Bytes) {
         let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
-        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
+        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_group));
         let Some(RemoteRequest::Group(waiting)) = asked else { return };
         if matches!(frame::split(&response, u32::MAX), Ok(Some(_))) {
             self.handle_remote_group_frame(waiting.request, waiting.place, response);
@@ -188,10 +188,10 @@ impl ShardState {
     /// Sends a client's response frame back to the node that forwarded its request.
     pub(super) fn respond_to_node(&mut self, peer: Peer, request: u64, frame: Bytes) {
         let Some(links) = &mut self.links else { return };
-        let body = GroupAnswered { request };
-        if links.send(peer, encode(Kind::GroupAnswered, &body, [frame])).is_err() {
+        let body = PeerGroupResponse { request };
+        if links.send(peer, encode(Kind::PeerGroupResponse, &body, [frame])).is_err() {
             // If the link is lost, the other node has abandoned the request. If it is full, the client retries.
-            let _ = links.send(peer, encode(Kind::GroupAnswered, &body, []));
+            let _ = links.send(peer, encode(Kind::PeerGroupResponse, &body, []));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Cross-shard messages about groups. They are batched in envelopes: members wait for each other, so none of their requests may wait for
 //! mailbox capacity.
 
-use ringmain_coordinators::groups::{Answer, Request};
+use ringmain_coordinators::groups::{GroupReply, Request};
 use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Now;
@@ -32,7 +32,7 @@ pub enum GroupPost {
         /// The position within that request.
         place: u32,
         /// The coordinator's response.
-        answer: Answer,
+        answer: GroupReply,
     },
 }
 

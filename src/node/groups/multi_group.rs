@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use ringmain_coordinators::groups::{Answer, Request};
+use ringmain_coordinators::groups::{GroupReply, Request};
 use ringmain_wire::collections::SortedMap;
 
 use crate::host::audit::PendingChange;
@@ -24,7 +24,7 @@ pub struct MultiGroupGather {
     /// The audit lines of the requests in flight, by position.
     pub(super) changes: SortedMap<u32, PendingChange>,
     /// The responses to the requests from position `first_index` on. Each is encoded once all earlier ones have been.
-    responses: VecDeque<Option<Answer>>,
+    responses: VecDeque<Option<GroupReply>>,
     first_index: u32,
     has_sent_all: bool,
     /// The request is queued to continue when there is time.
@@ -77,7 +77,12 @@ impl MultiGroupGather {
     }
 
     /// Handles a coordinator's response. The client gets only what it is authorized to see.
-    pub(super) fn handle_response(&mut self, position: u32, response: Answer, evaluator: AclEvaluator<'_>) {
+    pub(super) fn handle_response(
+        &mut self,
+        position: u32,
+        response: GroupReply,
+        evaluator: AclEvaluator<'_>,
+    ) {
         self.responses[(position - self.first_index) as usize] = Some(response);
         while let Some(response) = self.responses.pop_front_if(|response| response.is_some()).flatten() {
             self.reply.context.encoder.record_group_response(&response, evaluator);

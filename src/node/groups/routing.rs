@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_coordinators::groups::CommitOffsets;
 use ringmain_coordinators::groups::{
-    Allowance, Answer, Coordinator, GroupError, ListGroups, Request, Ticket, Topics, native, partition_of,
+    Allowance, Coordinator, GroupError, GroupReply, ListGroups, Request, Ticket, Topics, native, partition_of,
 };
 use ringmain_service::port::Sender;
 use ringmain_shard::effect::Effects;
@@ -49,7 +49,7 @@ pub enum GroupGather {
     /// A list, from all coordinators.
     List(GroupList),
     /// The response to a mirror's commit.
-    Mirror(Sender<Answer>),
+    Mirror(Sender<GroupReply>),
 }
 
 /// A native request as the client sent it.
@@ -85,7 +85,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), context };
+        let reply = Reply { key: connection.reserve_response(), context };
         if let Request::List(ListGroups { prefix, .. }) = request {
             self.begin_list(now, Recipient::Client(reply), prefix, original);
         } else {
@@ -132,7 +132,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let key = connection.reserve_answer();
+        let key = connection.reserve_response();
         let several = GroupGather::MultiGroup(MultiGroupGather::new(from.clone(), Reply { key, context }));
         let number = self.requests.insert(Waiting::Groups(several));
         self.send_per_group_requests(now, number, &mut Allowance::new(INITIAL_STEPS), effects);
@@ -214,7 +214,7 @@ impl ShardHost {
         }
         let Some(partition) = partition else {
             let Request::List(list) = ask else { unreachable!("only lists are of all coordinators") };
-            self.respond_to_sender(sender, Answer::List(self.list_local_groups(&list)));
+            self.respond_to_sender(sender, GroupReply::List(self.list_local_groups(&list)));
             return;
         };
         self.reconcile_slots(now);
@@ -255,16 +255,16 @@ impl ShardHost {
     }
 
     /// Sends a response to the sender of the request.
-    pub(super) fn respond_to_sender(&mut self, sender: RequestSender, response: Answer) {
+    pub(super) fn respond_to_sender(&mut self, sender: RequestSender, response: GroupReply) {
         let (shard, request, place) = match sender {
             RequestSender::Shard { shard, request, place } => (shard, request, place),
             RequestSender::Queue(ticket) => {
-                let Answer::Commit(result) = response else {
+                let GroupReply::Commit(result) = response else {
                     unreachable!("a share group only waits for commits")
                 };
                 return self.data.queues.handle_committed(ticket, result.map(drop));
             }
-            RequestSender::Marker(number) if response == Answer::EndTransaction(Ok(())) => {
+            RequestSender::Marker(number) if response == GroupReply::EndTransaction(Ok(())) => {
                 return self.transactions.respond_by_number(number, TransactionReply::Marked);
             }
             RequestSender::Marker(number) => {
@@ -282,7 +282,7 @@ impl ShardHost {
     }
 
     /// Handles a coordinator's response.
-    pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, response: Answer) {
+    pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, response: GroupReply) {
         let evaluator = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match (self.requests.get_mut(number), response) {
             (Some(Waiting::Groups(GroupGather::One { .. })), response) => {
@@ -298,7 +298,7 @@ impl ShardHost {
                 several.handle_response(place, response, evaluator);
                 self.advance_group_gather(number);
             }
-            (Some(Waiting::Groups(GroupGather::List(list))), Answer::List(part)) => {
+            (Some(Waiting::Groups(GroupGather::List(list))), GroupReply::List(part)) => {
                 list.handle_part(place, part);
                 self.advance_group_gather(number);
             }
@@ -339,7 +339,7 @@ pub(crate) fn commit_for_mirror(
     host: &mut ShardHost,
     now: Now,
     commit: CommitOffsets,
-    reply: Sender<Answer>,
+    reply: Sender<GroupReply>,
     effects: &mut Effects<Mail>,
 ) {
     let number = host.requests.insert(Waiting::Groups(GroupGather::Mirror(reply)));

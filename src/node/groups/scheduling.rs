@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ringmain_coordinators::groups::{Allowance, Answer, GroupError, Request};
+use ringmain_coordinators::groups::{Allowance, GroupError, GroupReply, Request};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::PartitionIndex;
@@ -73,7 +73,7 @@ impl GroupScheduler {
     }
 
     /// Deducts the cost of a coordinator's response, which may be large.
-    pub(super) fn note_response(&mut self, response: &Answer) {
+    pub(super) fn note_response(&mut self, response: &GroupReply) {
         self.left.spend(response.steps());
     }
 

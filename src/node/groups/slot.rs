@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_coordinators::groups::{
-    Answer, Append, Coordinator, GroupError, Loading, Passed, Ticket, TopicChange,
+    Append, Coordinator, GroupError, GroupReply, Loading, Passed, Ticket, TopicChange,
 };
 use ringmain_queues::Key;
 use ringmain_shard::effect::Effects;
@@ -91,7 +91,7 @@ impl StateMachine for GroupState {
 
 impl Slot {
     /// Closes the slot because another node or shard takes over. Returns the responses for all waiting requests.
-    pub(super) fn give_up(self, now: Now) -> Vec<(Ticket, Answer)> {
+    pub(super) fn give_up(self, now: Now) -> Vec<(Ticket, GroupReply)> {
         let serving = self.state.coordinator.filter(|_| matches!(self.phase, Phase::Serving));
         serving.map_or_else(Vec::new, |coordinator| coordinator.close(now))
     }
@@ -167,7 +167,7 @@ impl ShardHost {
             };
             self.groups.scheduler.note_response(&response);
             match response {
-                Answer::FetchOffsets(Ok(offsets)) if wants_stable => {
+                GroupReply::FetchOffsets(Ok(offsets)) if wants_stable => {
                     self.respond_when_confirmed(now.mono, id, (requester, offsets));
                 }
                 response => self.respond_to_sender(requester, response),

@@ -17,7 +17,7 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 use super::mail::RequestNumber;
 pub use super::phase::Phase;
 pub use super::protocol::Protocol;
-pub use super::response::{Answer, Segment};
+pub use super::response::{EncodedResponse, Segment};
 use crate::host::frame_budget::{FrameBudget, buffer_bytes};
 use ringmain_access::quotas::connection_state::QuotaState;
 use ringmain_access::session::Admission;
@@ -60,7 +60,7 @@ pub struct Sending {
 
 /// Identifies the slot that a response is to fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AnswerKey {
+pub struct ResponseKey {
     /// The connection.
     pub connection: ConnectionId,
     /// The response's position among all responses of that connection.
@@ -86,9 +86,9 @@ pub struct Connection {
     /// The next frame is blocked on something other than more input.
     stalled: bool,
     /// A request that spans several iterations. Later requests wait until it has been responded to.
-    long_request: Option<AnswerKey>,
+    long_request: Option<ResponseKey>,
     /// Response slots in request order; the first has position `first_position`.
-    responses: VecDeque<Option<Answer>>,
+    responses: VecDeque<Option<EncodedResponse>>,
     first_position: u64,
     /// Total size of the responses that are ready but not yet being sent.
     ready_bytes: usize,
@@ -196,7 +196,7 @@ impl Connection {
 
     /// Returns the bytes encoded for pending responses, excluding borrowed records.
     pub fn made_bytes(&self) -> usize {
-        let segments = self.responses.iter().flatten().flat_map(Answer::segments);
+        let segments = self.responses.iter().flatten().flat_map(EncodedResponse::segments);
         let made = segments.filter(|segment| segment.owner.is_none());
         made.map(|segment| segment.bytes.len()).sum()
     }
@@ -296,14 +296,14 @@ impl Connection {
     }
 
     /// Reserves the next response slot.
-    pub fn reserve_answer(&mut self) -> AnswerKey {
+    pub fn reserve_response(&mut self) -> ResponseKey {
         let place = self.first_position + self.responses.len() as u64;
         self.responses.push_back(None);
-        AnswerKey { connection: self.client.connection, place }
+        ResponseKey { connection: self.client.connection, place }
     }
 
     /// Blocks later requests until `request` has been responded to.
-    pub fn wait_for(&mut self, request: AnswerKey) {
+    pub fn wait_for(&mut self, request: ResponseKey) {
         self.long_request = Some(request);
     }
 
@@ -311,11 +311,11 @@ impl Connection {
     ///
     /// # Panics
     /// If the slot is already filled or was never reserved.
-    pub fn answer(&mut self, key: AnswerKey, answer: Answer) -> bool {
+    pub fn respond(&mut self, key: ResponseKey, response: EncodedResponse) -> bool {
         let index = usize::try_from(key.place - self.first_position).expect("few answers wait");
-        self.ready_bytes += answer.bytes();
+        self.ready_bytes += response.bytes();
         let place = self.responses.get_mut(index).expect("an answer has a reserved place");
-        assert!(place.replace(answer).is_none(), "a request is answered once");
+        assert!(place.replace(response).is_none(), "a request is answered once");
         self.long_request.take_if(|request| *request == key).is_some()
     }
 
@@ -338,9 +338,9 @@ impl Connection {
     }
 
     /// Drains the segments of unsent responses so that their memory can be returned.
-    pub fn unsent_answers(&mut self) -> impl Iterator<Item = Segment> {
+    pub fn unsent_responses(&mut self) -> impl Iterator<Item = Segment> {
         self.ready_bytes = 0;
-        self.responses.drain(..).flatten().flat_map(Answer::into_segments)
+        self.responses.drain(..).flatten().flat_map(EncodedResponse::into_segments)
     }
 
     /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or
@@ -372,18 +372,20 @@ impl Connection {
             return;
         }
         let (mut segments, mut sending, mut bytes) = (Vec::new(), Vec::new(), 0);
-        while let Some(Some(answer)) = self.responses.front() {
-            let (response_segments, response_bytes) = (answer.segments().len(), answer.bytes());
+        while let Some(Some(response)) = self.responses.front() {
+            let (response_segments, response_bytes) = (response.segments().len(), response.bytes());
             let full = segments.len() + response_segments > SEND_SEGMENTS_MAX
                 || bytes + response_bytes > SEND_BYTES_MAX;
             if full && !segments.is_empty() {
                 break;
             }
-            let answer = self.responses.pop_front().flatten();
+            let response = self.responses.pop_front().flatten();
             self.first_position += 1;
             bytes += response_bytes;
             self.ready_bytes -= response_bytes;
-            for Segment { bytes, owner, times } in answer.into_iter().flat_map(Answer::into_segments) {
+            for Segment { bytes, owner, times } in
+                response.into_iter().flat_map(EncodedResponse::into_segments)
+            {
                 segments.push(bytes);
                 sending.push(Sending { owner, times });
             }
@@ -549,10 +551,10 @@ mod tests {
             (Some(ShardId(1)), slowly, true),
         ] {
             given.push(connection.records_bytes_max() / 1024);
-            let key = connection.reserve_answer();
-            connection.answer(
+            let key = connection.reserve_response();
+            connection.respond(
                 key,
-                Answer::Made(Segment { bytes: Bytes::from_static(b"some"), owner, times: None }),
+                EncodedResponse::Made(Segment { bytes: Bytes::from_static(b"some"), owner, times: None }),
             );
             poll(&mut connection, &mut budget);
             connection.handle_sent(Mono(0) + taken_after);
@@ -568,9 +570,9 @@ mod tests {
     fn response_counts_as_unread_after_a_while() {
         let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
-        let key = connection.reserve_answer();
+        let key = connection.reserve_response();
         let bytes = Bytes::from_static(b"answer");
-        connection.answer(key, Answer::Made(Segment { bytes, owner: None, times: None }));
+        connection.respond(key, EncodedResponse::Made(Segment { bytes, owner: None, times: None }));
         assert!(!connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT), "nothing is sent");
         poll(&mut connection, &mut budget);
         assert!(!connection.is_untaken(Mono(1)));
@@ -578,9 +580,10 @@ mod tests {
         connection.handle_sent(Mono(1));
         assert!(!connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT));
 
-        let key = connection.reserve_answer();
+        let key = connection.reserve_response();
         let bytes = Bytes::from(vec![0; 60 * READ_BYTES_PER_SECOND_MIN]);
-        connection.answer(key, Answer::Made(Segment { bytes, owner: Some(ShardId(0)), times: None }));
+        connection
+            .respond(key, EncodedResponse::Made(Segment { bytes, owner: Some(ShardId(0)), times: None }));
         poll(&mut connection, &mut budget);
         assert!(!connection.is_untaken(Mono(0) + Duration::from_secs(59)), "a large one takes longer");
         assert!(connection.is_untaken(Mono(0) + Duration::from_secs(60)));

@@ -11,7 +11,7 @@ use ringmain_scheduling::timers::Task;
 use ringmain_shard::time::Mono;
 
 use super::ShardHost;
-use super::connection::{AnswerKey, Segment};
+use super::connection::{ResponseKey, Segment};
 use super::protocol::Flow;
 use super::requester::Requester;
 
@@ -30,7 +30,7 @@ const SLICE_STEPS: usize = 250;
 /// The incomplete responses of one shard, served round-robin.
 #[derive(Debug, Default)]
 pub(crate) struct IncrementalResponses {
-    in_progress: VecDeque<(AnswerKey, Box<dyn IncrementalResponse>)>,
+    in_progress: VecDeque<(ResponseKey, Box<dyn IncrementalResponse>)>,
 }
 
 impl IncrementalResponses {
@@ -53,7 +53,7 @@ impl ShardHost {
         response: impl IncrementalResponse + 'static,
     ) -> Flow {
         if let Some(connection) = self.clients.connections.get_mut(&from.connection) {
-            let key = connection.reserve_answer();
+            let key = connection.reserve_response();
             self.build_incremental_response(key, response);
         }
         Flow::Next
@@ -62,14 +62,14 @@ impl ShardHost {
     /// Builds a response: immediately if this iteration's budget allows, otherwise over the following iterations.
     pub fn build_incremental_response(
         &mut self,
-        key: AnswerKey,
+        key: ResponseKey,
         mut response: impl IncrementalResponse + 'static,
     ) {
         let mut left = self.clients.turns.left();
         let made = self.resume_response(&mut response, &mut left);
         self.clients.turns.set_budget(left);
         match made {
-            Some(segments) => self.answer(key, segments),
+            Some(segments) => self.respond(key, segments),
             None => {
                 self.clients
                     .connections
@@ -103,7 +103,7 @@ impl ShardHost {
                 continue;
             }
             match self.resume_response(&mut *response, &mut left) {
-                Some(segments) => self.answer(key, segments),
+                Some(segments) => self.respond(key, segments),
                 None => self.clients.incremental_responses.in_progress.push_back((key, response)),
             }
         }

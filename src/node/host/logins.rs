@@ -19,7 +19,7 @@ use ringmain_wire::native::impersonation::Hidden;
 use ringmain_wire::native::messages::Counter;
 
 use super::ShardHost;
-use super::connection::{AnswerKey, Connection, Phase, Protocol};
+use super::connection::{Connection, Phase, Protocol, ResponseKey};
 use super::connection_limiter::ConnectionLimiter;
 use super::mail::Mail;
 use super::reply::{Reply, ResponseContext};
@@ -53,7 +53,7 @@ pub struct LoginManager {
     awaiting_keys: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose failed login is not reported yet, keyed by when it will be. Each has an empty response reserved ahead of the
     /// rejection, which holds it back.
-    delayed: SortedMap<(Mono, ConnectionId), AnswerKey>,
+    delayed: SortedMap<(Mono, ConnectionId), ResponseKey>,
     /// Password checks in progress, by check number.
     checks: SortedMap<u64, Check>,
     checks_begun: u64,
@@ -74,7 +74,7 @@ struct Check {
 #[derive(Debug)]
 enum Origin {
     /// From a client that logs in on its own connection. The key is that of the empty response that can delay a refusal.
-    Client(AnswerKey),
+    Client(ResponseKey),
     /// From the gateway, which has already throttled its caller's login.
     Gateway(Login),
 }
@@ -238,7 +238,7 @@ impl ShardHost {
             && (delayed.key().0 <= now || !self.life.is_serving())
         {
             let gate = delayed.remove();
-            self.answer(gate, Vec::new());
+            self.respond(gate, Vec::new());
             self.context().dismiss(now, gate.connection);
         }
         while let Some((_, id)) = self.access.login_manager.rejected.pop_front_if(|(due, _)| *due <= now) {
@@ -325,7 +325,7 @@ impl ShardHost {
                 self.context().admit(now, &from, Arc::clone(&user), Way::Plain).map(|()| user)
             });
             if delay.is_zero() {
-                self.answer(gate, Vec::new());
+                self.respond(gate, Vec::new());
             } else {
                 self.access.login_manager.delayed.insert((now + delay, from.connection), gate);
                 self.state.timers.wake(Task::Logins);
@@ -366,7 +366,7 @@ impl RequestContext<'_> {
                 let Some(connection) = self.clients.connections.get_mut(&caller.connection) else {
                     return Ok(());
                 };
-                let reply = Reply { key: connection.reserve_answer(), context };
+                let reply = Reply { key: connection.reserve_response(), context };
                 let pending = Check { from: caller, reply, origin: Origin::Gateway(login) };
                 self.access.login_manager.begin_check(pending, check, effects);
                 Ok(())
@@ -388,7 +388,7 @@ impl RequestContext<'_> {
         effects: &mut Effects<Mail>,
     ) {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
-        let (gate, key) = (connection.reserve_answer(), connection.reserve_answer());
+        let (gate, key) = (connection.reserve_response(), connection.reserve_response());
         connection.wait_for(key);
         let pending =
             Check { from: from.clone(), reply: Reply { key, context }, origin: Origin::Client(gate) };
@@ -424,7 +424,7 @@ impl RequestContext<'_> {
                 self.access
                     .login_manager
                     .delayed
-                    .insert((now + delay, from.connection), connection.reserve_answer());
+                    .insert((now + delay, from.connection), connection.reserve_response());
                 self.state.timers.wake(Task::Logins);
             }
         }

@@ -48,7 +48,7 @@ impl ShardHost {
         self.throttling.forget(id, connection.quota_state.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
         let queued: Vec<_> =
-            connection.unsent_answers().map(|segment| (segment.owner, segment.bytes)).collect();
+            connection.unsent_responses().map(|segment| (segment.owner, segment.bytes)).collect();
         let fetch = connection.fetch();
         self.release(owners.zip(unsent).chain(queued));
         if let Some(fetch) = fetch {

@@ -19,7 +19,7 @@ use ringmain_wire::peer::TransactionReply;
 
 use super::ShardHost;
 use super::components::ShardState;
-use super::connection::{AnswerKey, Segment};
+use super::connection::{ResponseKey, Segment};
 use super::mail::Question;
 use super::permissions::AclEvaluator;
 use super::stats::ShardReports;
@@ -32,7 +32,7 @@ use crate::data::{FetchedPart, ProducedPart};
 #[derive(Debug)]
 pub struct Reply {
     /// The response slot.
-    pub(crate) key: AnswerKey,
+    pub(crate) key: ResponseKey,
     pub(crate) context: ResponseContext,
 }
 
@@ -62,7 +62,7 @@ pub enum Response<'a> {
     /// The responses of transaction coordinators.
     Transactions(Vec<TransactionReply>),
     /// The response of a group coordinator.
-    Group(groups::Answer),
+    Group(groups::GroupReply),
     /// The encoded response of a group coordinator on another node.
     GroupFrame(Bytes),
     /// All groups have been listed. Contains those that [`ResponseEncoder::add_group`] did not take.
@@ -85,7 +85,7 @@ pub trait ResponseEncoder: Debug {
     fn respond(
         self: Box<Self>,
         host: &mut ShardHost,
-        key: AnswerKey,
+        key: ResponseKey,
         native: Option<NativeHeader>,
         response: Response<'_>,
     );
@@ -106,7 +106,7 @@ pub trait ResponseEncoder: Debug {
     }
 
     /// Records the response to the next per-group request.
-    fn record_group_response(&mut self, _: &groups::Answer, _: AclEvaluator<'_>) {
+    fn record_group_response(&mut self, _: &groups::GroupReply, _: AclEvaluator<'_>) {
         unreachable!("{self:?} has no per-group requests")
     }
 }
@@ -179,10 +179,10 @@ impl Reply {
 }
 
 /// Sends an encoded fetch response, and charges it to the client's quota.
-pub fn send_fetch_response(host: &mut ShardHost, key: AnswerKey, segments: Vec<Segment>) {
+pub fn send_fetch_response(host: &mut ShardHost, key: ResponseKey, segments: Vec<Segment>) {
     if host.state.has_quotas() {
         let bytes = segments.iter().map(|segment| segment.bytes.len()).sum();
         host.charge(host.stages.event_began(), key.connection, Key::Consume, bytes);
     }
-    host.answer(key, segments);
+    host.respond(key, segments);
 }

@@ -6,7 +6,7 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
-use super::connection::AnswerKey;
+use super::connection::ResponseKey;
 use crate::host::components::Clients;
 
 /// A slice of a response, and the shard that owns its memory.
@@ -29,14 +29,14 @@ impl Segment {
 
 /// A response to a client.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum EncodedResponse {
     /// A single buffer that was encoded for this response.
     Made(Segment),
     /// A sequence of slices.
     Gathered(Vec<Segment>),
 }
 
-impl Answer {
+impl EncodedResponse {
     pub(super) fn segments(&self) -> &[Segment] {
         match self {
             Self::Made(segment) => core::slice::from_ref(segment),
@@ -59,10 +59,10 @@ impl Answer {
 
 impl ShardHost {
     /// Responds to a request.
-    pub fn answer(&mut self, key: AnswerKey, segments: Vec<Segment>) {
+    pub fn respond(&mut self, key: ResponseKey, segments: Vec<Segment>) {
         match self.clients.connections.get_mut(&key.connection) {
             Some(connection) => {
-                if connection.answer(key, Answer::Gathered(segments)) {
+                if connection.respond(key, EncodedResponse::Gathered(segments)) {
                     self.clients.turns.postpone(key.connection);
                 }
                 self.clients.touched.push(key.connection);
@@ -77,14 +77,14 @@ impl ShardHost {
 
 impl Clients {
     /// Responds with bytes that this shard owns.
-    pub fn respond_owned(&mut self, key: AnswerKey, bytes: Bytes) {
+    pub fn respond_owned(&mut self, key: ResponseKey, bytes: Bytes) {
         self.respond_timed(key, bytes, None);
     }
 
     /// Responds with bytes that this shard owns. If `times` is given, the remaining stages of the produce request are measured.
-    pub fn respond_timed(&mut self, key: AnswerKey, bytes: Bytes, times: Option<ProduceTimes>) {
+    pub fn respond_timed(&mut self, key: ResponseKey, bytes: Bytes, times: Option<ProduceTimes>) {
         if let Some(connection) = self.connections.get_mut(&key.connection) {
-            if connection.answer(key, Answer::Made(Segment { bytes, owner: None, times })) {
+            if connection.respond(key, EncodedResponse::Made(Segment { bytes, owner: None, times })) {
                 self.turns.postpone(key.connection);
             }
             self.touched.push(key.connection);
@@ -94,7 +94,7 @@ impl Clients {
     /// Responds immediately to the request that is being processed.
     pub fn respond_immediately(&mut self, id: ConnectionId, bytes: Bytes) {
         if let Some(connection) = self.connections.get_mut(&id) {
-            let key = connection.reserve_answer();
+            let key = connection.reserve_response();
             self.respond_owned(key, bytes);
         }
     }

@@ -118,7 +118,7 @@ impl ShardHost {
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         self.requests.insert(Waiting::Stats(StatsGather {
-            reply: Reply { key: connection.reserve_answer(), context },
+            reply: Reply { key: connection.reserve_response(), context },
             question: request,
             reports: ShardReports::default(),
             missing: wanted.len() + elsewhere,

@@ -106,17 +106,17 @@ pub(crate) fn note_written(
     host.hot.watch.handle_batch(now, partition, batch, host.data.record_validator.sample(), ahead);
 }
 
-/// Records that the most recently validated batch was forwarded to its leader, behind `unanswered` unacknowledged bytes.
+/// Records that the most recently validated batch was forwarded to its leader, behind `pending` unacknowledged bytes.
 pub(crate) fn note_forwarded(
     host: &mut ShardHost,
     now: Mono,
     partition: PartitionId,
     records: u32,
     bytes: usize,
-    unanswered: u64,
+    pending: u64,
 ) {
     let (batch, ahead) =
-        (Batch { records, bytes, is_sent_on: true }, Backlog { unwritten: 0, uncommitted: unanswered });
+        (Batch { records, bytes, is_sent_on: true }, Backlog { unwritten: 0, uncommitted: pending });
     host.hot.watch.handle_batch(now, partition, batch, host.data.record_validator.sample(), ahead);
 }
 

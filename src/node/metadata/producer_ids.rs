@@ -44,7 +44,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let key = connection.reserve_answer();
+        let key = connection.reserve_response();
         self.metadata_work.producer_ids.waiting.push_back(Reply { key, context });
         if needs_block {
             self.request_producer_id_block(effects);

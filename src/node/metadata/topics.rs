@@ -60,7 +60,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), context };
+        let reply = Reply { key: connection.reserve_response(), context };
         let (from, change) = (from.clone(), PendingChange::default());
         self.submit_next_command(
             PendingCommands { reply, from, left: commands, decided: Vec::new(), change },
@@ -149,7 +149,7 @@ impl ShardHost {
                     log_unavailable_nodes(self, &change);
                     self.log_change(now, &change, effects);
                 }
-                Step::Answer(origin, decision) => self.send_decision(origin, decision, effects),
+                Step::Respond(origin, decision) => self.send_decision(origin, decision, effects),
             }
         }
     }

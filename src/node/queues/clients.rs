@@ -84,7 +84,7 @@ pub fn fetch(
         return Flow::Wait;
     }
     let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-    let reply = Reply { key: connection.reserve_answer(), context };
+    let reply = Reply { key: connection.reserve_response(), context };
     match host.data.lending.allowance() {
         Allowance::Bytes(bytes) => {
             request.bytes_max = request.bytes_max.min(bytes.min(connection.records_bytes_max()) as u32);
@@ -182,7 +182,7 @@ pub fn group_requests(
     let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
     let (ticket, may_forward) = (host.data.queues.next_ticket(), context.native.is_some());
     let mut pending = PendingGroups {
-        reply: Reply { key: connection.reserve_answer(), context },
+        reply: Reply { key: connection.reserve_response(), context },
         responses: Vec::new(),
         missing: 0,
     };

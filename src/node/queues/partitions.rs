@@ -162,7 +162,7 @@ pub(super) fn hold(host: &mut ShardHost, now: Mono, held: Held) {
     }
 }
 
-fn release(queues: &mut Queues, Released { answer: held, holds: is_leader }: Released<Held>) {
+fn release(queues: &mut Queues, Released { response: held, holds: is_leader }: Released<Held>) {
     match held {
         Held::Delivery { ticket, ranges, batches, .. } if is_leader => {
             queues.tasks.push_back(Task::Respond(ticket, ShareReply::Acquired(ranges), batches));

@@ -189,7 +189,7 @@ pub(crate) fn handle_peer_request(queues: &mut Queues, from: Peer, frame: &PeerF
 pub(crate) fn handle_peer_response(host: &mut ShardHost, frame: &PeerFrame<'_>) {
     if let Ok(ShareResponse { request, reply }) = frame::decode(frame.body)
         && let Some(cluster) = &mut host.state.cluster
-        && let Some(RemoteRequest::Queue(ticket)) = cluster.remote.answer(request, is_for_queues)
+        && let Some(RemoteRequest::Queue(ticket)) = cluster.remote.respond(request, is_for_queues)
     {
         host.data.queues.tasks.push_back(Task::Respond(ticket, reply, vec![frame.keep(frame.payload)]));
     }

@@ -4,7 +4,7 @@ use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Action,
+    TransactionOperation as Question, TransactionReply, TransactionalIdAction as Action,
 };
 
 use super::LeaderRequest;
@@ -35,10 +35,10 @@ pub(super) fn describe(catalog: &Catalog, leader_request: &LeaderRequest) -> Opt
     }
 }
 
-pub(super) const fn outcome(response: &Answer) -> Outcome {
+pub(super) const fn outcome(response: &TransactionReply) -> Outcome {
     match response {
-        Answer::Refused(Code::Unavailable | Code::NotLeader | Code::Busy, _) => Outcome::Unknown,
-        Answer::Refused(..) => Outcome::Rejected,
+        TransactionReply::Refused(Code::Unavailable | Code::NotLeader | Code::Busy, _) => Outcome::Unknown,
+        TransactionReply::Refused(..) => Outcome::Rejected,
         _ => Outcome::Done,
     }
 }

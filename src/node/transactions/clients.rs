@@ -15,8 +15,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::groups::CommitOffsetsRequest;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
 use ringmain_wire::peer::{
-    EnrolledCommit, TransactionOperation as Question, TransactionReply as Answer,
-    TransactionalIdAction as Action,
+    EnrolledCommit, TransactionOperation as Question, TransactionReply, TransactionalIdAction as Action,
 };
 
 use super::{ForwardScope, LeaderRequest, Origin, Task, audit};
@@ -33,14 +32,14 @@ use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
 /// A request with its destination, or the response if it need not be sent anywhere.
-pub type RoutedRequest = Result<LeaderRequest, Answer>;
+pub type RoutedRequest = Result<LeaderRequest, TransactionReply>;
 
 /// A request of a client of this shard.
 #[derive(Debug)]
 pub struct RequestKind {
     reply: Reply,
     /// The responses, in the order of the leader requests.
-    responses: Vec<Answer>,
+    responses: Vec<TransactionReply>,
     /// The audit line of each leader request.
     changes: Vec<PendingChange>,
     missing: usize,
@@ -70,7 +69,10 @@ impl LeaderRequest {
         // Neither the id nor the batch may exceed what other nodes accept.
         check_id(&id)?;
         if is_too_large(batch) {
-            return Err(Answer::Refused(Code::BatchRefused, Some(Reason::MessageTooLarge.to_string())));
+            return Err(TransactionReply::Refused(
+                Code::BatchRefused,
+                Some(Reason::MessageTooLarge.to_string()),
+            ));
         }
         Ok(Self {
             partition,
@@ -136,7 +138,7 @@ impl ShardHost {
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let (reply, missing) =
-            (Reply { key: connection.reserve_answer(), context }, addressed_requests.len());
+            (Reply { key: connection.reserve_response(), context }, addressed_requests.len());
         if addressed_requests
             .iter()
             .flatten()
@@ -166,7 +168,7 @@ impl ShardHost {
         let number = self.requests.insert(Waiting::Transactions(asking));
         let tasks = addressed_requests.into_iter().enumerate().map(|(position, request)| match request {
             Ok(leader_request) => Task::Ask(Origin::Client(number, position), leader_request),
-            Err(response) => Task::Answer(Origin::Client(number, position), response),
+            Err(response) => Task::Response(Origin::Client(number, position), response),
         });
         self.transactions.tasks.extend(tasks);
         Flow::Next
@@ -177,7 +179,7 @@ impl ShardHost {
         now: Now,
         number: RequestNumber,
         position: usize,
-        response: Answer,
+        response: TransactionReply,
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::Transactions(asking)) = self.requests.get_mut(number) else {
@@ -191,7 +193,7 @@ impl ShardHost {
                 self.requests.remove(number)
         {
             match (then, &responses[..]) {
-                (Some(offsets), &[Answer::Enrolled(enrolled)]) => {
+                (Some(offsets), &[TransactionReply::Enrolled(enrolled)]) => {
                     self.commit_transaction_offsets(now, reply, *offsets, enrolled, effects);
                 }
                 (then, _) => {

@@ -14,7 +14,7 @@ use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::{ForwardScope, Origin, Task};
 use crate::data::produce::{Begun, is_too_large};
@@ -115,7 +115,7 @@ impl ShardHost {
             );
             let task = match self.address(ForwardScope::Cluster, &sender.id, action) {
                 Ok(leader_request) => Task::Ask(origin, leader_request),
-                Err(response) => Task::Answer(origin, response),
+                Err(response) => Task::Response(origin, response),
             };
             self.transactions.tasks.push_back(task);
         }
@@ -137,7 +137,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         key: GateKey,
-        response: &Answer,
+        response: &TransactionReply,
         effects: &mut Effects<Mail>,
     ) {
         let (partition, _) = key;
@@ -146,7 +146,7 @@ impl ShardHost {
         {
             self.transactions.gates.bytes -= bytes;
             self.trace_received(received);
-            let result = if let &Answer::Enrolled(position) = response {
+            let result = if let &TransactionReply::Enrolled(position) = response {
                 let terms = (order, Within::Transaction(Some(position)));
                 let begun = self.produce_in_transaction(now, partition, terms, &batch, ticket);
                 begun.append_time.into_iter().for_each(|time| self.note_append_time(ticket, time));
@@ -171,8 +171,8 @@ impl ShardState {
 }
 
 /// Returns the error for a producer whose coordinator has not confirmed the partition.
-fn refusal(response: &Answer, can_abort: bool) -> PartError {
-    let code = if let Answer::Refused(code, _) = response { *code } else { Code::Unavailable };
+fn refusal(response: &TransactionReply, can_abort: bool) -> PartError {
+    let code = if let TransactionReply::Refused(code, _) = response { *code } else { Code::Unavailable };
     let reason = match code {
         Code::Fenced => Reason::ProducerFenced,
         Code::UnknownProducer => Reason::UnknownTransaction,

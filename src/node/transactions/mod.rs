@@ -26,7 +26,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
-use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
+use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply};
 
 pub use self::clients::{OffsetsToCommit, RequestKind, RoutedRequest};
 pub use self::gate::Sender;
@@ -96,7 +96,7 @@ pub(crate) enum StoreOperation {
 #[derive(Debug)]
 enum Task {
     Ask(Origin, LeaderRequest),
-    Answer(Origin, Answer),
+    Response(Origin, TransactionReply),
     /// A marker is committed and has to be passed to the groups stored in its partition.
     NotifyGroups(Origin, PartitionIndex, Marker),
     Appended(SlotId, u64, Option<Offset>),
@@ -169,14 +169,14 @@ impl Transactions {
     }
 
     /// Queues a response for `origin`.
-    pub(crate) fn answer(&mut self, origin: Origin, answer: impl Into<Answer>) {
-        self.tasks.push_back(Task::Answer(origin, answer.into()));
+    pub(crate) fn respond(&mut self, origin: Origin, response: impl Into<TransactionReply>) {
+        self.tasks.push_back(Task::Response(origin, response.into()));
     }
 
     /// Queues a response for the requester that waits under `number`.
-    pub(crate) fn respond_by_number(&mut self, number: u64, answer: impl Into<Answer>) {
+    pub(crate) fn respond_by_number(&mut self, number: u64, response: impl Into<TransactionReply>) {
         let origin = self.origins.remove(&number).expect("each question is answered once");
-        self.answer(origin, answer);
+        self.respond(origin, response);
     }
 
     fn ask(&mut self, origin: Origin, partition: PartitionId, reach: ForwardScope, request: Question) {
@@ -220,7 +220,7 @@ impl ShardHost {
                 Task::Ask(origin, leader_request) => {
                     self.route_leader_request(now, origin, leader_request, effects);
                 }
-                Task::Answer(origin, answer) => self.route_response(now, origin, answer, effects),
+                Task::Response(origin, respond) => self.route_response(now, origin, respond, effects),
                 Task::NotifyGroups(origin, partition, marker) => {
                     let number = self.transactions.wait(origin);
                     self.notify_groups_of_marker(now, number, partition, &marker, effects);

@@ -11,7 +11,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
+use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply};
 
 use super::{ForwardScope, Origin, Sender, SlotId, StoreOperation, Task};
 use crate::data::{Acks, Order, PartError};
@@ -35,14 +35,15 @@ impl ShardHost {
         let is_gone = self.state.cluster.is_none()
             || self.state.catalog.was_deleted(partition.topic)
             || now >= since + METADATA_CATCH_UP_TIME && !self.state.may_lack_topics();
-        self.transactions.answer(origin, if is_gone { Answer::Marked } else { Code::NotLeader.into() });
+        self.transactions
+            .respond(origin, if is_gone { TransactionReply::Marked } else { Code::NotLeader.into() });
     }
 
     /// Ends a transaction in a partition that this shard leads.
     pub(super) fn write_marker(&mut self, now: Now, origin: Origin, partition: PartitionId, marker: Marker) {
         if self.state.catalog.mirrors().unpromoted(partition.topic).is_some() {
             // The transaction has no records here, and a marker would take an offset of the source.
-            return self.transactions.answer(origin, Answer::Marked);
+            return self.transactions.respond(origin, TransactionReply::Marked);
         }
         let number = self.requests.next_number();
         match self.state.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
@@ -52,8 +53,8 @@ impl ShardHost {
             ),
             // The first sender may have given up before the marker was passed to the groups.
             Ok(Marked::Before) => self.handle_marker_committed(origin, partition, marker),
-            Ok(Marked::Needless) => self.transactions.answer(origin, Answer::Marked),
-            Err(reason) => self.transactions.answer(origin, refusal(reason.into())),
+            Ok(Marked::Needless) => self.transactions.respond(origin, TransactionReply::Marked),
+            Err(reason) => self.transactions.respond(origin, refusal(reason.into())),
         }
     }
 
@@ -62,7 +63,7 @@ impl ShardHost {
         if self.state.stores_groups(partition) {
             self.transactions.tasks.push_back(Task::NotifyGroups(origin, partition.index, marker));
         } else {
-            self.transactions.answer(origin, Answer::Marked);
+            self.transactions.respond(origin, TransactionReply::Marked);
         }
     }
 
@@ -102,15 +103,15 @@ impl ShardHost {
                 self.handle_marker_committed(origin, partition, marker);
             }
             (StoreOperation::Batch(origin), Ok(appended)) => {
-                self.transactions.answer(origin, Answer::Appended(appended.base_offset));
+                self.transactions.respond(origin, TransactionReply::Appended(appended.base_offset));
             }
             (StoreOperation::Marker(origin, partition, marker), Err(error)) => {
                 if self.state.stores_groups(partition) {
                     self.groups.note_missed_marker(partition.index, &marker);
                 }
-                self.transactions.answer(origin, refusal(error));
+                self.transactions.respond(origin, refusal(error));
             }
-            (StoreOperation::Batch(origin), Err(error)) => self.transactions.answer(origin, refusal(error)),
+            (StoreOperation::Batch(origin), Err(error)) => self.transactions.respond(origin, refusal(error)),
             (StoreOperation::Read(_), _) => unreachable!("nothing was appended for a read"),
         }
     }
@@ -134,7 +135,7 @@ impl ShardState {
 }
 
 /// Returns the response for an append that a partition has rejected.
-fn refusal(PartError { reason, message, .. }: PartError) -> Answer {
+fn refusal(PartError { reason, message, .. }: PartError) -> TransactionReply {
     let code = match reason {
         Reason::ProducerFenced => Code::Fenced,
         Reason::FencedLeaderEpoch => Code::OutdatedCoordinator,
@@ -146,5 +147,5 @@ fn refusal(PartError { reason, message, .. }: PartError) -> Answer {
         _ => Code::BatchRefused,
     };
     let is_self_explanatory = !matches!(code, Code::Unavailable | Code::BatchRefused);
-    Answer::Refused(code, message.or_else(|| (!is_self_explanatory).then(|| reason.to_string())))
+    TransactionReply::Refused(code, message.or_else(|| (!is_self_explanatory).then(|| reason.to_string())))
 }

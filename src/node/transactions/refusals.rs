@@ -7,7 +7,7 @@ use ringmain_shard::store::Ticket;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionReply as Answer;
+use ringmain_wire::peer::TransactionReply;
 
 use crate::cluster::leader_confirmation::Released;
 use crate::data::produce::Begun;
@@ -19,7 +19,7 @@ use crate::host::mail::Mail;
 #[derive(Debug)]
 pub(super) enum Refusal {
     /// A coordinator's rejection, for the requester that waits under this number.
-    ByCoordinator(u64, Answer),
+    ByCoordinator(u64, TransactionReply),
     /// A partition's rejection of a batch.
     OfBatch(Ticket, Reason),
 }
@@ -31,12 +31,12 @@ impl ShardHost {
         now: Mono,
         log: PartitionId,
         number: u64,
-        response: Answer,
+        response: TransactionReply,
     ) {
-        if !matches!(&response, Answer::Refused(code, _) if !code.may_pass()) {
+        if !matches!(&response, TransactionReply::Refused(code, _) if !code.may_pass()) {
             return self.transactions.respond_by_number(number, response);
         }
-        if let Some(Released { answer: Refusal::ByCoordinator(number, response), holds }) =
+        if let Some(Released { response: Refusal::ByCoordinator(number, response), holds }) =
             self.hold_refusal(now, log, Refusal::ByCoordinator(number, response))
         {
             self.transactions
@@ -75,7 +75,7 @@ impl ShardHost {
     /// Sends the held rejections whose wait is over.
     pub(super) fn poll_transaction_refusals(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let is_closing = self.transactions.is_closing;
-        for Released { answer: response, holds } in self.transactions.refusals.release(
+        for Released { response, holds } in self.transactions.refusals.release(
             now,
             self.state.cluster.as_ref(),
             &self.state.store,

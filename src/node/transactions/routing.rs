@@ -11,8 +11,8 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    AskTransaction, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION, TransactionAnswered,
-    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Action,
+    AskTransaction, PeerTransactionResponse, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION,
+    TransactionOperation as Question, TransactionReply, TransactionalIdAction as Action,
 };
 
 use super::{ForwardScope, LeaderRequest, Origin, Slot, Task};
@@ -29,7 +29,7 @@ pub enum TransactionPost {
     /// A request to the owner of a partition, with the sender's request number.
     Ask(u64, LeaderRequest),
     /// The owner's response.
-    Answer(u64, Answer),
+    Answer(u64, TransactionReply),
 }
 
 impl ShardHost {
@@ -42,7 +42,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         if self.transactions.is_closing {
-            return self.transactions.answer(origin, Code::NotLeader);
+            return self.transactions.respond(origin, Code::NotLeader);
         }
         let (partition, owner) = (leader_request.partition, self.state.owner(leader_request.partition));
         if owner != self.state.identity.shard {
@@ -58,7 +58,10 @@ impl ShardHost {
                 Question::List { only_open } => {
                     let listed =
                         self.serving_slot(now, partition, effects).map(|it| it.list(now.wall, only_open));
-                    self.transactions.answer(origin, listed.map_or_else(Answer::from, Answer::Described));
+                    self.transactions.respond(
+                        origin,
+                        listed.map_or_else(TransactionReply::from, TransactionReply::Described),
+                    );
                 }
                 Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
                 Question::Append(id) => {
@@ -68,13 +71,13 @@ impl ShardHost {
             (Ok(Some(peer)), ForwardScope::Cluster) => {
                 self.send_leader_request(now, origin, peer, leader_request);
             }
-            _ => self.transactions.answer(origin, Code::NotLeader),
+            _ => self.transactions.respond(origin, Code::NotLeader),
         }
     }
 
     fn send_leader_request(&mut self, now: Now, origin: Origin, peer: Peer, leader_request: LeaderRequest) {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
-            return self.transactions.answer(origin, Code::NotLeader);
+            return self.transactions.respond(origin, Code::NotLeader);
         };
         let (request, LeaderRequest { partition, question, batch, .. }) =
             (cluster.remote.next_number(), leader_request);
@@ -85,7 +88,7 @@ impl ShardHost {
             let problem = "the coordinator runs an older release, which cannot abort a named transaction";
             return self
                 .transactions
-                .answer(origin, Answer::Refused(Code::InvalidRequest, Some(problem.to_owned())));
+                .respond(origin, TransactionReply::Refused(Code::InvalidRequest, Some(problem.to_owned())));
         }
         let frame = encode(Kind::AskTransaction, &AskTransaction { request, partition, question }, [batch]);
         if links.version(peer.node) >= TRANSACTIONS_VERSION && links.send(peer, frame).is_ok() {
@@ -96,7 +99,7 @@ impl ShardHost {
                 RemoteRequest::Transaction(origin),
             );
         } else {
-            self.transactions.answer(origin, Code::NotLeader);
+            self.transactions.respond(origin, Code::NotLeader);
         }
     }
 
@@ -105,7 +108,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         origin: Origin,
-        response: Answer,
+        response: TransactionReply,
         effects: &mut Effects<Mail>,
     ) {
         match origin {
@@ -115,7 +118,7 @@ impl ShardHost {
             Origin::Gate(key) => self.release_held_batches(now, key, &response, effects),
             Origin::Coordinator(id, delivery) => {
                 if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {
-                    coordinator.handle_delivered(now.mono, *delivery, response == Answer::Marked);
+                    coordinator.handle_delivered(now.mono, *delivery, response == TransactionReply::Marked);
                 }
             }
             Origin::Shard(shard, number) => {
@@ -124,7 +127,7 @@ impl ShardHost {
             Origin::Peer(peer, request) => {
                 let Some(links) = &mut self.state.links else { return };
                 let frame = |response| {
-                    encode(Kind::TransactionAnswered, &TransactionAnswered { request, answer: response }, [])
+                    encode(Kind::PeerTransactionResponse, &PeerTransactionResponse { request, response }, [])
                 };
                 if links.send(peer, frame(response)).is_err() {
                     // If the link is lost, the other node has abandoned the request. If it is full, the other node retries.
@@ -173,12 +176,12 @@ impl ShardHost {
 
     /// Handles the response of another node.
     pub(crate) fn handle_peer_transaction_response(&mut self, frame: &PeerFrame<'_>) {
-        let Ok(TransactionAnswered { request, answer: response }) = frame::decode(frame.body) else { return };
+        let Ok(PeerTransactionResponse { request, response }) = frame::decode(frame.body) else { return };
         let is_transaction = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
         let pending =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_transaction));
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_transaction));
         if let Some(RemoteRequest::Transaction(origin)) = pending {
-            self.transactions.answer(origin, response);
+            self.transactions.respond(origin, response);
         }
     }
 }

@@ -13,7 +13,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::{Origin, StoreOperation, Task};
 use crate::coordinator_runtime::{self, LoadStep, Log, Phase, SlotId, StateMachine, owned_partitions};
@@ -165,20 +165,20 @@ impl ShardHost {
         while let Some(delivery) = coordinator.poll_delivery() {
             self.deliver_marker(now.mono, id, delivery);
         }
-        while let Some((number, response)) = coordinator.poll_answer() {
+        while let Some((number, response)) = coordinator.poll_response() {
             self.respond_for_coordinator(now.mono, partition, number, response);
         }
     }
 }
 
 /// Returns the error for a producer that requests a timeout of zero or above `timeout_max`.
-fn timeout_error(action: &Action, timeout_max: Duration) -> Option<Answer> {
+fn timeout_error(action: &Action, timeout_max: Duration) -> Option<TransactionReply> {
     let &Action::Init { timeout_ms, .. } = action else { return None };
     let ms_max = timeout_max.as_millis();
     (!(1..=ms_max).contains(&timeout_ms.into())).then(|| {
         let problem = format!(
             "the timeout of a transaction is from 1 to {ms_max} ms, not {timeout_ms} ms; to allow more, raise transaction.timeout_max on every node"
         );
-        Answer::Refused(Code::InvalidTimeout, Some(problem))
+        TransactionReply::Refused(Code::InvalidTimeout, Some(problem))
     })
 }

@@ -9,7 +9,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionReply as Answer;
+use ringmain_wire::peer::TransactionReply;
 
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -33,14 +33,14 @@ pub(super) struct TopicCreation {
 
 impl ShardHost {
     /// Requests the creation of the missing topic for a producer. Returns the response that the producer gets meanwhile.
-    pub fn request_transactions_topic(&mut self) -> Answer {
+    pub fn request_transactions_topic(&mut self) -> TransactionReply {
         if self.state.supports_transactions() {
             self.transactions.slots.is_topic_wanted = true;
             return Code::Loading.into();
         }
         let problem = Level::TRANSACTIONS_TOO_EARLY.to_owned();
         self.transactions.topic.unreported = Some(problem.clone());
-        Answer::Refused(Code::Unavailable, Some(problem))
+        TransactionReply::Refused(Code::Unavailable, Some(problem))
     }
 
     /// Requests the creation of the topic from the controller if it is needed.

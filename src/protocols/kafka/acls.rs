@@ -390,7 +390,7 @@ impl AclListBuilder {
 }
 
 impl LongList for AclListBuilder {
-    type Answer<'a> = DescribeAclsResponse<'a>;
+    type Response<'a> = DescribeAclsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, written: &mut Written, left: &mut Allowance) -> bool {
         if !self.has_scanned {
@@ -420,7 +420,7 @@ impl LongList for AclListBuilder {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, written: Written) -> DescribeAclsResponse<'a> {
+    fn response<'a>(&self, _host: &'a ShardHost, written: Written) -> DescribeAclsResponse<'a> {
         DescribeAclsResponse { resources: Elements::Written(written), ..Default::default() }
     }
 }

@@ -78,7 +78,7 @@ impl Topics {
             results_by_partition,
         };
         AddPartitionsToTxnResponse {
-            results_by_topic_v3_and_below: self.answers(core::iter::repeat(code), partition, topic),
+            results_by_topic_v3_and_below: self.responses(core::iter::repeat(code), partition, topic),
             ..Default::default()
         }
     }

@@ -63,8 +63,8 @@ mod tests {
             let configs = vec![AlterableConfig { name, value: Some(value) }];
             let resources =
                 vec![AlterConfigsResource { resource_type: TOPIC, resource_name: "orders", configs }];
-            let answer = client.ask(&AlterConfigsRequest { resources, validate_only: false });
-            let response: AlterConfigsResponse<'_> = answer.read();
+            let reply = client.ask(&AlterConfigsRequest { resources, validate_only: false });
+            let response: AlterConfigsResponse<'_> = reply.read();
             assert_eq!(response.responses[0].error_code, KafkaError::None);
             let topic = client.node.shard(1).catalog().by_name("orders").unwrap();
             assert_eq!(topic.configs.keys().collect::<Vec<_>>(), [set]);

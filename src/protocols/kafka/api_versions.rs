@@ -166,8 +166,8 @@ mod tests {
     #[test]
     fn every_version_returns_the_supported_apis() {
         for version in 0..=5 {
-            let answer = Client::new(1).ask_shard(0, version, &CLIENT);
-            let response: ApiVersionsResponse<'_> = answer.read();
+            let reply = Client::new(1).ask_shard(0, version, &CLIENT);
+            let response: ApiVersionsResponse<'_> = reply.read();
             assert_eq!(
                 (response.error_code, response.api_keys.len()),
                 (ErrorCode::None, APIS.len() - 2),
@@ -185,8 +185,8 @@ mod tests {
         let mut frame = CLIENT.encode(7, "test", 5).into_bytes().to_vec();
         frame[7] = 99;
         client.node.send(connection, &frame);
-        let answer = client.answer(connection, 0).expect("an answer");
-        let response: ApiVersionsResponse<'_> = answer.read();
+        let reply = client.response(connection, 0).expect("an answer");
+        let response: ApiVersionsResponse<'_> = reply.read();
         assert_eq!(response.error_code, ErrorCode::UnsupportedVersion);
         let versions = [ApiVersion { api_key: 18, min_version: 0, max_version: 5 }];
         assert_eq!(response.api_keys, versions);

@@ -7,7 +7,7 @@ use ringmain_node::data::chunks::Progress;
 use ringmain_node::data::{Acks, ProducePart, ProducedPart};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::ShardState;
-use ringmain_node::host::connection::{AnswerKey, Phase};
+use ringmain_node::host::connection::{Phase, ResponseKey};
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::hot::push_back;
@@ -33,7 +33,7 @@ struct ChunkedProduce {
     topics: Topics,
     acks: Acks,
     /// The response slot, or `None` with [`Acks::None`]. The connection does not close before the slot is filled.
-    answer: Option<AnswerKey>,
+    response: Option<ResponseKey>,
     version: i16,
     correlation_id: i32,
 }
@@ -64,9 +64,9 @@ pub(super) fn begin_chunked_produce(
     let (id, began) = (context.from.connection, context.now.mono);
     let RequestHeader { correlation_id, version, .. } = context.header;
     let Some(connection) = host.clients.connections.get_mut(&id) else { return };
-    let response = (acks != Acks::None).then(|| connection.reserve_answer());
+    let response = (acks != Acks::None).then(|| connection.reserve_response());
     host.stages.handle_request(began, connection.arrived());
-    let request = ChunkedProduce { topics, acks, answer: response, version, correlation_id };
+    let request = ChunkedProduce { topics, acks, response, version, correlation_id };
     host.clients.save_partial_request(id, request);
     host.data
         .chunked_produces
@@ -112,7 +112,7 @@ pub(super) fn produce_chunks(
 fn complete_chunked_produce(host: &mut ShardHost, now: Mono, id: ConnectionId) {
     let Some(Progress { mut results, .. }) = host.data.chunked_produces.requests.remove(&id) else { return };
     let Some(request) = host.clients.take_partial_request(id) else { return };
-    let ChunkedProduce { topics, answer: response, version, correlation_id, .. } = request;
+    let ChunkedProduce { topics, response, version, correlation_id, .. } = request;
     let accepted = topics.accepted(0..topics.partitions()).len();
     let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::PENDING };
     results.resize(accepted, left_out);
@@ -179,8 +179,8 @@ mod tests {
 
     /// Returns the error and base offset of each partition.
     fn produced(client: &mut Client, connection: ConnectionId) -> Vec<(KafkaError, i64)> {
-        let answer = client.answer(connection, VERSION).expect("an answer");
-        let response: ProduceResponse<'_> = answer.read();
+        let reply = client.response(connection, VERSION).expect("an answer");
+        let response: ProduceResponse<'_> = reply.read();
         let parts = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         parts.map(|part| (part.error_code, part.base_offset)).collect()
     }
@@ -205,7 +205,7 @@ mod tests {
         // Repeat with a producer that expects no response (acks=0).
         client.node.send_at_once([(connection, request(0, &[&legal[..]; 18]))]);
         client.node.pass(A_WHILE);
-        assert!(client.answer(connection, VERSION).is_none() && !client.node.is_closed(connection));
+        assert!(client.response(connection, VERSION).is_none() && !client.node.is_closed(connection));
         client.node.send_at_once([(connection, request(-1, &[&batch(5, &["a"])[..]; 18]))]);
         assert_eq!(produced(&mut client, connection), vec![(KafkaError::None, 2); 18]);
         assert!(client.node.shard(1).data.chunked_produces.requests.is_empty());

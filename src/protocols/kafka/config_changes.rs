@@ -310,7 +310,7 @@ mod tests {
                     catalog.apply(&change);
                     controller.finish_change();
                 }
-                Step::Answer(_, decision) => assert!(decision.is_ok(), "{decision:?}"),
+                Step::Respond(_, decision) => assert!(decision.is_ok(), "{decision:?}"),
             }
         }
         let topic = catalog.by_name("orders").unwrap();
@@ -342,7 +342,7 @@ mod tests {
             controller.handle_command(Origin { shard: ShardId(0), request: 1 }, command);
         }
         let step = controller.poll(&Catalog::default());
-        assert!(matches!(step, Some(Step::Answer(_, Err(_)))), "it is not written down");
+        assert!(matches!(step, Some(Step::Respond(_, Err(_)))), "it is not written down");
     }
 
     #[test]

@@ -132,32 +132,32 @@ mod tests {
     fn a_member_gets_all_partitions_and_is_described_with_them() {
         let mut client = Client::new(2);
         client.create("orders", 3);
-        let answer = client.ask(&join());
-        let response: ConsumerGroupHeartbeatResponse<'_> = answer.read();
+        let reply = client.ask(&join());
+        let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
         assert_eq!((response.error_code, response.member_epoch), (KafkaError::None, 1), "{response:?}");
         let topics = response.assignment.expect("who joins is told").topic_partitions;
         assert_eq!(topics[0].partitions, [0, 1, 2]);
 
         let beat =
             ConsumerGroupHeartbeatRequest { group_id: "billing", member_id: "m-1", ..Default::default() };
-        let answer = client.ask(&ConsumerGroupHeartbeatRequest { member_epoch: 1, ..beat.clone() });
-        let response: ConsumerGroupHeartbeatResponse<'_> = answer.read();
+        let reply = client.ask(&ConsumerGroupHeartbeatRequest { member_epoch: 1, ..beat.clone() });
+        let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
         assert_eq!((response.error_code, response.assignment), (KafkaError::None, None));
-        let answer = client.ask(&ConsumerGroupHeartbeatRequest { member_epoch: 2, ..beat });
-        let response: ConsumerGroupHeartbeatResponse<'_> = answer.read();
+        let reply = client.ask(&ConsumerGroupHeartbeatRequest { member_epoch: 2, ..beat });
+        let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
         assert_eq!(response.error_code, KafkaError::FencedMemberEpoch);
 
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec!["billing", "none"], ..Default::default() };
-        let answer = client.ask(&request);
-        let response: ConsumerGroupDescribeResponse<'_> = answer.read();
+        let reply = client.ask(&request);
+        let response: ConsumerGroupDescribeResponse<'_> = reply.read();
         let [billing, none] = &response.groups[..] else { panic!("{response:?}") };
         assert_eq!((&*billing.group_state, &*billing.assignor_name), ("Stable", "uniform"));
         assert_eq!(billing.members[0].assignment.topic_partitions[0].topic_name, "orders");
         assert_eq!(none.error_code, KafkaError::GroupIdNotFound);
 
-        let answer = client.ask(&ListGroupsRequest { types_filter: vec!["Consumer"], ..Default::default() });
-        let response: ListGroupsResponse<'_> = answer.read();
+        let reply = client.ask(&ListGroupsRequest { types_filter: vec!["Consumer"], ..Default::default() });
+        let response: ListGroupsResponse<'_> = reply.read();
         assert_eq!(response.groups[0].group_type, "consumer");
     }
 
@@ -172,8 +172,8 @@ mod tests {
         let named = |client: &Client, name: &str| client.node.shard(0).catalog().by_name(name).unwrap().id;
         let ids = ["orders", "secrets"].map(|name| named(&client, name));
         let beat = |client: &mut Client, request: &ConsumerGroupHeartbeatRequest<'_>| {
-            let answer = client.ask(request);
-            let response: ConsumerGroupHeartbeatResponse<'_> = answer.read();
+            let reply = client.ask(request);
+            let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
             assert_eq!(response.error_code, KafkaError::None);
             let topics = response.assignment.map(|reported| reported.topic_partitions).unwrap_or_default();
             (response.member_epoch, topics.iter().map(|topic| topic.topic_id).collect::<Vec<_>>())
@@ -210,8 +210,8 @@ mod tests {
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec!["billing"], include_authorized_operations: true };
         let reported = |client: &mut Client| {
-            let answer = client.ask(&request);
-            let response: ConsumerGroupDescribeResponse<'_> = answer.read();
+            let reply = client.ask(&request);
+            let response: ConsumerGroupDescribeResponse<'_> = reply.read();
             let group = response.groups.iter().next().unwrap();
             (group.error_code, group.members.len(), group.authorized_operations)
         };
@@ -241,8 +241,8 @@ mod tests {
             ),
             (ConsumerGroupHeartbeatRequest { member_epoch: 4, ..join() }, KafkaError::GroupIdNotFound),
         ] {
-            let answer = client.ask(&request);
-            let response: ConsumerGroupHeartbeatResponse<'_> = answer.read();
+            let reply = client.ask(&request);
+            let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
             assert_eq!(response.error_code, code, "{request:?}");
             assert!(response.error_message.is_some_and(|message| !message.is_empty()));
         }

@@ -134,8 +134,8 @@ mod tests {
         client.create("a", 2);
         let mut ask = |name, count, validate_only| {
             let topics = vec![CreatePartitionsTopic { name, count, assignments: None }];
-            let answer = client.ask(&CreatePartitionsRequest { topics, validate_only, ..Default::default() });
-            let response: CreatePartitionsResponse<'_> = answer.read();
+            let reply = client.ask(&CreatePartitionsRequest { topics, validate_only, ..Default::default() });
+            let response: CreatePartitionsResponse<'_> = reply.read();
             let partitions = client.node.shard(1).catalog().by_name("a").unwrap().partitions;
             (response.results[0].error_code, partitions)
         };
@@ -154,8 +154,8 @@ mod tests {
         client.create("b", 2);
         let topic = |name, count| CreatePartitionsTopic { name, count, assignments: None };
         let topics = vec![topic("a", 3), topic("b", 3), topic("a", 4)];
-        let answer = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
-        let response: CreatePartitionsResponse<'_> = answer.read();
+        let reply = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
+        let response: CreatePartitionsResponse<'_> = reply.read();
         let reported = response.results.iter().map(|result| (&*result.name, result.error_code));
         assert!(reported.eq([("a", KafkaError::InvalidRequest), ("b", KafkaError::None)]));
         assert_eq!(client.node.shard(1).catalog().by_name("a").unwrap().partitions, 2);

@@ -205,7 +205,7 @@ impl Creating {
 }
 
 impl LongList for PartialResponse {
-    type Answer<'a> = CreateTopicsResponse<'a>;
+    type Response<'a> = CreateTopicsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let Some((name, wanted)) = self.left.next() else { return false };
@@ -223,7 +223,7 @@ impl LongList for PartialResponse {
         true
     }
 
-    fn answer<'a>(&self, host: &'a ShardHost, reported: Written) -> CreateTopicsResponse<'a> {
+    fn response<'a>(&self, host: &'a ShardHost, reported: Written) -> CreateTopicsResponse<'a> {
         let throttle_time_ms = host.throttle_time_ms(self.from.connection);
         CreateTopicsResponse { topics: Elements::Written(reported), throttle_time_ms }
     }
@@ -294,8 +294,8 @@ mod tests {
         topics: Vec<CreatableTopic<'_>>,
         validate_only: bool,
     ) -> Vec<(KafkaError, i32)> {
-        let answer = client.ask(&CreateTopicsRequest { topics, validate_only, ..Default::default() });
-        let response: CreateTopicsResponse<'_> = answer.read();
+        let reply = client.ask(&CreateTopicsRequest { topics, validate_only, ..Default::default() });
+        let response: CreateTopicsResponse<'_> = reply.read();
         response.topics.iter().map(|topic| (topic.error_code, topic.num_partitions)).collect()
     }
 
@@ -353,8 +353,8 @@ mod tests {
             let first = CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1] };
             let assignments = vec![first, CreatableReplicaAssignment { partition_index, broker_ids }];
             let topics = vec![CreatableTopic { assignments, ..topic("a", -1, -1) }];
-            let answer = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
-            let response: CreateTopicsResponse<'_> = answer.read();
+            let reply = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+            let response: CreateTopicsResponse<'_> = reply.read();
             let result = response.topics.iter().next().unwrap();
             assert_eq!(result.error_code, KafkaError::InvalidReplicaAssignment);
             assert!(result.error_message.as_ref().unwrap().ends_with(ending), "{result:?}");
@@ -372,8 +372,8 @@ mod tests {
             topic(&long, 1, 1),
             CreatableTopic { configs, ..topic("c", 1, 1) },
         ];
-        let answer = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
-        let response: CreateTopicsResponse<'_> = answer.read();
+        let reply = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+        let response: CreateTopicsResponse<'_> = reply.read();
         let reported: Vec<&str> =
             response.topics.iter().filter_map(|topic| topic.error_message.as_deref()).collect();
         assert_eq!(
@@ -393,8 +393,8 @@ mod tests {
         let mut client = Client::new(1);
         let configs = vec![CreatableTopicConfig { name: "retention.ms", value: Some("-1") }];
         let topics = vec![CreatableTopic { configs, ..topic("a", 1, 1) }];
-        let answer = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
-        let response: CreateTopicsResponse<'_> = answer.read();
+        let reply = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+        let response: CreateTopicsResponse<'_> = reply.read();
         let configs = response.topics[0].configs.as_ref().unwrap();
         let set: Vec<_> = configs.iter().filter(|config| config.config_source == 1).collect();
         assert_eq!((set.len(), &*set[0].name, set[0].value.as_deref()), (1, "retention.ms", Some("-1")));

@@ -86,7 +86,7 @@ impl Topics {
             name: topic.name.clone().into(),
             partitions,
         };
-        DeleteRecordsResponse { topics: self.answers(results, partition, topic), ..Default::default() }
+        DeleteRecordsResponse { topics: self.responses(results, partition, topic), ..Default::default() }
     }
 }
 
@@ -103,8 +103,8 @@ mod tests {
     fn delete(client: &mut Client, name: &str, partition_index: i32, offset: i64) -> (KafkaError, i64) {
         let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
         let topics = vec![DeleteRecordsTopic { name, partitions }];
-        let answer = client.ask(&DeleteRecordsRequest { topics, ..Default::default() });
-        let response: DeleteRecordsResponse<'_> = answer.read();
+        let reply = client.ask(&DeleteRecordsRequest { topics, ..Default::default() });
+        let response: DeleteRecordsResponse<'_> = reply.read();
         let part = &response.topics[0].partitions[0];
         (part.error_code, part.low_watermark)
     }

@@ -167,8 +167,8 @@ mod tests {
             by(Some("c"), id),
         ];
         let mut codes = |version, request: &DeleteTopicsRequest<'_>| -> Vec<KafkaError> {
-            let answer = client.ask_shard(1, version, request);
-            let response: DeleteTopicsResponse<'_> = answer.read();
+            let reply = client.ask_shard(1, version, request);
+            let response: DeleteTopicsResponse<'_> = reply.read();
             response.responses.iter().map(|topic| topic.error_code).collect()
         };
         let expected = [
@@ -192,8 +192,8 @@ mod tests {
         let by = |name, topic_id| DeleteTopicState { name, topic_id };
         let named = [by(Some("a"), NO_TOPIC), by(None, id), by(Some("c"), NO_TOPIC)];
         let topics = named.iter().chain(&named[..2]).cloned().collect();
-        let answer = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
-        let response: DeleteTopicsResponse<'_> = answer.read();
+        let reply = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
+        let response: DeleteTopicsResponse<'_> = reply.read();
         let refused = KafkaError::InvalidRequest;
         let reported = response.responses.iter().map(|topic| topic.error_code);
         assert!(reported.eq([refused, refused, KafkaError::None]));

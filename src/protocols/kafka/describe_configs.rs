@@ -73,18 +73,18 @@ struct PartialResponse {
     left: vec::IntoIter<Resource>,
     needs: RequiredAcls,
     /// A resource that is listed twice gets one entry, because an entry is far larger than its request.
-    answered: SortedSet<(i8, String)>,
+    responded: SortedSet<(i8, String)>,
     synonyms: bool,
     documentation: bool,
 }
 
 impl LongList for PartialResponse {
-    type Answer<'a> = DescribeConfigsResponse<'a>;
+    type Response<'a> = DescribeConfigsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
-        let answered = &mut self.answered;
+        let responded = &mut self.responded;
         let Some(resource) =
-            self.left.find(|resource| answered.insert((resource.kind, resource.name.clone())))
+            self.left.find(|resource| responded.insert((resource.kind, resource.name.clone())))
         else {
             return false;
         };
@@ -116,7 +116,7 @@ impl LongList for PartialResponse {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, reported: Written) -> DescribeConfigsResponse<'a> {
+    fn response<'a>(&self, _host: &'a ShardHost, reported: Written) -> DescribeConfigsResponse<'a> {
         DescribeConfigsResponse { results: Elements::Written(reported), ..Default::default() }
     }
 }
@@ -132,7 +132,7 @@ pub(super) fn kafka_describe_configs(
         from: asked.from.clone(),
         needs: asked.needs,
         left: resources.into_iter(),
-        answered: SortedSet::new(),
+        responded: SortedSet::new(),
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
@@ -238,8 +238,8 @@ mod tests {
     fn the_largest_request_is_reported_as_it_is() {
         let mut client = Client::new(1);
         let resources = vec![resource(BROKER, "1", Some(vec!["socket.request.max.bytes"]))];
-        let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
-        let response: DescribeConfigsResponse<'_> = answer.read();
+        let reply = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = reply.read();
         assert_eq!(response.results[0].configs[0].value.as_deref(), Some("104857600"));
     }
 
@@ -252,8 +252,8 @@ mod tests {
             let connection = client.node.connect(0, listener);
             client.send(connection, 4, &request);
             client.node.pass(std::time::Duration::ZERO);
-            let answer = client.answer(connection, 4).expect("a response");
-            let response: DescribeConfigsResponse<'_> = answer.read();
+            let reply = client.response(connection, 4).expect("a response");
+            let response: DescribeConfigsResponse<'_> = reply.read();
             let value = response.results[0].configs[0].value.as_deref().expect("a value");
             assert!(value.starts_with(prefix), "{value}");
         }
@@ -272,8 +272,8 @@ mod tests {
             resource(77, "", None),
             resource(GROUP, "billing", None),
         ];
-        let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
-        let response: DescribeConfigsResponse<'_> = answer.read();
+        let reply = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = reply.read();
         let reported = response.results.iter().map(|result| (result.error_code, result.configs.len().min(2)));
         let expected = [
             (KafkaError::None, 1),

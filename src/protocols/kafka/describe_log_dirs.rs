@@ -6,7 +6,7 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::walk::TopicCursor;
 use ringmain_node::host::ShardHost;
-use ringmain_node::host::connection::AnswerKey;
+use ringmain_node::host::connection::ResponseKey;
 use ringmain_node::host::mail::{Mail, Question};
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
@@ -55,7 +55,7 @@ impl ResponseBuilder {
 }
 
 impl LongList for ResponseBuilder {
-    type Answer<'a> = DescribeLogDirsResponse<'a>;
+    type Response<'a> = DescribeLogDirsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let (topic, indexes) = match &mut self.wanted.0 {
@@ -79,7 +79,7 @@ impl LongList for ResponseBuilder {
         true
     }
 
-    fn answer<'a>(&self, host: &'a ShardHost, reported: Written) -> DescribeLogDirsResponse<'a> {
+    fn response<'a>(&self, host: &'a ShardHost, reported: Written) -> DescribeLogDirsResponse<'a> {
         let (total_bytes, usable_bytes) = host.kafka.disk.reported();
         let result = DescribeLogDirsResult {
             total_bytes,
@@ -110,7 +110,7 @@ pub(super) fn kafka_describe_log_dirs(
 /// Sends the response once all shards have reported their partition sizes.
 pub(super) fn respond_with_sizes(
     host: &mut ShardHost,
-    key: AnswerKey,
+    key: ResponseKey,
     (version, correlation_id): (i16, i32),
     wanted: Wanted,
     mut sizes: Vec<(PartitionId, u64)>,
@@ -137,8 +137,8 @@ mod tests {
         let settings = KafkaSettings::default();
         let mut client = Client::with(2, &settings);
         let mut reported = || {
-            let answer = client.ask(&DescribeLogDirsRequest { topics: None });
-            let response: DescribeLogDirsResponse<'_> = answer.read();
+            let reply = client.ask(&DescribeLogDirsRequest { topics: None });
+            let response: DescribeLogDirsResponse<'_> = reply.read();
             (response.results[0].total_bytes, response.results[0].usable_bytes)
         };
         assert_eq!(reported(), (-1, -1), "nobody has looked yet");
@@ -155,8 +155,8 @@ mod tests {
         client.produce("a", 2, &sent);
         client.produce("a", 2, &sent);
         let mut ask = |topics| {
-            let answer = client.ask(&DescribeLogDirsRequest { topics });
-            let response: DescribeLogDirsResponse<'_> = answer.read();
+            let reply = client.ask(&DescribeLogDirsRequest { topics });
+            let response: DescribeLogDirsResponse<'_> = reply.read();
             let reported = response.results[0].topics.iter().map(|topic| {
                 let sizes = topic.partitions.iter().map(|partition| partition.partition_size);
                 (topic.name.to_string(), sizes.collect::<Vec<_>>())

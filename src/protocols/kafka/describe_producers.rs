@@ -73,7 +73,7 @@ impl Topics {
         };
         let topic =
             |topic: &'_ Topic, partitions| TopicResponse { name: topic.name.clone().into(), partitions };
-        DescribeProducersResponse { topics: self.answers(results, partition, topic), ..Default::default() }
+        DescribeProducersResponse { topics: self.responses(results, partition, topic), ..Default::default() }
     }
 }
 
@@ -95,8 +95,8 @@ mod tests {
         client.produce("orders", 1, &sent);
         client.produce("orders", 1, &batch(5, &["of nobody"]));
         let topics = vec![TopicRequest { name: "orders", partition_indexes: vec![0, 1, 2, 1] }];
-        let answer = client.ask(&DescribeProducersRequest { topics });
-        let response: DescribeProducersResponse<'_> = answer.read();
+        let reply = client.ask(&DescribeProducersRequest { topics });
+        let response: DescribeProducersResponse<'_> = reply.read();
         let producer_info = response.topics[0].partitions.iter().map(|part| {
             let producers = part.active_producers.iter();
             let producers =

@@ -110,7 +110,7 @@ struct ResponseBuilder {
 }
 
 impl LongList for ResponseBuilder {
-    type Answer<'a> = DescribeTopicPartitionsResponse<'a>;
+    type Response<'a> = DescribeTopicPartitionsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let name = match &mut self.names {
@@ -167,7 +167,7 @@ impl LongList for ResponseBuilder {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, reported: Written) -> DescribeTopicPartitionsResponse<'a> {
+    fn response<'a>(&self, _host: &'a ShardHost, reported: Written) -> DescribeTopicPartitionsResponse<'a> {
         let cursor = |(name, index): (String, u32)| NextCursor {
             topic_name: Cow::Owned(name),
             partition_index: index.cast_signed(),
@@ -203,8 +203,8 @@ mod tests {
                 response_partition_limit: 4,
                 cursor: from,
             };
-            let answer = client.ask(&request);
-            let response: DescribeTopicPartitionsResponse<'_> = answer.read();
+            let reply = client.ask(&request);
+            let response: DescribeTopicPartitionsResponse<'_> = reply.read();
             let page = response.topics.iter().map(|topic| {
                 let indexes = topic.partitions.iter().map(|partition| partition.partition_index.to_string());
                 format!("{}{}", topic.name.as_deref().unwrap(), indexes.collect::<String>())
@@ -218,8 +218,8 @@ mod tests {
         assert_eq!(pages, [vec!["a012", "b0"], vec!["b1", "c012"], vec!["c3"]]);
         let wanted =
             DescribeTopicPartitionsRequest { topics: vec![TopicRequest { name: "x" }], ..Default::default() };
-        let answer = client.ask(&wanted);
-        let response: DescribeTopicPartitionsResponse<'_> = answer.read();
+        let reply = client.ask(&wanted);
+        let response: DescribeTopicPartitionsResponse<'_> = reply.read();
         assert_eq!(response.topics[0].error_code, KafkaError::UnknownTopicOrPartition);
     }
 }

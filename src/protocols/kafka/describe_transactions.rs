@@ -11,7 +11,7 @@ use ringmain_wire::kafka::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionTopic};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::needs::is_permitted;
 use super::response_context::SavedRequest;
@@ -33,7 +33,7 @@ pub(super) fn kafka_describe_transactions(
         requests.push(if is_permitted(host.authorizer(), context, Resource::transactional_id(id)) {
             host.address(ForwardScope::Node, id, Action::Describe)
         } else {
-            Err(Answer::Described(Vec::new()))
+            Err(TransactionReply::Described(Vec::new()))
         });
     }
     Ok(host.send_transaction_requests(
@@ -45,10 +45,10 @@ pub(super) fn kafka_describe_transactions(
 }
 
 /// Builds the response. An empty description means that the client is not authorized for that id.
-pub(super) fn response(ids: &[String], responses: Vec<Answer>) -> DescribeTransactionsResponse<'_> {
+pub(super) fn response(ids: &[String], responses: Vec<TransactionReply>) -> DescribeTransactionsResponse<'_> {
     let reported = ids.iter().zip(responses).map(|(id, response)| {
         let state = match response {
-            Answer::Described(mut one) => one.pop().map(described).ok_or(ID_DENIED),
+            TransactionReply::Described(mut one) => one.pop().map(described).ok_or(ID_DENIED),
             response => Err(code_of(&response, true)),
         };
         let state = state.unwrap_or_else(|error_code| TransactionState { error_code, ..Default::default() });

@@ -9,7 +9,7 @@ use ringmain_access::permissions::Kind;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::{Outcome, PendingChange};
 use ringmain_node::host::components::{Clients, ShardState};
-use ringmain_node::host::connection::AnswerKey;
+use ringmain_node::host::connection::ResponseKey;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::reply::PendingResponse;
@@ -36,7 +36,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request that is waiting for leadership to move.
 #[derive(Debug)]
 struct PendingElection {
-    key: AnswerKey,
+    key: ResponseKey,
     context: ResponseContext,
     outcomes: Outcomes,
     change: PendingChange,
@@ -105,7 +105,7 @@ pub(super) fn kafka_elect_leaders(
     let Some(connection) = host.clients.connections.get_mut(&asked.from.connection) else {
         return Ok(Flow::Next);
     };
-    let (key, context) = (connection.reserve_answer(), asked.context(SavedRequest::Nothing));
+    let (key, context) = (connection.reserve_response(), asked.context(SavedRequest::Nothing));
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let change = PendingChange::begin(host, asked.from, || {
         let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
@@ -201,8 +201,8 @@ mod tests {
         let mut client = Client::new(2);
         client.create("orders", 2);
         let mut ask = |topic_partitions| {
-            let answer = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
-            let response: ElectLeadersResponse<'_> = answer.read();
+            let reply = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
+            let response: ElectLeadersResponse<'_> = reply.read();
             let results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
             results.map(|part| (part.partition_id, part.error_code)).collect::<Vec<_>>()
         };
@@ -218,8 +218,8 @@ mod tests {
         let name = "a".repeat(30_000);
         let topic = TopicPartitions { topic: &name, partitions: vec![0; 100] };
         let request = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
-        let answer = client.ask(&request);
-        let response: ElectLeadersResponse<'_> = answer.read();
+        let reply = client.ask(&request);
+        let response: ElectLeadersResponse<'_> = reply.read();
         let results = response.replica_election_results[0].partition_result.iter();
         let reported = results.filter_map(|part| part.error_message.as_deref());
         assert!(reported.map(str::len).sum::<usize>() < name.len());

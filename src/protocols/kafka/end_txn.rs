@@ -6,7 +6,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::transactions::ForwardScope;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::respond;
 use super::response_context::SavedRequest;
@@ -40,9 +40,9 @@ pub(super) fn kafka_end_txn(
     Ok(kafka_forward_to_transaction(host, context, SavedRequest::EndTxn, routed))
 }
 
-pub(super) fn response(version: i16, response: &Answer) -> EndTxnResponse {
+pub(super) fn response(version: i16, response: &TransactionReply) -> EndTxnResponse {
     match response {
-        Answer::Holder(holder) if version >= VERSION_OF_EPOCHS => EndTxnResponse {
+        TransactionReply::Holder(holder) if version >= VERSION_OF_EPOCHS => EndTxnResponse {
             producer_id: holder.producer.get(),
             producer_epoch: holder.epoch.get(),
             ..Default::default()

@@ -73,8 +73,8 @@ fn receive(client: &mut Client, connection: ConnectionId, protocol: Protocol) ->
             frame::decode(frame::split(&sent, u32::MAX).unwrap()?.0.body).unwrap();
         return Some(response.parts.iter().map(|part| part.length as usize).collect());
     }
-    let answer = client.answer(connection, 12)?;
-    let response: FetchResponse<'_> = answer.read();
+    let reply = client.response(connection, 12)?;
+    let response: FetchResponse<'_> = reply.read();
     let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
     Some(
         parts

@@ -153,7 +153,7 @@ impl Topics {
         };
         let servers = self.servers.iter().copied().chain(core::iter::repeat(ServingReplica::Leader));
         FetchResponse {
-            responses: self.answers(parts.iter().zip(servers), partition, topic),
+            responses: self.responses(parts.iter().zip(servers), partition, topic),
             node_endpoints: self.leaders().map(endpoint).collect(),
             ..Default::default()
         }
@@ -237,15 +237,15 @@ mod tests {
         let connection = client.connection(0);
         let wanted = request("orders", NO_TOPIC, &[(0, 0), (1, 0)]);
         client.send(connection, 12, &wanted);
-        assert!(client.answer(connection, 12).is_none());
+        assert!(client.response(connection, 12).is_none());
         client.produce("orders", 1, &batch(5, &["a"]));
-        let response = client.answer(connection, 12).expect("there is something");
+        let response = client.response(connection, 12).expect("there is something");
         assert_eq!(fetched(&response.read())[1], (KafkaError::None, 1, vec![0]));
         client.send(connection, 12, &request("orders", NO_TOPIC, &[(0, 0)]));
         client.node.pass(Duration::from_millis(499));
-        assert!(client.answer(connection, 12).is_none());
+        assert!(client.response(connection, 12).is_none());
         client.node.pass(Duration::from_millis(1));
-        let response = client.answer(connection, 12).expect("its time is over");
+        let response = client.response(connection, 12).expect("its time is over");
         assert_eq!(fetched(&response.read()), [(KafkaError::None, 0, vec![])]);
     }
 
@@ -263,10 +263,10 @@ mod tests {
         };
         client.send(connection, 12, &wanted);
         for index in 0..8 {
-            assert!(client.answer(connection, 12).is_none(), "{index} batches of 8");
+            assert!(client.response(connection, 12).is_none(), "{index} batches of 8");
             client.produce("orders", index, &sent);
         }
-        let response = client.answer(connection, 12).expect("all of it is there");
+        let response = client.response(connection, 12).expect("all of it is there");
         assert!(fetched(&response.read()).iter().all(|(.., bases)| *bases == [0]));
     }
 
@@ -315,10 +315,10 @@ mod tests {
         };
         let waiting: Vec<ConnectionId> = (0..600).map(|_| begin()).collect();
         client.node.pass(Duration::from_millis(499));
-        assert!(waiting.iter().all(|&connection| client.answer(connection, 12).is_none()));
+        assert!(waiting.iter().all(|&connection| client.response(connection, 12).is_none()));
         client.produce("orders", 1, &batch(5, &["a"]));
         for connection in waiting {
-            let response = client.answer(connection, 12).expect("there is something");
+            let response = client.response(connection, 12).expect("there is something");
             assert_eq!(fetched(&response.read())[1], (KafkaError::None, 1, vec![0]));
         }
     }

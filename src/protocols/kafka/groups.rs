@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringmain_access::permissions::Resource;
-use ringmain_coordinators::groups::{Answer, GroupError, Request};
+use ringmain_coordinators::groups::{GroupError, GroupReply, Request};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
@@ -113,31 +113,37 @@ pub(super) fn kafka_forward_unless_refused(
 
 impl ResponseContext {
     /// Encodes the coordinator's response, limited to what the client is authorized to see.
-    pub(crate) fn encode_group_response(self, response: Answer, authorizer: ClientAuthorizer<'_>) -> Bytes {
+    pub(crate) fn encode_group_response(
+        self,
+        response: GroupReply,
+        authorizer: ClientAuthorizer<'_>,
+    ) -> Bytes {
         match (&self.saved, response) {
-            (SavedRequest::Member, Answer::Join(joined)) => {
+            (SavedRequest::Member, GroupReply::Join(joined)) => {
                 self.encode(&join_group::response(self.version, joined.as_ref()))
             }
-            (SavedRequest::Member, Answer::Sync(synced)) => {
+            (SavedRequest::Member, GroupReply::Sync(synced)) => {
                 self.encode(&sync_group::response(synced.as_ref()))
             }
-            (SavedRequest::Member, Answer::Heartbeat(result)) => self.encode(&heartbeat::response(&result)),
-            (SavedRequest::Member, Answer::ConsumerHeartbeat(heard)) => {
+            (SavedRequest::Member, GroupReply::Heartbeat(result)) => {
+                self.encode(&heartbeat::response(&result))
+            }
+            (SavedRequest::Member, GroupReply::ConsumerHeartbeat(heard)) => {
                 self.encode(&consumer_group_heartbeat::response(&heard))
             }
-            (SavedRequest::LeaveGroup(leaving), Answer::Leave(results)) => {
+            (SavedRequest::LeaveGroup(leaving), GroupReply::Leave(results)) => {
                 self.encode(&leave_group::response(self.version, leaving, &results))
             }
-            (SavedRequest::OffsetCommit(named), Answer::Commit(results)) => {
+            (SavedRequest::OffsetCommit(named), GroupReply::Commit(results)) => {
                 self.encode(&named.committed(self.version, &results))
             }
-            (SavedRequest::TxnOffsetCommit(named), Answer::Commit(results)) => {
+            (SavedRequest::TxnOffsetCommit(named), GroupReply::Commit(results)) => {
                 self.encode(&named.encode_txn_committed(&results))
             }
-            (SavedRequest::OffsetDelete(named), Answer::DeleteOffsets(results)) => {
+            (SavedRequest::OffsetDelete(named), GroupReply::DeleteOffsets(results)) => {
                 self.encode(&named.deleted(&results))
             }
-            (&SavedRequest::OffsetFetch { ref named, names_topics }, Answer::FetchOffsets(topics)) => {
+            (&SavedRequest::OffsetFetch { ref named, names_topics }, GroupReply::FetchOffsets(topics)) => {
                 let seen = offset_fetch::Seen { authorizer, names_topics };
                 self.encode(&offset_fetch::response(named, topics.as_ref(), seen))
             }

@@ -10,7 +10,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::errors::code_of;
 use super::respond;
@@ -82,8 +82,8 @@ pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerId
 }
 
 /// Builds the response from the transaction coordinator's result.
-pub(super) fn of_coordinator(version: i16, response: &Answer) -> InitProducerIdResponse {
-    let holder = if let Answer::Holder(holder) = response { *holder } else { incarnation(-1, -1) };
+pub(super) fn of_coordinator(version: i16, response: &TransactionReply) -> InitProducerIdResponse {
+    let holder = if let TransactionReply::Holder(holder) = response { *holder } else { incarnation(-1, -1) };
     InitProducerIdResponse {
         error_code: transactions::code_of(response, version >= VERSION_OF_FENCING),
         producer_id: holder.producer.get(),

@@ -72,7 +72,7 @@ struct ResponseBuilder {
 }
 
 impl LongList for ResponseBuilder {
-    type Answer<'a> = ListConfigResourcesResponse<'a>;
+    type Response<'a> = ListConfigResourcesResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         left.spend(1);
@@ -82,7 +82,7 @@ impl LongList for ResponseBuilder {
         next.map(|next| reported.push(&next)).is_some()
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, reported: Written) -> ListConfigResourcesResponse<'a> {
+    fn response<'a>(&self, _host: &'a ShardHost, reported: Written) -> ListConfigResourcesResponse<'a> {
         ListConfigResourcesResponse { config_resources: Elements::Written(reported), ..Default::default() }
     }
 }
@@ -102,8 +102,8 @@ mod tests {
         client.create("orders", 1);
         let mut ask = |version, kinds: &[i8]| {
             let request = ListConfigResourcesRequest { resource_types: kinds.to_vec() };
-            let answer = client.ask_shard(0, version, &request);
-            let response: ListConfigResourcesResponse<'_> = answer.read();
+            let reply = client.ask_shard(0, version, &request);
+            let response: ListConfigResourcesResponse<'_> = reply.read();
             let reported =
                 response.config_resources.iter().map(|resource| resource.resource_name.to_string());
             (response.error_code, reported.collect::<Vec<_>>().join(" "))

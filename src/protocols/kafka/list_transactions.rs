@@ -13,7 +13,7 @@ use ringmain_wire::kafka::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
-use ringmain_wire::peer::TransactionReply as Answer;
+use ringmain_wire::peer::TransactionReply;
 
 use super::respond;
 use super::response_context::SavedRequest;
@@ -75,11 +75,11 @@ impl Filter {
             && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&description.id))
     }
 
-    pub(super) fn response(&self, responses: Vec<Answer>) -> ListTransactionsResponse<'_> {
+    pub(super) fn response(&self, responses: Vec<TransactionReply>) -> ListTransactionsResponse<'_> {
         let mut transaction_states = Vec::new();
         for response in responses {
             match response {
-                Answer::Described(all) => {
+                TransactionReply::Described(all) => {
                     transaction_states.extend(
                         all.into_iter().filter(|description| self.accepts(description)).map(|description| {
                             TransactionState {
@@ -90,7 +90,7 @@ impl Filter {
                         }),
                     );
                 }
-                Answer::Refused(Code::NotLeader, _) => {}
+                TransactionReply::Refused(Code::NotLeader, _) => {}
                 response => {
                     return ListTransactionsResponse {
                         error_code: code_of(&response, true),

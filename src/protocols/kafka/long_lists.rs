@@ -4,7 +4,7 @@ use core::fmt::Debug;
 
 use ringmain_coordinators::groups::Allowance;
 use ringmain_node::host::ShardHost;
-use ringmain_node::host::connection::{AnswerKey, Segment};
+use ringmain_node::host::connection::{ResponseKey, Segment};
 use ringmain_node::host::incremental_responses::IncrementalResponse;
 use ringmain_node::host::protocol::Flow;
 use ringmain_wire::kafka::{RequestHeader, Response, Written};
@@ -16,7 +16,7 @@ pub(super) const PARTITIONS_PER_STEP: usize = 4;
 
 /// The source of the elements of a list response.
 pub(super) trait LongList: Debug + 'static {
-    type Answer<'a>: Response<'a>;
+    type Response<'a>: Response<'a>;
 
     /// Encodes the next element from the current state and deducts its cost, at least one step, from `left`. Returns false at the end of
     /// the list.
@@ -24,7 +24,7 @@ pub(super) trait LongList: Debug + 'static {
     -> bool;
 
     /// Builds the response once all elements are encoded.
-    fn answer<'a>(&self, host: &'a ShardHost, encoded_elements: Written) -> Self::Answer<'a>;
+    fn response<'a>(&self, host: &'a ShardHost, encoded_elements: Written) -> Self::Response<'a>;
 }
 
 /// A list response that is being built.
@@ -42,7 +42,7 @@ impl<L: LongList> ListResponseBuilder<L> {
     }
 
     fn written(version: i16) -> Written {
-        Written::new(<L::Answer<'static> as Response<'static>>::API, version)
+        Written::new(<L::Response<'static> as Response<'static>>::API, version)
     }
 }
 
@@ -51,8 +51,8 @@ impl<L: LongList> IncrementalResponse for ListResponseBuilder<L> {
         while left.is_left() {
             if !self.list.encode_next(host, &mut self.encoded_elements, left) {
                 let encoded = core::mem::replace(&mut self.encoded_elements, Self::written(self.version));
-                let answer = self.list.answer(host, encoded).encode(self.correlation_id, self.version);
-                return Some(answer.into_pieces().into_iter().map(Segment::made).collect());
+                let response = self.list.response(host, encoded).encode(self.correlation_id, self.version);
+                return Some(response.into_pieces().into_iter().map(Segment::made).collect());
             }
         }
         None
@@ -76,7 +76,7 @@ pub(super) fn respond_with_list(
 /// Responds with a list in a response slot that is already reserved.
 pub(super) fn complete_with_list(
     host: &mut ShardHost,
-    key: AnswerKey,
+    key: ResponseKey,
     version: i16,
     correlation_id: i32,
     list: impl LongList,
@@ -127,8 +127,8 @@ mod tests {
     }
 
     fn names(client: &mut Client, connection: ConnectionId) -> Option<Vec<String>> {
-        let answer = client.answer(connection, VERSION)?;
-        let response: MetadataResponse<'_> = answer.read();
+        let reply = client.response(connection, VERSION)?;
+        let response: MetadataResponse<'_> = reply.read();
         Some(response.topics.iter().map(|topic| topic.name.as_deref().unwrap().to_owned()).collect())
     }
 

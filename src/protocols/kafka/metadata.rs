@@ -191,8 +191,8 @@ mod tests {
         version: i16,
         request: &MetadataRequest<'_>,
     ) -> Vec<(KafkaError, String, usize)> {
-        let answer = client.ask_shard(1, version, request);
-        let response: MetadataResponse<'_> = answer.read();
+        let reply = client.ask_shard(1, version, request);
+        let response: MetadataResponse<'_> = reply.read();
         assert_eq!(response.brokers[0].host, "127.0.0.1");
         assert_eq!(response.brokers[0].port, 9092);
         let reported = |topic: MetadataResponseTopic<'_>| {
@@ -266,8 +266,8 @@ mod tests {
         let by_id = MetadataRequestTopic { topic_id: TopicId([1; 16]), ..Default::default() };
         let by_id = MetadataRequest { topics: Some(vec![by_id]), ..Default::default() };
         for request in [request(&["orders"], false), by_id] {
-            let answer = client.ask(&request);
-            let response: MetadataResponse<'_> = answer.read();
+            let reply = client.ask(&request);
+            let response: MetadataResponse<'_> = reply.read();
             assert_eq!(response.topics[0].error_code, KafkaError::LeaderNotAvailable);
         }
     }
@@ -278,8 +278,8 @@ mod tests {
         // A lease does not guarantee that the node knows all created topics.
         grant_lease(client.node.shard_mut(0));
         let topics = vec![TopicRequest { name: "orders" }];
-        let answer = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
-        let response: DescribeTopicPartitionsResponse<'_> = answer.read();
+        let reply = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
+        let response: DescribeTopicPartitionsResponse<'_> = reply.read();
         assert_eq!(response.topics[0].error_code, KafkaError::LeaderNotAvailable);
 
         let resource = DescribeConfigsResource {
@@ -287,31 +287,31 @@ mod tests {
             resource_name: "orders",
             configuration_keys: None,
         };
-        let answer = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
-        let response: DescribeConfigsResponse<'_> = answer.read();
+        let reply = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = reply.read();
         assert_eq!(response.results[0].error_code, KafkaError::LeaderNotAvailable);
 
         // A client that believed the topic deleted would leave it in place.
         let topics = vec![DeleteTopicState { name: Some("orders"), topic_id: NO_TOPIC }];
-        let answer = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
-        let response: DeleteTopicsResponse<'_> = answer.read();
+        let reply = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
+        let response: DeleteTopicsResponse<'_> = reply.read();
         assert_eq!(response.responses[0].error_code, KafkaError::NotController);
 
         let topics = vec![CreatePartitionsTopic { name: "orders", count: 5, assignments: None }];
-        let answer = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
-        let response: CreatePartitionsResponse<'_> = answer.read();
+        let reply = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
+        let response: CreatePartitionsResponse<'_> = reply.read();
         assert_eq!(response.results[0].error_code, KafkaError::NotController);
 
         let resource =
             AlterConfigsResource { resource_type: TOPIC, resource_name: "orders", configs: Vec::new() };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let answer = client.ask(&request);
-        let response: IncrementalAlterConfigsResponse<'_> = answer.read();
+        let reply = client.ask(&request);
+        let response: IncrementalAlterConfigsResponse<'_> = reply.read();
         assert_eq!(response.responses[0].error_code, KafkaError::NotController);
 
         let topic_partitions = Some(vec![TopicPartitions { topic: "orders", partitions: vec![0] }]);
-        let answer = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
-        let response: ElectLeadersResponse<'_> = answer.read();
+        let reply = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
+        let response: ElectLeadersResponse<'_> = reply.read();
         let result = &response.replica_election_results[0].partition_result[0];
         assert_eq!(result.error_code, KafkaError::NotController);
     }
@@ -350,7 +350,7 @@ mod tests {
         let mut list = PartialResponse::new(&host.state, &host.kafka, wanted, Vec::new());
         let mut reported = Written::new(Api::Metadata, 12);
         while list.encode_next(host, &mut reported, &mut Allowance::new(1)) {}
-        list.answer(host, reported).brokers.iter().map(|broker| broker.node_id).collect()
+        list.response(host, reported).brokers.iter().map(|broker| broker.node_id).collect()
     }
 
     #[test]
@@ -407,7 +407,7 @@ mod tests {
         client.send(connection, 12, &all);
         hear(&mut client, 4, Some(NodeId(2)));
         client.node.pass(Duration::from_secs(1));
-        assert!(client.answer(connection, 12).is_none(), "what was created is still to come");
+        assert!(client.response(connection, 12).is_none(), "what was created is still to come");
         client.node.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
@@ -418,13 +418,13 @@ mod tests {
         });
         client.node.shard_mut(0).state.note_current();
         client.node.pass(Duration::from_secs(1));
-        let answer = client.answer(connection, 12).expect("all topics are known");
-        let response: MetadataResponse<'_> = answer.read();
+        let reply = client.response(connection, 12).expect("all topics are known");
+        let response: MetadataResponse<'_> = reply.read();
         assert_eq!(response.topics.len(), 1);
 
         hear(&mut client, 4, None);
         client.send(connection, 12, &all);
-        assert!(client.answer(connection, 12).is_some(), "nobody is heard who has decided anything since");
+        assert!(client.response(connection, 12).is_some(), "nobody is heard who has decided anything since");
         hear(&mut client, 5, Some(NodeId(2)));
         client.send(connection, 12, &all);
         client.node.pass(Duration::from_secs(4));

@@ -220,7 +220,7 @@ impl PartialResponse {
 }
 
 impl LongList for PartialResponse {
-    type Answer<'a> = MetadataResponse<'a>;
+    type Response<'a> = MetadataResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let Some(topic) = self.next(host) else { return false };
@@ -232,7 +232,7 @@ impl LongList for PartialResponse {
         true
     }
 
-    fn answer<'a>(&self, host: &'a ShardHost, reported: Written) -> MetadataResponse<'a> {
+    fn response<'a>(&self, host: &'a ShardHost, reported: Written) -> MetadataResponse<'a> {
         let broker = |broker: &Broker| MetadataResponseBroker {
             node_id: broker.id,
             host: broker.host.clone(),

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::vec::IntoIter;
 
 use ringmain_access::permissions::Resource;
-use ringmain_coordinators::groups::{Answer, FetchOffsets, GroupError, Request};
+use ringmain_coordinators::groups::{FetchOffsets, GroupError, GroupReply, Request};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::connection::Segment;
 use ringmain_node::host::mail::Mail;
@@ -112,7 +112,7 @@ impl SeveralGroups {
         }
     }
 
-    fn report(&mut self, version: i16, response: &Answer, evaluator: AclEvaluator<'_>) {
+    fn report(&mut self, version: i16, response: &GroupReply, evaluator: AclEvaluator<'_>) {
         let queried = self.under_way.pop_front().expect("only what was asked is answered");
         let InFlightGroup { group, names_topics } = queried;
         let authorizer = ClientAuthorizer::new(evaluator, &self.from);
@@ -120,7 +120,7 @@ impl SeveralGroups {
             if self.includes_operations { authorizer.operations(Resource::group(&group)) } else { i32::MIN }
         };
         match response {
-            Answer::Describe(described) => {
+            GroupReply::Describe(described) => {
                 self.reported.push(&describe_groups::described(
                     version,
                     &group,
@@ -128,14 +128,14 @@ impl SeveralGroups {
                     operations,
                 ));
             }
-            Answer::DescribeConsumers(described) => {
+            GroupReply::DescribeConsumers(described) => {
                 let described = described.as_ref().map_err(Clone::clone);
                 let described =
                     described.and_then(|described| consumer_group_describe::seen(described, authorizer));
                 self.reported.push(&consumer_group_describe::described(&group, described, operations));
             }
-            Answer::Delete(result) => self.reported.push(&delete_groups::deleted(&group, result)),
-            Answer::FetchOffsets(topics) => {
+            GroupReply::Delete(result) => self.reported.push(&delete_groups::deleted(&group, result)),
+            GroupReply::FetchOffsets(topics) => {
                 let seen = offset_fetch::Seen { authorizer, names_topics };
                 self.reported.push(&offset_fetch::group(&group, topics.as_ref(), seen));
             }
@@ -172,7 +172,7 @@ impl ResponseContext {
     }
 
     /// Adds the next group's result to the response.
-    pub(crate) fn encode_next_group(&mut self, response: &Answer, evaluator: AclEvaluator<'_>) {
+    pub(crate) fn encode_next_group(&mut self, response: &GroupReply, evaluator: AclEvaluator<'_>) {
         let version = self.version;
         self.multi_group_request().report(version, response, evaluator);
     }

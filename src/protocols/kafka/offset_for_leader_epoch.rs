@@ -59,7 +59,7 @@ impl Topics {
             topic: topic.response_name(),
             partitions,
         };
-        OffsetForLeaderEpochResponse { topics: self.answers(parts, partition, topic), ..Default::default() }
+        OffsetForLeaderEpochResponse { topics: self.responses(parts, partition, topic), ..Default::default() }
     }
 }
 
@@ -78,9 +78,9 @@ mod tests {
         let mut end = |current_leader_epoch, leader_epoch| {
             let part = OffsetForLeaderPartition { partition: 0, current_leader_epoch, leader_epoch };
             let topic = OffsetForLeaderTopic { topic: "orders", partitions: vec![part] };
-            let answer =
+            let reply =
                 client.ask(&OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() });
-            let response: OffsetForLeaderEpochResponse<'_> = answer.read();
+            let response: OffsetForLeaderEpochResponse<'_> = reply.read();
             let part = &response.topics[0].partitions[0];
             (part.error_code.number(), part.leader_epoch, part.end_offset)
         };

@@ -163,8 +163,8 @@ mod tests {
     }
 
     fn codes(client: &mut Client, connection: ConnectionId) -> Option<Vec<KafkaError>> {
-        let answer = client.answer(connection, VERSION)?;
-        let response: ListOffsetsResponse<'_> = answer.read();
+        let reply = client.response(connection, VERSION)?;
+        let response: ListOffsetsResponse<'_> = reply.read();
         Some(response.topics.iter().map(|topic| topic.partitions[0].error_code).collect())
     }
 

@@ -81,8 +81,8 @@ fn reported(client: &mut Client, request: &MetadataRequest<'_>) -> Option<(Error
 
 fn heard(client: &mut Client) -> Option<(ErrorCode, TopicId, Option<i32>)> {
     let connection = client.connection(0);
-    let answer = client.answer(connection, VERSION)?;
-    let response: MetadataResponse<'_> = answer.read();
+    let reply = client.response(connection, VERSION)?;
+    let response: MetadataResponse<'_> = reply.read();
     let topic = response.topics.first().expect("a topic was asked for");
     Some((topic.error_code, topic.topic_id, topic.partitions.first().map(|partition| partition.leader_id)))
 }
@@ -168,8 +168,8 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
         Some((ErrorCode::LeaderNotAvailable, NO_TOPIC, None))
     );
     let topics = vec![TopicRequest { name: "orders" }];
-    let answer = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
-    let response: DescribeTopicPartitionsResponse<'_> = answer.read();
+    let reply = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
+    let response: DescribeTopicPartitionsResponse<'_> = reply.read();
     assert_eq!(response.topics[0].error_code, ErrorCode::LeaderNotAvailable);
     let other = client.node.connect(0, Listener::Kafka);
     client.send(other, VERSION, &MetadataRequest { topics: None, ..Default::default() });
@@ -179,8 +179,8 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     hear(&mut client, 5, Some(2));
     let resource =
         DescribeConfigsResource { resource_type: TOPIC, resource_name: "orders", configuration_keys: None };
-    let answer = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
-    let response: DescribeConfigsResponse<'_> = answer.read();
+    let reply = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
+    let response: DescribeConfigsResponse<'_> = reply.read();
     assert_eq!(response.results[0].error_code, ErrorCode::LeaderNotAvailable);
     client.node.shard_mut(0).state.note_current();
     assert_eq!(reported(&mut client, &named("orders")), known);

@@ -245,7 +245,7 @@ impl Topics {
             rack: broker.rack.clone(),
         };
         ProduceResponse {
-            responses: self.answers(parts, partition, topic),
+            responses: self.responses(parts, partition, topic),
             node_endpoints: self.leaders().map(endpoint).collect(),
             throttle_time_ms,
         }
@@ -279,8 +279,8 @@ mod tests {
 
     /// Returns the error and base offset of each partition.
     fn produced(client: &mut Client, request: &ProduceRequest<'_>) -> Vec<(KafkaError, i64)> {
-        let answer = client.ask(request);
-        let response: ProduceResponse<'_> = answer.read();
+        let reply = client.ask(request);
+        let response: ProduceResponse<'_> = reply.read();
         let parts = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         parts.map(|part| (part.error_code, part.base_offset)).collect()
     }
@@ -311,9 +311,9 @@ mod tests {
         let batch = batch(5, &["a"]);
         let connection = client.connection(1);
         client.send(connection, 11, &request(0, "orders", &[(0, &batch), (1, &batch)]));
-        assert!(client.answer(connection, 11).is_none() && !client.node.is_closed(connection));
+        assert!(client.response(connection, 11).is_none() && !client.node.is_closed(connection));
         client.send(connection, 11, &request(0, "orders", &[(0, &batch), (9, &batch)]));
-        assert!(client.answer(connection, 11).is_none() && client.node.is_closed(connection));
+        assert!(client.response(connection, 11).is_none() && client.node.is_closed(connection));
     }
 
     #[test]
@@ -334,7 +334,7 @@ mod tests {
         client.send(connection, 11, &request(0, "orders", &parts[..1]));
         assert!(!client.node.is_closed(connection));
         client.send(connection, 11, &request(0, "secrets", &parts[..1]));
-        assert!(client.answer(connection, 11).is_none() && client.node.is_closed(connection));
+        assert!(client.response(connection, 11).is_none() && client.node.is_closed(connection));
         client.permit(&[], Some(true));
         assert_eq!(produced(&mut client, &request(-1, "secrets", &parts[..1])), [(KafkaError::None, 0)]);
     }
@@ -347,8 +347,8 @@ mod tests {
         builder.append(TimestampMs(5), None, Some(b"a"), &[]);
         let (packed, plain) = (builder.finish().unwrap(), batch(5, &["a"]));
         let mut ask = |version| {
-            let answer = client.ask_shard(0, version, &request(-1, "orders", &[(0, &packed), (1, &plain)]));
-            let response: ProduceResponse<'_> = answer.read();
+            let reply = client.ask_shard(0, version, &request(-1, "orders", &[(0, &packed), (1, &plain)]));
+            let response: ProduceResponse<'_> = reply.read();
             let parts = &response.responses[0].partition_responses;
             [0, 1].map(|place| (parts[place].error_code, parts[place].base_offset))
         };
@@ -357,7 +357,7 @@ mod tests {
         // With acks=0, the disconnect signals the rejected batch, although the other batch was appended.
         let connection = client.connection(1);
         client.send(connection, 6, &request(0, "orders", &[(0, &packed), (1, &plain)]));
-        assert!(client.answer(connection, 6).is_none() && client.node.is_closed(connection));
+        assert!(client.response(connection, 6).is_none() && client.node.is_closed(connection));
         assert_eq!(produced(&mut client, &request(-1, "orders", &[(1, &plain)])), [(KafkaError::None, 3)]);
     }
 
@@ -428,8 +428,8 @@ mod tests {
         let mut batch = builder.finish().unwrap().to_vec();
         // The header carries no timestamp.
         stamp_max_timestamp(&mut batch, TimestampMs(-1));
-        let answer = client.ask(&request(-1, "orders", &[(0, &batch)]));
-        let response: ProduceResponse<'_> = answer.read();
+        let reply = client.ask(&request(-1, "orders", &[(0, &batch)]));
+        let response: ProduceResponse<'_> = reply.read();
         let part = &response.responses[0].partition_responses[0];
         assert_eq!(part.error_code, KafkaError::InvalidTimestamp);
         let [refused] = &part.record_errors[..] else { panic!("{part:?}") };
@@ -448,8 +448,8 @@ mod tests {
         let partition = ListOffsetsPartition { timestamp: 2_001, ..Default::default() };
         let topic = ListOffsetsTopic { name: "orders", partitions: vec![partition] };
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-        let answer = client.ask(&request);
-        let response: ListOffsetsResponse<'_> = answer.read();
+        let reply = client.ask(&request);
+        let response: ListOffsetsResponse<'_> = reply.read();
         let found = &response.topics[0].partitions[0];
         assert_eq!((found.offset, found.timestamp), (3, 2_001));
     }

@@ -77,7 +77,7 @@ fn producers_on_all_shards_share_one_quota() {
         if has_response {
             client.send(connection, 11, &produce(&batch));
         }
-        client.answer(connection, 11).map(|_| true)
+        client.response(connection, 11).map(|_| true)
     }));
 }
 
@@ -90,8 +90,8 @@ fn consumers_on_all_shards_share_one_quota() {
         if has_response {
             client.send(connection, 12, &fetch());
         }
-        let answer = client.answer(connection, 12)?;
-        let response: FetchResponse<'_> = answer.read();
+        let reply = client.response(connection, 12)?;
+        let response: FetchResponse<'_> = reply.read();
         assert_eq!(response.responses.is_empty(), response.throttle_time_ms > 0);
         Some(!response.responses.is_empty())
     }));
@@ -110,14 +110,14 @@ fn producer_gets_its_throttle_time_and_is_not_read_until_it_ends_or_the_quota_is
     let connection = client.connection(0);
     client.send(connection, 11, &produce(&batch));
     client.node.pass(Duration::from_millis(wait - 2));
-    assert!(client.answer(connection, 11).is_none());
+    assert!(client.response(connection, 11).is_none());
     client.node.pass(Duration::from_millis(2));
-    assert!(client.answer(connection, 11).is_some());
+    assert!(client.response(connection, 11).is_some());
     client.send(connection, 11, &produce(&batch));
-    assert!(client.answer(connection, 11).is_none());
+    assert!(client.response(connection, 11).is_none());
     set(&mut client, "client-id", "producer_byte_rate", None);
     client.node.pass(Duration::ZERO);
-    assert_eq!(client.answer(connection, 11).unwrap().read::<ProduceResponse<'_>>().throttle_time_ms, 0);
+    assert_eq!(client.response(connection, 11).unwrap().read::<ProduceResponse<'_>>().throttle_time_ms, 0);
     assert_eq!(client.node.shard(0).throttling.throttled(), 2);
 }
 
@@ -129,9 +129,9 @@ fn too_many_partitions_are_refused_to_new_clients_and_make_old_ones_wait() {
         let topic =
             |&name| CreatableTopic { name, num_partitions: 12, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: names.iter().map(topic).collect(), ..Default::default() };
-        let answer = client.ask_shard(shard, version, &request);
+        let reply = client.ask_shard(shard, version, &request);
         client.node.pass(Duration::from_millis(500));
-        let response: CreateTopicsResponse<'_> = answer.read();
+        let response: CreateTopicsResponse<'_> = reply.read();
         (response.topics.iter().map(|topic| topic.error_code).collect::<Vec<_>>(), response.throttle_time_ms)
     };
     let (done, refused) = (ErrorCode::None, ErrorCode::ThrottlingQuotaExceeded);
@@ -151,7 +151,7 @@ fn connections_of_an_address_wait_a_second_at_most_and_further_ones_are_closed()
         if !is_closed {
             client.send(connection, 12, &fetch());
         }
-        (client.answer(connection, 12).is_some(), is_closed)
+        (client.response(connection, 12).is_some(), is_closed)
     };
     let (served, waits, closed) = ((true, false), (false, false), (false, true));
     assert_eq!(["10.0.0.1:1"; 5].map(&mut connect), [served, served, waits, waits, closed]);
@@ -190,8 +190,8 @@ fn quotas_are_changed_one_by_one_and_described_by_filters() {
             |&(entity_type, match_type, r#match)| ComponentData { entity_type, match_type, r#match };
         let request =
             DescribeClientQuotasRequest { components: filter.iter().map(component).collect(), strict };
-        let answer = client.ask_shard(1, 1, &request);
-        let response: DescribeClientQuotasResponse<'_> = answer.read();
+        let reply = client.ask_shard(1, 1, &request);
+        let response: DescribeClientQuotasResponse<'_> = reply.read();
         if response.error_code == ErrorCode::None {
             Ok(response.entries.unwrap().len())
         } else {
@@ -200,8 +200,8 @@ fn quotas_are_changed_one_by_one_and_described_by_filters() {
     };
     let (done, invalid) = (ErrorCode::None, ErrorCode::InvalidRequest);
     for (validate_only, made) in [(true, 0), (false, 4)] {
-        let answer = client.ask(&AlterClientQuotasRequest { entries: entries.clone(), validate_only });
-        let response: AlterClientQuotasResponse<'_> = answer.read();
+        let reply = client.ask(&AlterClientQuotasRequest { entries: entries.clone(), validate_only });
+        let response: AlterClientQuotasResponse<'_> = reply.read();
         let codes: Vec<_> = response.entries.iter().map(|entry| entry.error_code).collect();
         assert_eq!(codes, [done, done, done, invalid, done]);
         assert_eq!(count(&mut client, false, &[]), Ok(made));

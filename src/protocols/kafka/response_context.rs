@@ -8,7 +8,7 @@ use ringmain_node::data::partition_tasks::TaskResult;
 use ringmain_node::data::{FetchedPart, ProducedPart};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::PendingChange;
-use ringmain_node::host::connection::{AnswerKey, Segment};
+use ringmain_node::host::connection::{ResponseKey, Segment};
 use ringmain_node::host::permissions::AclEvaluator;
 use ringmain_node::host::reply::{self, ResponseEncoder, send_fetch_response};
 use ringmain_node::host::stats::ShardReports;
@@ -189,7 +189,7 @@ impl ResponseEncoder for ResponseContext {
     fn respond(
         self: Box<Self>,
         host: &mut ShardHost,
-        key: AnswerKey,
+        key: ResponseKey,
         _: Option<NativeHeader>,
         response: reply::Response<'_>,
     ) {
@@ -207,8 +207,8 @@ impl ResponseEncoder for ResponseContext {
             Response::Password(now, user) => {
                 return complete_kafka_login(host, now, key, *self, user.map(drop));
             }
-            Response::GroupList(groups) => return host.answer(key, self.listing(groups.map(drop))),
-            Response::MultiGroupDone => return host.answer(key, self.finish_group_responses()),
+            Response::GroupList(groups) => return host.respond(key, self.listing(groups.map(drop))),
+            Response::MultiGroupDone => return host.respond(key, self.finish_group_responses()),
             Response::QueueFetch(fetched, batches) => {
                 return share::fetch::complete(host, key, *self, fetched, batches);
             }
@@ -247,7 +247,7 @@ impl ResponseEncoder for ResponseContext {
         self.authorize_group_request(authorizer, request)
     }
 
-    fn record_group_response(&mut self, response: &groups::Answer, acls: AclEvaluator<'_>) {
+    fn record_group_response(&mut self, response: &groups::GroupReply, acls: AclEvaluator<'_>) {
         self.encode_next_group(response, acls);
     }
 }
@@ -255,7 +255,7 @@ impl ResponseEncoder for ResponseContext {
 /// Responds to a request once the shards have sent the reports it needs.
 fn respond_with_kafka_reports(
     host: &mut ShardHost,
-    key: AnswerKey,
+    key: ResponseKey,
     mut context: ResponseContext,
     reports: ShardReports,
 ) {
@@ -276,7 +276,7 @@ fn respond_with_kafka_reports(
 /// Responds once the controller has decided on all commands of a request and every shard knows the result.
 fn respond_with_kafka_decisions(
     host: &mut ShardHost,
-    key: AnswerKey,
+    key: ResponseKey,
     context: ResponseContext,
     decisions: Vec<Decision>,
 ) {

@@ -8,7 +8,7 @@ use ringmain_access::scram::Refusal;
 use ringmain_access::tokens::sasl::REFUSAL;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::Clients;
-use ringmain_node::host::connection::{AnswerKey, Connection};
+use ringmain_node::host::connection::{Connection, ResponseKey};
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
@@ -199,7 +199,7 @@ pub(super) fn handle_raw_sasl(
 pub(crate) fn complete_kafka_login(
     host: &mut ShardHost,
     now: Mono,
-    key: AnswerKey,
+    key: ResponseKey,
     context: ResponseContext,
     known: Result<(), Refusal>,
 ) {
@@ -216,7 +216,7 @@ pub(crate) fn complete_kafka_login(
             host.clients.respond_owned(key, context.encode(&refused(FAILED)));
         }
         // Either raw SASL cannot report the error, or the failure is temporary and gets no response.
-        Err(_) => host.answer(key, Vec::new()),
+        Err(_) => host.respond(key, Vec::new()),
     }
     if known.is_err() {
         host.context().dismiss(now, key.connection);
@@ -277,14 +277,14 @@ mod tests {
 
     fn choose(client: &mut Client, connection: ConnectionId, version: i16, mechanism: &str) -> KafkaError {
         client.send(connection, version, &SaslHandshakeRequest { mechanism });
-        let response = client.answer(connection, version).expect("it is answered at once");
+        let response = client.response(connection, version).expect("it is answered at once");
         response.read::<SaslHandshakeResponse<'_>>().error_code
     }
 
     fn say(client: &mut Client, connection: ConnectionId, auth_bytes: &[u8]) -> Result<Vec<u8>, KafkaError> {
         client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes });
-        let answer = client.answer(connection, 2).expect("it is answered at once");
-        let response: SaslAuthenticateResponse<'_> = answer.read();
+        let reply = client.response(connection, 2).expect("it is answered at once");
+        let response: SaslAuthenticateResponse<'_> = reply.read();
         if response.error_code == KafkaError::None {
             Ok(response.auth_bytes.to_vec())
         } else {
@@ -308,7 +308,7 @@ mod tests {
 
     fn is_served(client: &mut Client, connection: ConnectionId) -> bool {
         client.send(connection, 4, &ListGroupsRequest::default());
-        client.answer(connection, 4).is_some()
+        client.response(connection, 4).is_some()
     }
 
     #[test]
@@ -353,7 +353,7 @@ mod tests {
 
     fn result(client: &mut Client, connection: ConnectionId) -> Option<KafkaError> {
         client
-            .answer(connection, 2)
+            .response(connection, 2)
             .map(|response| response.read::<SaslAuthenticateResponse<'_>>().error_code)
     }
 
@@ -454,7 +454,7 @@ mod tests {
         let connection = client.node.connect(0, Listener::KafkaTls);
         assert_eq!(choose(&mut client, connection, 1, "PLAIN"), KafkaError::None);
         client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: b"\0ann\0pencil" });
-        let response = client.answer(connection, 2).unwrap();
+        let response = client.response(connection, 2).unwrap();
         assert_eq!(response.read::<SaslAuthenticateResponse<'_>>().session_lifetime_ms, 60_000);
     }
 
@@ -515,8 +515,8 @@ mod tests {
         client.node.pass(Duration::from_secs(5));
         verifier.set_keys(ringmain_access::tokens::KeySet::parse(&new.key_set()).unwrap());
         client.node.pass(Duration::from_secs(2));
-        assert!(client.answer(rotated, 2).is_some() && is_served(&mut client, rotated));
-        assert!(client.answer(unknown, 2).is_none());
+        assert!(client.response(rotated, 2).is_some() && is_served(&mut client, rotated));
+        assert!(client.response(unknown, 2).is_none());
         assert_eq!(client.node.shard_mut(0).access.login_manager.failed(), 1);
     }
 
@@ -529,8 +529,8 @@ mod tests {
             assert_eq!(choose(client, connection, 1, "OAUTHBEARER"), KafkaError::None);
             let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
             client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: message.as_bytes() });
-            let answer = client.answer(connection, 2)?;
-            let response: SaslAuthenticateResponse<'_> = answer.read();
+            let reply = client.response(connection, 2)?;
+            let response: SaslAuthenticateResponse<'_> = reply.read();
             Some((response.auth_bytes.to_vec(), (response.session_lifetime_ms + 999) / 1000))
         };
         let [expired, early, renewed, forgetful] =

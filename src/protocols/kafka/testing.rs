@@ -68,21 +68,26 @@ impl Client {
     }
 
     /// Sends a request to shard 0 in the newest supported version, and returns the response frame for [`read`].
-    pub(super) fn ask<'a>(&mut self, request: &impl Request<'a>) -> Answer {
+    pub(super) fn ask<'a>(&mut self, request: &impl Request<'a>) -> ResponseFrame {
         let version = newest(request);
         self.ask_shard(0, version, request)
     }
 
     /// Sends a request to `shard` in the given version, and returns the response.
-    pub(super) fn ask_shard<'a>(&mut self, shard: usize, version: i16, request: &impl Request<'a>) -> Answer {
+    pub(super) fn ask_shard<'a>(
+        &mut self,
+        shard: usize,
+        version: i16,
+        request: &impl Request<'a>,
+    ) -> ResponseFrame {
         let connection = self.connection(shard);
         self.send(connection, version, request);
-        if let Some(answer) = self.answer(connection, version) {
-            return answer;
+        if let Some(response) = self.response(connection, version) {
+            return response;
         }
         // The response may take several iterations.
         self.node.pass(Duration::ZERO);
-        self.answer(connection, version).expect("an answer that needs no time")
+        self.response(connection, version).expect("an answer that needs no time")
     }
 
     /// Sends a request.
@@ -91,29 +96,29 @@ impl Client {
     }
 
     /// Returns the next response, if it has arrived.
-    pub(super) fn answer(&mut self, connection: ConnectionId, version: i16) -> Option<Answer> {
+    pub(super) fn response(&mut self, connection: ConnectionId, version: i16) -> Option<ResponseFrame> {
         self.received.extend(self.node.take_sent(connection));
         let (frame, length) = frame::split(&self.received, u32::MAX).unwrap()?;
         let frame = frame.to_vec();
         self.received.drain(..length);
-        Some(Answer { frame, version })
+        Some(ResponseFrame { frame, version })
     }
 
     /// Creates a topic.
     pub(super) fn create(&mut self, name: &str, num_partitions: i32) {
         let topic = CreatableTopic { name, num_partitions, replication_factor: 1, ..Default::default() };
-        let answer = self.ask(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
-        let created: CreateTopicsResponse<'_> = answer.read();
+        let response = self.ask(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        let created: CreateTopicsResponse<'_> = response.read();
         assert_eq!(created.topics[0].error_code, ErrorCode::None, "{created:?}");
     }
 
     /// Deletes a topic.
     pub(super) fn delete(&mut self, name: &str) {
-        let answer = self.ask(&DeleteTopicsRequest {
+        let response = self.ask(&DeleteTopicsRequest {
             topics: vec![DeleteTopicState { name: Some(name), ..Default::default() }],
             ..Default::default()
         });
-        let deleted: DeleteTopicsResponse<'_> = answer.read();
+        let deleted: DeleteTopicsResponse<'_> = response.read();
         assert_eq!(deleted.responses[0].error_code, ErrorCode::None, "{deleted:?}");
     }
 
@@ -132,12 +137,12 @@ impl Client {
 }
 
 /// A response frame without its size prefix.
-pub(super) struct Answer {
+pub(super) struct ResponseFrame {
     frame: Vec<u8>,
     version: i16,
 }
 
-impl Answer {
+impl ResponseFrame {
     pub(super) fn read<'a, T: Response<'a>>(&'a self) -> T {
         let (correlation, response) = T::decode(&self.frame, self.version).unwrap();
         assert_eq!(correlation, 7);

@@ -178,7 +178,7 @@ impl Topics {
 
     /// Builds the response entry of each topic from those of its partitions. `results` has the results of the accepted partitions in
     /// request order. A rejected partition gets its error instead.
-    pub(super) fn answers<'a, R, P, T>(
+    pub(super) fn responses<'a, R, P, T>(
         &'a self,
         results: impl IntoIterator<Item = R>,
         partition: impl Fn(&'a Topic, i32, Result<R, PartitionRejection>) -> P,

@@ -11,7 +11,7 @@ use ringmain_wire::ids::{ProducerEpoch, ProducerId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnResponse;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code};
-use ringmain_wire::peer::TransactionReply as Answer;
+use ringmain_wire::peer::TransactionReply;
 
 use super::response_context::{ResponseContext, SavedRequest};
 use super::{Closing, IncomingRequest, describe_transactions, end_txn, init_producer_id, write_txn_markers};
@@ -59,17 +59,17 @@ pub(super) fn kafka_forward_to_transaction(
 }
 
 /// Returns the Kafka error code that makes a client react correctly to a coordinator's response.
-pub(super) fn code_of(response: &Answer, knows_fencing: bool) -> KafkaError {
+pub(super) fn code_of(response: &TransactionReply, knows_fencing: bool) -> KafkaError {
     match response {
-        Answer::Refused(Code::Fenced, _) if !knows_fencing => KafkaError::InvalidProducerEpoch,
-        Answer::Refused(code, _) => KafkaError::from_number(code.number().cast_signed()),
+        TransactionReply::Refused(Code::Fenced, _) if !knows_fencing => KafkaError::InvalidProducerEpoch,
+        TransactionReply::Refused(code, _) => KafkaError::from_number(code.number().cast_signed()),
         _ => KafkaError::None,
     }
 }
 
 impl ResponseContext {
     /// Encodes the response from the results of coordinators or partition leaders.
-    pub(crate) fn transactions(self, responses: Vec<Answer>) -> Bytes {
+    pub(crate) fn transactions(self, responses: Vec<TransactionReply>) -> Bytes {
         let version = self.version;
         let code = || code_of(&responses[0], version >= VERSION_OF_FENCING);
         match &self.saved {

@@ -13,7 +13,7 @@ use ringmain_wire::kafka::txn_offset_commit::{
     TxnOffsetCommitResponseTopic,
 };
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionReply as Answer;
+use ringmain_wire::peer::TransactionReply;
 
 use super::groups::refuse_group;
 use super::groups::{Named, Results};
@@ -97,12 +97,16 @@ impl Named {
     }
 
     /// Builds the response for a request that the transaction coordinator has not approved.
-    pub(super) fn encode_txn_rejected(&self, version: i16, response: &Answer) -> TxnOffsetCommitResponse<'_> {
+    pub(super) fn encode_txn_rejected(
+        &self,
+        version: i16,
+        response: &TransactionReply,
+    ) -> TxnOffsetCommitResponse<'_> {
         let code = match response {
-            Answer::Refused(Code::NotEnrolled, _) if version < ABORTABLE_VERSION_MIN => {
+            TransactionReply::Refused(Code::NotEnrolled, _) if version < ABORTABLE_VERSION_MIN => {
                 KafkaError::InvalidTxnState
             }
-            Answer::Refused(code, _) if !code.may_pass() => code_of(response, false),
+            TransactionReply::Refused(code, _) if !code.may_pass() => code_of(response, false),
             // The client has reached the right node and only needs to retry.
             _ => KafkaError::CoordinatorLoadInProgress,
         };

@@ -232,15 +232,15 @@ mod tests {
         deletions: Vec<ScramCredentialDeletion<'_>>,
         upsertions: Vec<ScramCredentialUpsertion<'_>>,
     ) -> Vec<KafkaError> {
-        let answer = client.ask(&AlterUserScramCredentialsRequest { deletions, upsertions });
-        let response: AlterUserScramCredentialsResponse<'_> = answer.read();
+        let reply = client.ask(&AlterUserScramCredentialsRequest { deletions, upsertions });
+        let response: AlterUserScramCredentialsResponse<'_> = reply.read();
         response.results.iter().map(|result| result.error_code).collect()
     }
 
     fn describe(client: &mut Client, users: &[&str]) -> Vec<Described> {
         let users = users.iter().map(|&name| UserName { name }).collect();
-        let answer = client.ask(&DescribeUserScramCredentialsRequest { users: Some(users) });
-        let response: DescribeUserScramCredentialsResponse<'_> = answer.read();
+        let reply = client.ask(&DescribeUserScramCredentialsRequest { users: Some(users) });
+        let response: DescribeUserScramCredentialsResponse<'_> = reply.read();
         let infos =
             |infos: &[CredentialInfo]| infos.iter().map(|info| (info.mechanism, info.iterations)).collect();
         let results = response.results.iter();

@@ -15,7 +15,7 @@ use ringmain_wire::kafka::write_txn_markers::{
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionReply as Answer;
+use ringmain_wire::peer::TransactionReply;
 
 use super::needs::is_permitted;
 use super::response_context::SavedRequest;
@@ -72,11 +72,14 @@ pub(super) fn kafka_write_txn_markers(
     ))
 }
 
-pub(super) fn response<'a>(markers: &'a Markers, responses: &[Answer]) -> WriteTxnMarkersResponse<'a> {
-    let partition = |_: &Topic, partition_index, response: Result<&Answer, PartitionRejection>| {
+pub(super) fn response<'a>(
+    markers: &'a Markers,
+    responses: &[TransactionReply],
+) -> WriteTxnMarkersResponse<'a> {
+    let partition = |_: &Topic, partition_index, response: Result<&TransactionReply, PartitionRejection>| {
         let error_code = match response {
-            Ok(Answer::Refused(Code::NotLeader, _)) => KafkaError::NotLeaderOrFollower,
-            Ok(Answer::Refused(code, _)) if code.may_pass() => KafkaError::RequestTimedOut,
+            Ok(TransactionReply::Refused(Code::NotLeader, _)) => KafkaError::NotLeaderOrFollower,
+            Ok(TransactionReply::Refused(code, _)) if code.may_pass() => KafkaError::RequestTimedOut,
             Ok(response) => code_of(response, false),
             Err(refused) => refused.code,
         };
@@ -89,7 +92,7 @@ pub(super) fn response<'a>(markers: &'a Markers, responses: &[Answer]) -> WriteT
     let mut responses = responses.iter();
     let marker = |(producer_id, topics): &'a (i64, Topics)| WritableTxnMarkerResult {
         producer_id: *producer_id,
-        topics: topics.answers(&mut responses, partition, topic),
+        topics: topics.responses(&mut responses, partition, topic),
     };
     WriteTxnMarkersResponse { markers: markers.iter().map(marker).collect() }
 }

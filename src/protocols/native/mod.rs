@@ -92,7 +92,7 @@ fn handle_native_frame(
         return Flow::Next;
     }
     let greeting = connection.phase() == Phase::Greeting;
-    if header.answer || greeting != (api == Some(Api::Hello)) {
+    if header.is_response || greeting != (api == Some(Api::Hello)) {
         let problem = if greeting {
             "a connection begins with hello"
         } else {

@@ -3,7 +3,7 @@
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::{self, PendingChange};
-use ringmain_node::host::connection::{AnswerKey, Segment};
+use ringmain_node::host::connection::{ResponseKey, Segment};
 use ringmain_node::host::permissions::AclEvaluator;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::reply::{Response, ResponseContext, ResponseEncoder};
@@ -122,7 +122,7 @@ impl ResponseEncoder for GroupEncoder {
     fn respond(
         self: Box<Self>,
         host: &mut ShardHost,
-        key: AnswerKey,
+        key: ResponseKey,
         native: Option<NativeHeader>,
         response: Response<'_>,
     ) {

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     /// Returns the error code of the response, if one has arrived.
-    fn answer(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
+    fn response(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
         let sent = node.take_sent(connection);
         ErrorCode::from_number(frame::split(&sent, u32::MAX).unwrap()?.0.header.error)
     }
@@ -126,7 +126,7 @@ mod tests {
             request(Api::CreateTopic, &CreateTopicRequest::new("orders", 12), &[]),
         ] {
             node.send(connection, &bytes);
-            assert_eq!(answer(&mut node, connection), Some(ErrorCode::None));
+            assert_eq!(response(&mut node, connection), Some(ErrorCode::None));
         }
         (node, connection)
     }
@@ -153,12 +153,12 @@ mod tests {
             asked.extend((key == "consumer_byte_rate").then(|| request(Api::Fetch, &fetch, &[])));
             for bytes in &asked {
                 node.send(connection, bytes);
-                assert_eq!(answer(&mut node, connection), Some(ErrorCode::None), "{key}");
+                assert_eq!(response(&mut node, connection), Some(ErrorCode::None), "{key}");
             }
             node.send(connection, asked.last().unwrap());
             let responses = [4, 1].map(|seconds| {
                 node.pass(Duration::from_secs(seconds));
-                answer(&mut node, connection)
+                response(&mut node, connection)
             });
             assert_eq!(responses, [None, Some(ErrorCode::None)], "{key}");
         }
@@ -169,7 +169,7 @@ mod tests {
         let (mut node, connection) = limited("controller_mutation_rate", 1.0);
         for expected in [ErrorCode::OverBudget, ErrorCode::None] {
             node.send(connection, &request(Api::CreateTopic, &CreateTopicRequest::new("more", 1), &[]));
-            assert_eq!(answer(&mut node, connection), Some(expected));
+            assert_eq!(response(&mut node, connection), Some(expected));
             node.pass(Duration::from_secs(1));
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringmain_coordinators::groups;
 use ringmain_node::host::ShardHost;
-use ringmain_node::host::connection::{AnswerKey, Segment};
+use ringmain_node::host::connection::{ResponseKey, Segment};
 use ringmain_node::host::logins::credentials_digest;
 use ringmain_node::host::reply::{Response, ResponseContext, ResponseEncoder, send_fetch_response};
 use ringmain_wire::native::frame::NativeHeader;
@@ -24,7 +24,7 @@ impl ResponseEncoder for Encoder {
     fn respond(
         self: Box<Self>,
         host: &mut ShardHost,
-        key: AnswerKey,
+        key: ResponseKey,
         native: Option<NativeHeader>,
         response: Response<'_>,
     ) {
@@ -40,7 +40,7 @@ impl ResponseEncoder for Encoder {
                 send_fetch_response(host, key, super::queues::encode_fetched(header, &response, batches));
             }
             Response::GroupList(listed) => {
-                host.answer(key, vec![Segment::made(groups::native::encode_listing(header, listed))]);
+                host.respond(key, vec![Segment::made(groups::native::encode_listing(header, listed))]);
             }
             response => {
                 if let Some(bytes) = encode(host, key, header, response) {
@@ -52,7 +52,7 @@ impl ResponseEncoder for Encoder {
 }
 
 /// Encodes a response of one buffer. Returns `None` if the client has disconnected.
-fn encode(host: &ShardHost, key: AnswerKey, header: NativeHeader, response: Response<'_>) -> Option<Bytes> {
+fn encode(host: &ShardHost, key: ResponseKey, header: NativeHeader, response: Response<'_>) -> Option<Bytes> {
     let (authorizer, from) = (host.authorizer(), host.clients.requester(key.connection)?);
     Some(match response {
         Response::Offsets(parts) => super::list_offsets::encode_response(header, parts),

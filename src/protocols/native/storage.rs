@@ -45,7 +45,7 @@ fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api
     if let Some(connection) = host.clients.connections.get_mut(&from.connection)
         && let Some(services) = &mut host.state.services
     {
-        services.submit(host.state.identity.shard, request, (connection.reserve_answer(), header, change));
+        services.submit(host.state.identity.shard, request, (connection.reserve_response(), header, change));
     }
     Flow::Next
 }

@@ -398,7 +398,7 @@ mod tests {
     }
 
     /// Returns the errors with which a node in the given state responds to requests for an unknown topic.
-    fn answers(has_joined: bool, controller: Option<NodeId>, is_current: bool) -> [Option<ErrorCode>; 2] {
+    fn responses(has_joined: bool, controller: Option<NodeId>, is_current: bool) -> [Option<ErrorCode>; 2] {
         let mut node = node_with(has_joined, controller, is_current);
         let connection = greet(&mut node);
         let body = DescribeTopicRequest { name: "orders".to_owned() };
@@ -408,18 +408,18 @@ mod tests {
     #[test]
     fn topic_is_reported_missing_only_by_a_node_with_current_metadata() {
         let prompt_leader_resend = [Some(ErrorCode::NotLeader); 2];
-        assert_eq!(answers(false, None, false), prompt_leader_resend);
+        assert_eq!(responses(false, None, false), prompt_leader_resend);
         assert_eq!(
-            answers(true, None, false),
+            responses(true, None, false),
             prompt_leader_resend,
             "it may have been created while this node was away"
         );
         assert_eq!(
-            answers(true, Some(NodeId(2)), false),
+            responses(true, Some(NodeId(2)), false),
             prompt_leader_resend,
             "what was created is still to come"
         );
-        assert_eq!(answers(true, Some(NodeId(2)), true), [Some(ErrorCode::UnknownTopicOrPartition); 2]);
+        assert_eq!(responses(true, Some(NodeId(2)), true), [Some(ErrorCode::UnknownTopicOrPartition); 2]);
     }
 
     #[test]

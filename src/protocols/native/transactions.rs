@@ -21,7 +21,7 @@ use ringmain_wire::native::transactions::{
     InitTransactionsRequest, ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
     TransactionDescription, TransactionErrorCode as Code, TransactionResponse,
 };
-use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Action};
+use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::NativeHeader;
 use super::decode;
@@ -165,15 +165,15 @@ fn native_commit_in_transaction(host: &mut ShardHost, from: &Requester, frame: &
 }
 
 /// Encodes the responses of coordinators or of a leader.
-pub(super) fn encode_response(header: NativeHeader, mut responses: Vec<Answer>) -> Bytes {
+pub(super) fn encode_response(header: NativeHeader, mut responses: Vec<TransactionReply>) -> Bytes {
     if header.api == Api::ListTransactions.number() {
         return listed_transactions(header, responses);
     }
     let nothing = TransactionResponse::default();
     let response = match responses.pop() {
-        Some(Answer::Holder(holder)) => TransactionResponse { holder, ..nothing },
-        Some(Answer::Appended(base_offset)) => TransactionResponse { base_offset, ..nothing },
-        Some(Answer::Refused(code, message)) => {
+        Some(TransactionReply::Holder(holder)) => TransactionResponse { holder, ..nothing },
+        Some(TransactionReply::Appended(base_offset)) => TransactionResponse { base_offset, ..nothing },
+        Some(TransactionReply::Refused(code, message)) => {
             TransactionResponse { error: code.number(), message, ..nothing }
         }
         // A response from another node that does not match the request.
@@ -185,15 +185,15 @@ pub(super) fn encode_response(header: NativeHeader, mut responses: Vec<Answer>) 
     header.encode(&response)
 }
 
-fn listed_transactions(header: NativeHeader, responses: Vec<Answer>) -> Bytes {
+fn listed_transactions(header: NativeHeader, responses: Vec<TransactionReply>) -> Bytes {
     let mut transactions = Vec::new();
     for result in responses {
         let code = match result {
-            Answer::Described(some) => {
+            TransactionReply::Described(some) => {
                 transactions.extend(some);
                 continue;
             }
-            Answer::Refused(code, _) => code,
+            TransactionReply::Refused(code, _) => code,
             _ => Code::Unavailable,
         };
         return header.encode(&ListTransactionsResponse { error: code.number(), transactions: Vec::new() });

@@ -186,7 +186,7 @@ impl World {
             while let Some(event) = self.clients[index].core.poll_event() {
                 moved = true;
                 if let Event::Answered { request, outcome } = event {
-                    self.answered(index, request, outcome)?;
+                    self.handle_response(index, request, outcome)?;
                 }
             }
             let producers: Vec<(ProducerKey, bool)> = self.clients[index]
@@ -325,7 +325,12 @@ impl World {
         }
     }
 
-    fn answered(&mut self, index: usize, request: RequestId, outcome: Result<Answer, ClientError>) -> Step {
+    fn handle_response(
+        &mut self,
+        index: usize,
+        request: RequestId,
+        outcome: Result<Answer, ClientError>,
+    ) -> Step {
         let Some(question) = self.clients[index].questions.remove(&request) else { return Ok(()) };
         match (question, outcome) {
             (Question::Create(name), Ok(Answer::Topic(topic))) => {

@@ -246,7 +246,7 @@ fn create(
         Ok((created, _)) => Ok(created.id),
         Err(SessionError::Refused { error, .. }) if error == ErrorCode::TopicExists.number() => {
             let there = list(session)?.into_iter().find(|topic| topic.name == name);
-            there.map(|topic| topic.id).ok_or(SessionError::WrongAnswer)
+            there.map(|topic| topic.id).ok_or(SessionError::UnexpectedResponse)
         }
         Err(error) => Err(error),
     }
@@ -271,8 +271,8 @@ fn produce(
         &ProduceRequest { acks: ACKS_ALL, timeout_ms: TIMEOUT_MS, parts },
         bytes,
     )?;
-    let (answer, _): (ProduceResponse, _) = session.receive(Api::Produce, request)?;
-    let part = answer.parts.into_iter().next().ok_or(SessionError::WrongAnswer)?;
+    let (response, _): (ProduceResponse, _) = session.receive(Api::Produce, request)?;
+    let part = response.parts.into_iter().next().ok_or(SessionError::UnexpectedResponse)?;
     match part.error {
         0 => Ok(()),
         error => Err(SessionError::refused(error, part.message)),

@@ -403,8 +403,8 @@ impl fmt::Display for KillReport {
             )?;
         }
         if options.proxy {
-            let (requests, answers) = self.cuts;
-            writeln!(out, "{requests} connections cut in requests, {answers} in answers")?;
+            let (requests, responses) = self.cuts;
+            writeln!(out, "{requests} connections cut in requests, {responses} in answers")?;
         }
         if options.churn {
             let ChurnCounts { records, records_gone, topics_deleted } = self.churn;

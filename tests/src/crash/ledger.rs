@@ -98,7 +98,7 @@ impl Ledger {
     }
 
     fn handle_acknowledged(&mut self, batch: Acknowledged) -> Result<(), Violation> {
-        let Acknowledged { partition, offset, first, records, duplicate, sent_to, answered_by } = batch;
+        let Acknowledged { partition, offset, first, records, duplicate, sent_to, responded_by } = batch;
         let expected = &mut self.partitions[partition.get() as usize];
         if first != expected.acknowledged || i64::try_from(first) != Ok(offset) {
             return Err(Violation::AcknowledgedElsewhere { partition, number: first, offset });
@@ -107,7 +107,7 @@ impl Ledger {
         self.counts.records += records;
         if duplicate {
             let counts = &mut self.counts;
-            let count = if sent_to < answered_by {
+            let count = if sent_to < responded_by {
                 &mut counts.duplicates_after_restart
             } else {
                 &mut counts.duplicates_after_cut
@@ -134,7 +134,7 @@ mod tests {
             records: 2,
             duplicate: false,
             sent_to: LeaderEpoch(1),
-            answered_by: LeaderEpoch(1),
+            responded_by: LeaderEpoch(1),
         })
     }
 

@@ -22,7 +22,7 @@ pub(super) struct Proxy {
 #[derive(Debug, Default)]
 struct Cuts {
     requests: AtomicU64,
-    answers: AtomicU64,
+    responses: AtomicU64,
 }
 
 impl Proxy {
@@ -48,7 +48,7 @@ impl Proxy {
 
     /// Returns the numbers of connections broken within requests, and within or before responses.
     pub(super) fn cuts(&self) -> (u64, u64) {
-        (self.cuts.requests.load(Ordering::Relaxed), self.cuts.answers.load(Ordering::Relaxed))
+        (self.cuts.requests.load(Ordering::Relaxed), self.cuts.responses.load(Ordering::Relaxed))
     }
 }
 
@@ -56,7 +56,7 @@ impl Proxy {
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     requests: u64,
-    answers: u64,
+    responses: u64,
 }
 
 impl Limits {
@@ -67,10 +67,10 @@ impl Limits {
         let magnitude = dice.between(5, 17);
         let limit = dice.between(1 << (magnitude - 1), 1 << magnitude);
         if dice.once_in(2) {
-            Self { requests: limit, answers: Self::NEVER }
+            Self { requests: limit, responses: Self::NEVER }
         } else {
             // A response is a fraction of the size of its request.
-            Self { requests: Self::NEVER, answers: limit / 4 }
+            Self { requests: Self::NEVER, responses: limit / 4 }
         }
     }
 }
@@ -80,15 +80,15 @@ fn relay(client: TcpStream, broker: TcpStream, limits: Limits, cuts: &Arc<Cuts>)
     client.set_nodelay(true)?;
     broker.set_nodelay(true)?;
     let (client_too, broker_too) = (client.try_clone()?, broker.try_clone()?);
-    let (cuts_of_requests, cuts_of_answers) = (cuts.clone(), cuts.clone());
+    let (cuts_of_requests, cuts_of_responses) = (cuts.clone(), cuts.clone());
     thread::spawn(move || {
         if copy(&client, &broker, limits.requests) == Ended::Cut {
             cuts_of_requests.requests.fetch_add(1, Ordering::Relaxed);
         }
     });
     thread::spawn(move || {
-        if copy(&broker_too, &client_too, limits.answers) == Ended::Cut {
-            cuts_of_answers.answers.fetch_add(1, Ordering::Relaxed);
+        if copy(&broker_too, &client_too, limits.responses) == Ended::Cut {
+            cuts_of_responses.responses.fetch_add(1, Ordering::Relaxed);
         }
     });
     Ok(())
@@ -138,7 +138,7 @@ mod tests {
     fn a_connection_is_cut_at_the_byte_and_in_both_directions() {
         let (mut client, client_side) = pair();
         let (broker_side, mut broker) = pair();
-        let limits = Limits { requests: 5, answers: Limits::NEVER };
+        let limits = Limits { requests: 5, responses: Limits::NEVER };
         let cuts = Arc::new(Cuts::default());
         relay(client_side, broker_side, limits, &cuts).unwrap();
         client.write_all(b"requests").unwrap();
@@ -146,15 +146,15 @@ mod tests {
         broker.read_to_end(&mut requests).unwrap();
         assert_eq!(requests, b"reque");
         // The connection is either reset, because bytes were lost, or closed.
-        let answers = client.read(&mut [0; 8]);
-        assert!(answers.is_err() || answers.is_ok_and(|read| read == 0));
+        let responses = client.read(&mut [0; 8]);
+        assert!(responses.is_err() || responses.is_ok_and(|read| read == 0));
     }
 
     #[test]
     fn response_is_dropped_after_its_request_was_forwarded_whole() {
         let (mut client, client_side) = pair();
         let (broker_side, mut broker) = pair();
-        let limits = Limits { requests: Limits::NEVER, answers: 2 };
+        let limits = Limits { requests: Limits::NEVER, responses: 2 };
         let cuts = Arc::new(Cuts::default());
         relay(client_side, broker_side, limits, &cuts).unwrap();
         client.write_all(b"request").unwrap();
@@ -162,8 +162,8 @@ mod tests {
         broker.read_exact(&mut request).unwrap();
         assert_eq!(&request, b"request");
         broker.write_all(b"answer").unwrap();
-        let mut answer = Vec::new();
-        client.read_to_end(&mut answer).unwrap();
-        assert_eq!(answer, b"an");
+        let mut response = Vec::new();
+        client.read_to_end(&mut response).unwrap();
+        assert_eq!(response, b"an");
     }
 }

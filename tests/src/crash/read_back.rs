@@ -69,7 +69,7 @@ impl Shards {
         let (mut session, greeting) = Session::connect(broker)?;
         let request = MetadataRequest { topics: Some(vec![topic.to_owned()]) };
         let (metadata, _): (MetadataResponse, _) = session.request(Api::Metadata, &request)?;
-        let topic = metadata.topics.into_iter().next().ok_or(SessionError::WrongAnswer)?;
+        let topic = metadata.topics.into_iter().next().ok_or(SessionError::UnexpectedResponse)?;
         if topic.error != 0 {
             return Err(SessionError::refused(topic.error, None).into());
         }
@@ -84,7 +84,7 @@ impl Shards {
 
     fn session(&mut self, shard: ShardId) -> Result<&mut Session, CrashError> {
         if !self.sessions.contains_key(&shard) {
-            let port = *self.ports.get(&shard).ok_or(SessionError::WrongAnswer)?;
+            let port = *self.ports.get(&shard).ok_or(SessionError::UnexpectedResponse)?;
             let (session, _) = Session::connect(SocketAddr::new(self.broker.ip(), port))?;
             self.sessions.insert(shard, session);
         }
@@ -146,7 +146,7 @@ impl PartitionReader<'_> {
         match listed.parts.first() {
             Some(part) if part.error == 0 => Ok(u64::try_from(part.offset.get()).unwrap_or(0)),
             Some(part) => Err(SessionError::refused(part.error, None).into()),
-            None => Err(SessionError::WrongAnswer.into()),
+            None => Err(SessionError::UnexpectedResponse.into()),
         }
     }
 
@@ -159,7 +159,7 @@ impl PartitionReader<'_> {
         let request =
             FetchRequest { wait_ms_max: 0, bytes_min: 1, bytes_max: FETCH_BYTES, parts: vec![part] };
         let (fetched, payload): (FetchResponse, _) = self.session.request(Api::Fetch, &request)?;
-        let error = fetched.parts.first().ok_or(SessionError::WrongAnswer)?.error;
+        let error = fetched.parts.first().ok_or(SessionError::UnexpectedResponse)?.error;
         if error != 0 {
             return Err(SessionError::refused(error, None).into());
         }

@@ -38,7 +38,7 @@ pub(super) struct Acknowledged {
     /// The broker run that the batch was first sent to.
     pub(super) sent_to: LeaderEpoch,
     /// The broker run that responded.
-    pub(super) answered_by: LeaderEpoch,
+    pub(super) responded_by: LeaderEpoch,
 }
 
 impl Event {
@@ -60,7 +60,7 @@ impl Event {
                 records: fields.next()?.parse().ok()?,
                 duplicate: fields.next()?.parse().ok()?,
                 sent_to: LeaderEpoch(fields.next()?.parse().ok()?),
-                answered_by: LeaderEpoch(fields.next()?.parse().ok()?),
+                responded_by: LeaderEpoch(fields.next()?.parse().ok()?),
             }),
             "marked" => Self::Marked(fields.next()?.parse().ok()?),
             "failed" => return Some(Self::Failed(rest.to_owned())),
@@ -77,11 +77,11 @@ impl fmt::Display for Event {
             Self::Connected { connection, start } => write!(out, "connected {connection} {start}"),
             Self::Disconnected { connection } => write!(out, "disconnected {connection}"),
             Self::Acknowledged(batch) => {
-                let Acknowledged { partition, offset, first, records, duplicate, sent_to, answered_by } =
+                let Acknowledged { partition, offset, first, records, duplicate, sent_to, responded_by } =
                     batch;
                 write!(
                     out,
-                    "acknowledged {partition} {offset} {first} {records} {duplicate} {sent_to} {answered_by}"
+                    "acknowledged {partition} {offset} {first} {records} {duplicate} {sent_to} {responded_by}"
                 )
             }
             Self::Marked(mark) => write!(out, "marked {mark}"),
@@ -103,7 +103,7 @@ mod tests {
             records: 4,
             duplicate: true,
             sent_to: LeaderEpoch(2),
-            answered_by: LeaderEpoch(3),
+            responded_by: LeaderEpoch(3),
         };
         let events = [
             Event::Named(ProducerId(7)),

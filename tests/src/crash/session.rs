@@ -31,7 +31,7 @@ pub enum SessionError {
     /// The received bytes are not a response of this protocol.
     Frame(FrameError),
     /// The response belongs to a different request.
-    WrongAnswer,
+    UnexpectedResponse,
     /// The broker rejected a request.
     Refused {
         /// The error code.
@@ -93,20 +93,20 @@ impl Session {
         correlation: u32,
     ) -> Result<(A, Vec<u8>), SessionError> {
         loop {
-            if let Some((answer, length)) = frame::split(&self.received, FRAME_BYTES_MAX_DEFAULT)? {
-                let header = answer.header;
-                if header.api != api.number() || !header.answer || header.correlation != correlation {
-                    return Err(SessionError::WrongAnswer);
+            if let Some((response, length)) = frame::split(&self.received, FRAME_BYTES_MAX_DEFAULT)? {
+                let header = response.header;
+                if header.api != api.number() || !header.is_response || header.correlation != correlation {
+                    return Err(SessionError::UnexpectedResponse);
                 }
-                let answered = match header.error {
-                    0 => Ok((frame::decode::<A>(answer.body)?, answer.payload.to_vec())),
+                let responded = match header.error {
+                    0 => Ok((frame::decode::<A>(response.body)?, response.payload.to_vec())),
                     error => {
-                        let message = frame::decode::<ErrorBody>(answer.body)?.message;
+                        let message = frame::decode::<ErrorBody>(response.body)?.message;
                         Err(SessionError::Refused { error, message })
                     }
                 };
                 self.received.drain(..length);
-                return answered;
+                return responded;
             }
             self.read()?;
         }
@@ -140,7 +140,7 @@ impl SessionError {
             Self::Refused { error, .. } => {
                 ErrorCode::from_number(*error).is_some_and(|code| code.blame() == Blame::Retry)
             }
-            Self::Silent | Self::Frame(_) | Self::WrongAnswer => false,
+            Self::Silent | Self::Frame(_) | Self::UnexpectedResponse => false,
         }
     }
 }
@@ -166,7 +166,7 @@ impl fmt::Display for SessionError {
             Self::Lost(error) => write!(out, "the connection is lost: {error}"),
             Self::Silent => write!(out, "no answer within {} s", COMMAND_RESPONSE_TIMEOUT.as_secs()),
             Self::Frame(error) => write!(out, "the answer is none: {error}"),
-            Self::WrongAnswer => out.write_str("the answer is to something else"),
+            Self::UnexpectedResponse => out.write_str("the answer is to something else"),
             Self::Refused { error, message } => match ErrorCode::from_number(*error) {
                 Some(code) => write!(out, "refused, {code}: {message}"),
                 None => write!(out, "refused with the unknown error {error}: {message}"),

@@ -6,8 +6,8 @@ use ringmain_wire::native::queues::*;
 use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::queues::{ShareRequest, ShareResponse};
 use ringmain_wire::peer::{
-    AskTransaction, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, MembershipStatus, ProduceOn,
-    ProducedOn, ReadOn, RecordsOn, Refusal, Replication, TransactionAnswered, Welcome,
+    AskTransaction, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, MembershipStatus,
+    PeerTransactionResponse, ProduceOn, ProducedOn, ReadOn, RecordsOn, Refusal, Replication, Welcome,
 };
 
 use super::targets::{
@@ -66,7 +66,7 @@ pub const TARGETS: &[Target] = &[
     body::<ListTransactionsRequest>("body-list-transactions-request"),
     body::<ListTransactionsResponse>("body-list-transactions-response"),
     body::<AskTransaction>("body-peer-ask-transaction"),
-    body::<TransactionAnswered>("body-peer-transaction-answered"),
+    body::<PeerTransactionResponse>("body-peer-transaction-answered"),
     body::<EnrolledCommit>("body-peer-enrolled-commit"),
     body::<QueueFetchRequest>("body-queue-fetch-request"),
     body::<QueueFetchResponse>("body-queue-fetch-response"),

@@ -80,10 +80,10 @@ fn expect(
     field: &str,
     is_right: impl Fn(&Value) -> bool,
 ) -> Result<(), InteropError> {
-    let answer = program.ask(&command)?;
-    if is_right(&answer[field]) {
+    let response = program.ask(&command)?;
+    if is_right(&response[field]) {
         return Ok(());
     }
-    let found = &answer[field];
+    let found = &response[field];
     Err(InteropError::Wrong(format!("{}: {} finds {field} {found}", program.client.name, command["do"])))
 }

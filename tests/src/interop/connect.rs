@@ -110,12 +110,13 @@ fn check_topics(administrator: &mut Program) -> Result<(), InteropError> {
 
 fn put(rest: SocketAddr, path: &str, settings: &Value) -> Result<(), InteropError> {
     let headers = [("content-type", "application/json")];
-    let answer = Http::at(rest).send("PUT", path, &headers, settings.to_string().as_bytes());
-    match answer.status {
+    let response = Http::at(rest).send("PUT", path, &headers, settings.to_string().as_bytes());
+    match response.status {
         200 | 201 => Ok(()),
-        status => {
-            Err(InteropError::Wrong(format!("connect: {path} is answered with {status}: {}", answer.text())))
-        }
+        status => Err(InteropError::Wrong(format!(
+            "connect: {path} is answered with {status}: {}",
+            response.text()
+        ))),
     }
 }
 

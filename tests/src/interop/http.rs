@@ -78,9 +78,9 @@ fn prepare(http: &Http) -> Result<(), InteropError> {
         ("/v1/groups/unwanted/seek", json!({ "to": "start", "topic": "orders" })),
     ];
     for (path, action) in requests {
-        let answer = http.post(path, &action);
-        if !(200..300).contains(&answer.status) {
-            return Err(InteropError::Wrong(format!("http: {path} is answered with {answer:?}")));
+        let response = http.post(path, &action);
+        if !(200..300).contains(&response.status) {
+            return Err(InteropError::Wrong(format!("http: {path} is answered with {response:?}")));
         }
     }
     Ok(())

@@ -148,14 +148,14 @@ impl<'a> Members<'a> {
                 .collect();
             asked.into_iter().map(|asked| asked.join().expect("asking does not panic")).collect()
         });
-        for (member, answer) in self.members.iter_mut().zip(responses) {
-            let answer = answer?;
-            for value in read(&answer)?.into_iter().filter_map(|record| record.value) {
+        for (member, response) in self.members.iter_mut().zip(responses) {
+            let response = response?;
+            for value in read(&response)?.into_iter().filter_map(|record| record.value) {
                 *self.read.entry(value).or_default() += 1;
             }
-            member.rebalances = answer["rebalances"].as_u64().unwrap_or_default();
+            member.rebalances = response["rebalances"].as_u64().unwrap_or_default();
             member.held =
-                answer["partitions"].as_array().into_iter().flatten().filter_map(Value::as_u64).collect();
+                response["partitions"].as_array().into_iter().flatten().filter_map(Value::as_u64).collect();
             member.held.sort_unstable();
         }
         Ok(())

@@ -47,7 +47,7 @@ fn ask(programs: &Programs) -> Result<String, InteropError> {
     let clients =
         connect(anybody).and_then(|anybody| Ok(Clients { anybody, admin: log_in(connect(admin)?)? }));
     let mut clients = clients.map_err(InteropError::io("connecting to Kafka"))?;
-    match questions::difference(&questions::answers(&mut clients)) {
+    match questions::difference(&questions::responses(&mut clients)) {
         None => Ok("permissions: Kafka answers as it did when it was asked for the unit test".to_owned()),
         Some(difference) => {
             Err(InteropError::Wrong(format!("permissions: Kafka answers otherwise\n{difference}")))

@@ -106,17 +106,17 @@ impl Program {
     pub(crate) fn ask(&mut self, command: &Value) -> Result<Value, InteropError> {
         let name = self.client.name;
         self.process.say(&command.to_string());
-        let Some(answer) = self.process.hear(COMMAND_RESPONSE_TIMEOUT) else {
+        let Some(response) = self.process.hear(COMMAND_RESPONSE_TIMEOUT) else {
             return Err(self.process.problem(&format!("does not answer {}", command["do"])));
         };
-        let answer: Value = serde_json::from_str(&answer)
-            .map_err(|error| InteropError::client(name, format!("{error} in {answer:?}")))?;
-        match answer["error"].as_str() {
+        let response: Value = serde_json::from_str(&response)
+            .map_err(|error| InteropError::client(name, format!("{error} in {response:?}")))?;
+        match response["error"].as_str() {
             Some(error) => {
                 let problem = format!("{} {}: {error}", command["do"], command["topic"]);
                 Err(InteropError::client(name, problem))
             }
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 

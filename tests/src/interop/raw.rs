@@ -49,9 +49,9 @@ fn batches(
     };
     let topics = vec![FetchTopic { topic, partitions: vec![partition], ..FetchTopic::default() }];
     let request = FetchRequest { max_wait_ms: 100, max_bytes: BYTES_MAX, topics, ..FetchRequest::default() };
-    let answer = exchange(broker, &request.encode(1, "raw", FETCH_VERSION).into_bytes())
+    let reply = exchange(broker, &request.encode(1, "raw", FETCH_VERSION).into_bytes())
         .map_err(InteropError::io("fetching past all clients"))?;
-    let (_, response) = FetchResponse::decode(&answer, FETCH_VERSION)
+    let (_, response) = FetchResponse::decode(&reply, FETCH_VERSION)
         .map_err(|error| InteropError::client("raw", format!("fetched what cannot be read: {error}")))?;
     let partition = response.responses.first().and_then(|topic| topic.partitions.first());
     let Some(Records::Within(records)) = partition.map(|partition| partition.records) else {
@@ -66,9 +66,9 @@ pub(super) fn coordinator(brokers: &str, group: &str) -> Result<Option<usize>, I
     let first = brokers.split(',').next().and_then(|first| first.parse().ok());
     let Some(first) = first else { return Err(InteropError::Wrong(format!("no address: {brokers}"))) };
     let request = FindCoordinatorRequest { key: group, ..FindCoordinatorRequest::default() };
-    let answer = exchange(first, &request.encode(1, "raw", COORDINATOR_VERSION).into_bytes())
+    let reply = exchange(first, &request.encode(1, "raw", COORDINATOR_VERSION).into_bytes())
         .map_err(InteropError::io("looking for a coordinator"))?;
-    let (_, response) = FindCoordinatorResponse::decode(&answer, COORDINATOR_VERSION)
+    let (_, response) = FindCoordinatorResponse::decode(&reply, COORDINATOR_VERSION)
         .map_err(|error| InteropError::client("raw", format!("found what cannot be read: {error}")))?;
     Ok(usize::try_from(response.node_id).ok())
 }
@@ -85,7 +85,7 @@ pub(super) fn exchange_on(connection: &mut TcpStream, request: &[u8]) -> io::Res
     connection.write_all(request)?;
     let mut size = [0; 4];
     connection.read_exact(&mut size)?;
-    let mut answer = vec![0; usize::try_from(i32::from_be_bytes(size)).map_err(io::Error::other)?];
-    connection.read_exact(&mut answer)?;
-    Ok(answer)
+    let mut response = vec![0; usize::try_from(i32::from_be_bytes(size)).map_err(io::Error::other)?];
+    connection.read_exact(&mut response)?;
+    Ok(response)
 }

@@ -106,11 +106,11 @@ fn export(collector: SocketAddr, span: &SpanData) -> Result<(), InteropError> {
     }]);
     let resource = json!({ "attributes": [attribute("service.name", "billing".to_owned())] });
     let request = json!({ "resourceSpans": [{ "resource": resource, "scopeSpans": [{ "spans": spans }] }] });
-    let answer = Http::at(collector).post("/v1/traces", &request);
-    if answer.status == 200 {
+    let response = Http::at(collector).post("/v1/traces", &request);
+    if response.status == 200 {
         Ok(())
     } else {
-        Err(InteropError::client("collector", format!("answers {answer:?}")))
+        Err(InteropError::client("collector", format!("answers {response:?}")))
     }
 }
 

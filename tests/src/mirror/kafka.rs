@@ -279,8 +279,8 @@ impl Clients {
     fn tool(&mut self, broker: SocketAddr, class: &str, line: &str) -> Outcome {
         let line = format!("--bootstrap-server {broker} {line}");
         let arguments: Vec<_> = line.split(' ').collect();
-        let answer = self.ask(&json!({"do": "tool", "class": class, "arguments": arguments}))?;
-        ensure(answer["exit"] == 0, || format!("{class} {line}: {answer}"))
+        let response = self.ask(&json!({"do": "tool", "class": class, "arguments": arguments}))?;
+        ensure(response["exit"] == 0, || format!("{class} {line}: {response}"))
     }
 
     fn create(&mut self, topic: &str, partitions: u32, settings: &Value) -> Outcome {
@@ -291,34 +291,34 @@ impl Clients {
     fn produce(&mut self, topic: &'static str, codec: &str, records: &[Value]) -> Outcome {
         let command =
             json!({"do": "produce", "topic": topic, "codec": codec, "idempotent": true, "records": records});
-        let answer = self.ask(&command)?;
-        self.note(topic, records, &answer);
+        let response = self.ask(&command)?;
+        self.note(topic, records, &response);
         Ok(())
     }
 
     fn transact(&mut self, topic: &'static str, commits: bool, records: &[Value]) -> Outcome {
         let command = json!({"do": "transact", "topic": topic, "commits": commits, "records": records});
-        let answer = self.programs[1].ask(&command)?;
+        let response = self.programs[1].ask(&command)?;
         if commits {
-            self.note(topic, records, &answer);
+            self.note(topic, records, &response);
         }
         Ok(())
     }
 
     /// Adds acknowledged records to those that the topic must have.
-    fn note(&mut self, topic: &'static str, records: &[Value], answer: &Value) {
+    fn note(&mut self, topic: &'static str, records: &[Value], response: &Value) {
         for (index, mut record) in records.iter().cloned().enumerate() {
             record["topic"] = topic.into();
-            record["offset"] = answer["offsets"][index].clone();
+            record["offset"] = response["offsets"][index].clone();
             self.written.entry(topic).or_default().push(record);
         }
     }
 
     /// Reads at least as many records as the topic must have, with `read_uncommitted`.
     fn read(&mut self, topic: &str) -> Outcome<Vec<Value>> {
-        let mut answer =
+        let mut response =
             self.ask(&json!({"do": "read", "topics": [topic], "count": self.written[topic].len()}))?;
-        Ok(serde_json::from_value(answer["records"].take())?)
+        Ok(serde_json::from_value(response["records"].take())?)
     }
 
     fn join(&mut self) -> Outcome {
@@ -333,8 +333,8 @@ impl Clients {
     /// Has each group consume a number of records and commit.
     fn consume(&mut self, counts: [usize; 3]) -> Outcome {
         for ((program, seen), count) in self.programs.iter_mut().zip(&mut self.seen).zip(counts) {
-            let mut answer = program.ask(&json!({"do": "poll", "member": "member", "count": count}))?;
-            seen.extend(serde_json::from_value::<Vec<Value>>(answer["records"].take())?);
+            let mut response = program.ask(&json!({"do": "poll", "member": "member", "count": count}))?;
+            seen.extend(serde_json::from_value::<Vec<Value>>(response["records"].take())?);
             program.ask(&json!({"do": "commit", "member": "member"}))?;
         }
         Ok(())

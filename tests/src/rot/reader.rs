@@ -52,7 +52,7 @@ impl Reader {
         let session = match self.sessions.entry(shard) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                let port = *self.ports.get(&shard).ok_or(SessionError::WrongAnswer)?;
+                let port = *self.ports.get(&shard).ok_or(SessionError::UnexpectedResponse)?;
                 entry.insert(Session::connect(SocketAddr::new(self.address.ip(), port))?.0)
             }
         };
@@ -84,7 +84,7 @@ impl PartitionReader<'_> {
         let (listed, _): (ListOffsetsResponse, _) = self.session.request(Api::ListOffsets, &request)?;
         match listed.parts.first() {
             Some(part) if part.error == 0 => Ok(part.offset),
-            _ => Err(SessionError::WrongAnswer.into()),
+            _ => Err(SessionError::UnexpectedResponse.into()),
         }
     }
 
@@ -104,7 +104,7 @@ impl PartitionReader<'_> {
         let request =
             FetchRequest { wait_ms_max: 0, bytes_min: 1, bytes_max: FETCH_BYTES, parts: vec![part] };
         let (fetched, payload): (FetchResponse, _) = self.session.request(Api::Fetch, &request)?;
-        if fetched.parts.first().ok_or(SessionError::WrongAnswer)?.error != 0 {
+        if fetched.parts.first().ok_or(SessionError::UnexpectedResponse)?.error != 0 {
             return Ok(false);
         }
         let before = self.next;

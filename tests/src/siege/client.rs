@@ -63,8 +63,8 @@ pub(crate) fn produce(
 
 /// Receives the response to a produce request with one batch.
 pub(crate) fn receive_produced(session: &mut Session, number: u32) -> Result<Offset, SessionError> {
-    let (answer, _): (ProduceResponse, _) = session.receive(Api::Produce, number)?;
-    let part = answer.parts.into_iter().next().ok_or(SessionError::WrongAnswer)?;
+    let (response, _): (ProduceResponse, _) = session.receive(Api::Produce, number)?;
+    let part = response.parts.into_iter().next().ok_or(SessionError::UnexpectedResponse)?;
     if part.error != 0 {
         return Err(SessionError::refused(part.error, part.message));
     }
@@ -83,14 +83,14 @@ pub(crate) fn fetch_part(
 
 /// Fetches from partitions and returns the batches of each, in the order of the request's parts.
 pub(crate) fn fetch(session: &mut Session, request: &FetchRequest) -> Result<Vec<Vec<u8>>, SessionError> {
-    let (answer, payload): (FetchResponse, _) = session.request(Api::Fetch, request)?;
+    let (response, payload): (FetchResponse, _) = session.request(Api::Fetch, request)?;
     let mut rest = &payload[..];
     let mut batches = Vec::new();
-    for part in answer.parts {
+    for part in response.parts {
         if part.error != 0 {
             return Err(SessionError::refused(part.error, None));
         }
-        let taken = rest.split_at_checked(part.length as usize).ok_or(SessionError::WrongAnswer)?;
+        let taken = rest.split_at_checked(part.length as usize).ok_or(SessionError::UnexpectedResponse)?;
         batches.push(taken.0.to_vec());
         rest = taken.1;
     }

@@ -202,28 +202,28 @@ impl Reader {
     /// Receives the response and checks that it contains the next data.
     fn take(&mut self) -> Result<(), SiegeError> {
         let mut filled = 0;
-        let answer = loop {
+        let response = loop {
             let read = self.socket.read(&mut self.buffer[filled..]).map_err(SessionError::from)?;
             if read == 0 {
                 return Err(SessionError::Lost(std::io::ErrorKind::UnexpectedEof.into()).into());
             }
             filled += read;
             let split = frame::split(&self.buffer[..filled], FRAME_BYTES_MAX_DEFAULT);
-            if let Some((answer, _)) = split.map_err(SessionError::from)? {
-                break answer;
+            if let Some((response, _)) = split.map_err(SessionError::from)? {
+                break response;
             }
         };
-        if answer.header.correlation != self.fetches || answer.header.error != 0 {
-            return Err(SessionError::WrongAnswer.into());
+        if response.header.correlation != self.fetches || response.header.error != 0 {
+            return Err(SessionError::UnexpectedResponse.into());
         }
-        let found: FetchResponse = frame::decode(answer.body).map_err(SessionError::from)?;
-        let (mut rest, mut any) = (answer.payload, false);
+        let found: FetchResponse = frame::decode(response.body).map_err(SessionError::from)?;
+        let (mut rest, mut any) = (response.payload, false);
         for (due, part) in self.due.iter_mut().zip(found.parts) {
             if part.error != 0 {
                 return Err(SessionError::refused(part.error, None).into());
             }
             let (batches, others) =
-                rest.split_at_checked(part.length as usize).ok_or(SessionError::WrongAnswer)?;
+                rest.split_at_checked(part.length as usize).ok_or(SessionError::UnexpectedResponse)?;
             due.next = check_batches(due, batches)?;
             self.bytes += batches.len() as u64;
             any |= !batches.is_empty();

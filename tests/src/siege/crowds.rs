@@ -244,37 +244,37 @@ impl Crowd {
         version: i16,
     ) -> Result<Vec<Vec<u8>>, SiegeError> {
         let ask = || {
-            let (mut answers, mut sent) = (Vec::new(), 0);
+            let (mut responses, mut sent) = (Vec::new(), 0);
             for request in requests {
-                if sent - answers.len() == IN_FLIGHT {
-                    answers.push(self.answer()?);
+                if sent - responses.len() == IN_FLIGHT {
+                    responses.push(self.response()?);
                 }
                 self.asked += 1;
                 self.socket.write_all(&request.encode(self.asked, CLIENT_ID, version).into_bytes())?;
                 sent += 1;
             }
-            while answers.len() < sent {
-                answers.push(self.answer()?);
+            while responses.len() < sent {
+                responses.push(self.response()?);
             }
-            Ok(answers)
+            Ok(responses)
         };
         ask().map_err(SiegeError::io("asking what a crowd does"))
     }
 
-    fn answer(&mut self) -> io::Result<Vec<u8>> {
+    fn response(&mut self) -> io::Result<Vec<u8>> {
         let mut size = [0; 4];
         self.socket.read_exact(&mut size)?;
-        let mut answer = vec![0; usize::try_from(i32::from_be_bytes(size)).map_err(io::Error::other)?];
-        self.socket.read_exact(&mut answer)?;
-        Ok(answer)
+        let mut response = vec![0; usize::try_from(i32::from_be_bytes(size)).map_err(io::Error::other)?];
+        self.socket.read_exact(&mut response)?;
+        Ok(response)
     }
 
     /// Commits an offset for each of `partitions`, once the group has a coordinator.
     fn commit(&mut self, group: &str, partitions: Range<i32>) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         loop {
-            let answers = self.ask_all([commit(group, partitions.clone())], COMMIT)?;
-            let (_, response) = OffsetCommitResponse::decode(&answers[0], COMMIT).map_err(unreadable)?;
+            let responses = self.ask_all([commit(group, partitions.clone())], COMMIT)?;
+            let (_, response) = OffsetCommitResponse::decode(&responses[0], COMMIT).map_err(unreadable)?;
             let errors = response.topics.iter().flat_map(|topic| &topic.partitions);
             match errors.map(|partition| partition.error_code).find(|&error| error != ErrorCode::None) {
                 None => return Ok(()),
@@ -292,8 +292,8 @@ impl Crowd {
     fn list(&mut self) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         loop {
-            let answers = self.ask_all([ListGroupsRequest::default()], LIST)?;
-            let (_, response) = ListGroupsResponse::decode(&answers[0], LIST).map_err(unreadable)?;
+            let responses = self.ask_all([ListGroupsRequest::default()], LIST)?;
+            let (_, response) = ListGroupsResponse::decode(&responses[0], LIST).map_err(unreadable)?;
             match response.error_code {
                 ErrorCode::None => return Ok(()),
                 _ if started.left_of(COORDINATED_WITHIN).is_some() => pause(RETRY_PAUSE),
@@ -316,10 +316,10 @@ impl Crowd {
         while started.left_of(COMMAND_RESPONSE_TIMEOUT).is_some() {
             let beats =
                 ids.iter().zip(&connection).map(|(id, connection)| beat(group, id, connection, reads));
-            let answers = self.ask_all(beats, HEARTBEAT)?;
-            for ((epoch, has), answer) in connection.iter_mut().zip(&answers) {
+            let responses = self.ask_all(beats, HEARTBEAT)?;
+            for ((epoch, has), response) in connection.iter_mut().zip(&responses) {
                 let (_, heard) =
-                    ConsumerGroupHeartbeatResponse::decode(answer, HEARTBEAT).map_err(unreadable)?;
+                    ConsumerGroupHeartbeatResponse::decode(response, HEARTBEAT).map_err(unreadable)?;
                 if heard.error_code != ErrorCode::None {
                     let error = heard.error_code;
                     return Err(SiegeError::broken(format!(

@@ -163,8 +163,8 @@ fn run_consumer(mut session: Session, topic: TopicId, shared: &Shared) -> Result
         let parts = parts.collect();
         let request =
             FetchRequest { wait_ms_max: FETCH_WAIT_MS, bytes_min: 1, bytes_max: FETCH_BYTES, parts };
-        let answer = fetch(&mut session, &request).map_err(failed)?;
-        for ((partition, next), batches) in (0..PARTITIONS).zip(&mut next).zip(answer) {
+        let response = fetch(&mut session, &request).map_err(failed)?;
+        for ((partition, next), batches) in (0..PARTITIONS).zip(&mut next).zip(response) {
             *next = check_batches(partition, *next, &batches)?;
         }
         let read: u64 = next.iter().sum();

@@ -120,9 +120,9 @@ impl IdleClient {
         self.socket.write_all(request)?;
         let mut size = [0; 4];
         self.socket.read_exact(&mut size)?;
-        let mut answer = vec![0; usize::try_from(i32::from_be_bytes(size)).map_err(io::Error::other)?];
-        self.socket.read_exact(&mut answer)?;
-        if answer.starts_with(&self.asked.to_be_bytes()) {
+        let mut response = vec![0; usize::try_from(i32::from_be_bytes(size)).map_err(io::Error::other)?];
+        self.socket.read_exact(&mut response)?;
+        if response.starts_with(&self.asked.to_be_bytes()) {
             Ok(())
         } else {
             Err(io::Error::new(io::ErrorKind::InvalidData, "the answer is to something else"))

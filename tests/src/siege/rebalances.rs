@@ -147,7 +147,7 @@ impl Group {
     fn join_and_assign(&mut self) -> Result<(), SiegeError> {
         let mut leaders = 0;
         for member in &mut self.members {
-            let joined: JoinGroupResponse = member.answer(Api::JoinGroup)?;
+            let joined: JoinGroupResponse = member.response(Api::JoinGroup)?;
             check(&self.name, "joins", joined.error)?;
             if joined.generation <= member.generation {
                 let promise = "a member that has changed begins a generation";
@@ -185,7 +185,7 @@ impl Group {
 
     fn take_assignments(&mut self) -> Result<(), SiegeError> {
         for member in &mut self.members {
-            let synced: SyncGroupResponse = member.answer(Api::SyncGroup)?;
+            let synced: SyncGroupResponse = member.response(Api::SyncGroup)?;
             check(&self.name, "gets its assignment", synced.error)?;
             if synced.assignment != assignment(&member.id, member.generation) {
                 let promise = "a member gets what the leader assigns to it";
@@ -202,15 +202,16 @@ impl Member {
         let (mut session, _) = Session::connect(broker)?;
         let started = Stopwatch::start();
         loop {
-            let (answer, _): (JoinGroupResponse, _) = session.request(Api::JoinGroup, &join(group, "", 0))?;
-            match GroupErrorCode::from_number(answer.error) {
+            let (response, _): (JoinGroupResponse, _) =
+                session.request(Api::JoinGroup, &join(group, "", 0))?;
+            match GroupErrorCode::from_number(response.error) {
                 Some(GroupErrorCode::MemberIdRequired) => {
-                    return Ok(Self { session, asked: 0, id: answer.member, generation: 0 });
+                    return Ok(Self { session, asked: 0, id: response.member, generation: 0 });
                 }
                 Some(
                     GroupErrorCode::Loading | GroupErrorCode::Unavailable | GroupErrorCode::NotCoordinator,
                 ) if started.left_of(COORDINATED_WITHIN).is_some() => pause(RETRY_PAUSE),
-                _ => return check(group, "gets an id", answer.error).and(Err(no_id(group))),
+                _ => return check(group, "gets an id", response.error).and(Err(no_id(group))),
             }
         }
     }
@@ -220,7 +221,7 @@ impl Member {
         Ok(())
     }
 
-    fn answer<A: Body>(&mut self, api: Api) -> Result<A, SessionError> {
+    fn response<A: Body>(&mut self, api: Api) -> Result<A, SessionError> {
         Ok(self.session.receive(api, self.asked)?.0)
     }
 }

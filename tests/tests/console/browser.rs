@@ -27,7 +27,7 @@ static AXE: LazyLock<Option<String>> = LazyLock::new(|| {
 pub(crate) struct Browser {
     process: Child,
     commands: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    responses: BufReader<ChildStdout>,
     session: Option<String>,
     next_id: u64,
     /// The errors that the page reported.
@@ -56,9 +56,9 @@ impl Browser {
             .spawn()
             .expect("a shell");
         let commands = process.stdin.take().expect("it was asked for");
-        let answers = BufReader::new(process.stdout.take().expect("it was asked for"));
+        let responses = BufReader::new(process.stdout.take().expect("it was asked for"));
         let mut browser =
-            Self { process, commands, answers, session: None, next_id: 0, complaints: Vec::new() };
+            Self { process, commands, responses, session: None, next_id: 0, complaints: Vec::new() };
         let target = browser.command("Target.createTarget", json!({ "url": "about:blank" }));
         let attach = json!({ "targetId": target["targetId"], "flatten": true });
         let session = browser.command("Target.attachToTarget", attach);
@@ -87,9 +87,9 @@ impl Browser {
     /// Evaluates an expression in the page and returns its value.
     pub(crate) fn evaluate(&mut self, expression: &str) -> Value {
         let params = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
-        let mut answer = self.command("Runtime.evaluate", params);
-        assert!(answer["exceptionDetails"].is_null(), "{expression}: {}", answer["exceptionDetails"]);
-        answer["result"]["value"].take()
+        let mut response = self.command("Runtime.evaluate", params);
+        assert!(response["exceptionDetails"].is_null(), "{expression}: {}", response["exceptionDetails"]);
+        response["result"]["value"].take()
     }
 
     /// Returns the accessibility violations that axe-core rates as serious or worse.
@@ -210,7 +210,7 @@ impl Browser {
         self.commands.write_all(format!("{command}\0").as_bytes()).expect("the browser listens");
         loop {
             let mut message = Vec::new();
-            self.answers.read_until(0, &mut message).expect("the browser answers");
+            self.responses.read_until(0, &mut message).expect("the browser answers");
             message.pop();
             let mut message: Value = serde_json::from_slice(&message).expect("the browser speaks JSON");
             if message["id"] == json!(self.next_id) {

@@ -13,7 +13,7 @@ use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Login, Security, Tls};
 use ringmain_peer::PeerAddress;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
-use ringmain_tests::http_client::{Answer, Http};
+use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_tests::skip::skip;
 use ringmain_tests::users::user;
 use ringmain_tls::TlsSettings;
@@ -53,7 +53,7 @@ fn start(directory: &Path, peers: &[PeerAddress], peer: &PeerAddress) -> Beside 
 struct Admin(Http);
 
 impl Admin {
-    fn send(&self, method: &str, path: &str, body: &str) -> Answer {
+    fn send(&self, method: &str, path: &str, body: &str) -> HttpResponse {
         let login = format!("Basic {}", STANDARD.encode(format!("admin:{PASSWORD}")));
         let headers = [("authorization", login.as_str()), ("content-type", "application/json")];
         self.0.send(method, path, &headers, body.as_bytes())

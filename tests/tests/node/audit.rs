@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use ringmain_client::protocol::{AclEntry, AlterAclsRequest};
 use ringmain_client::{Client, ClientConfig, CreateTopicRequest};
 use ringmain_tests::administered::Administered;
-use ringmain_tests::http_client::{Answer, Http};
+use ringmain_tests::http_client::{Http, HttpResponse};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
@@ -66,7 +66,7 @@ fn administration(undeleted: &str, purged: &str) -> Vec<Row> {
     rows.map(|(method, route, body, line)| (method, route, body, line.to_owned())).into()
 }
 
-fn send(http: &Http, user: &str, method: &str, path: &str, body: &str) -> Answer {
+fn send(http: &Http, user: &str, method: &str, path: &str, body: &str) -> HttpResponse {
     let login = format!("Basic {}", STANDARD.encode(format!("{user}:pencil")));
     http.send(method, path, &[("authorization", &login), ("idempotency-key", "key")], body.as_bytes())
 }

@@ -159,11 +159,11 @@ impl Cluster {
 pub(super) fn wait<T: std::fmt::Debug>(mut ask: impl FnMut() -> T, is_right: impl Fn(&T) -> bool) -> T {
     let began = now();
     loop {
-        let answer = ask();
-        if is_right(&answer) {
-            return answer;
+        let response = ask();
+        if is_right(&response) {
+            return response;
         }
-        assert!(now() - began < TIMEOUT, "it stays {answer:?}");
+        assert!(now() - began < TIMEOUT, "it stays {response:?}");
         std::thread::park_timeout(Duration::from_millis(20));
     }
 }

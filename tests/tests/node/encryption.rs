@@ -97,10 +97,10 @@ fn advertised_kafka_port(connection: &mut (impl Read + Write)) -> i32 {
     connection.write_all(&request.encode(7, "test", VERSION).into_bytes()).unwrap();
     let mut size = [0; 4];
     connection.read_exact(&mut size).unwrap();
-    let mut answer = size.to_vec();
-    answer.resize(4 + u32::from_be_bytes(size) as usize, 0);
-    connection.read_exact(&mut answer[4..]).unwrap();
-    let (frame, _) = frame::split(&answer, u32::MAX).unwrap().unwrap();
+    let mut response = size.to_vec();
+    response.resize(4 + u32::from_be_bytes(size) as usize, 0);
+    connection.read_exact(&mut response[4..]).unwrap();
+    let (frame, _) = frame::split(&response, u32::MAX).unwrap().unwrap();
     let (_, reported) = MetadataResponse::decode(frame, VERSION).unwrap();
     reported.brokers[0].port
 }

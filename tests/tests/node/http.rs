@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
-use ringmain_tests::http_client::{Answer, Http};
+use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_tests::skip::skip;
 use ringmain_wire::kafka::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
@@ -162,8 +162,8 @@ fn groups_have_the_verbs_of_the_command_line_and_their_lag_is_measured() {
         (&json!(false), &json!("no_members"))
     );
 
-    let answer = http.get("/metrics");
-    let metrics = answer.text();
+    let response = http.get("/metrics");
+    let metrics = response.text();
     for sample in [
         "kafka_consumergroup_lag{consumergroup=\"billing\",partition=\"0\",topic=\"orders\"} 2",
         "kafka_consumer_group_lag{group=\"billing\",partition=\"0\",topic=\"orders\"} 2",
@@ -301,13 +301,13 @@ fn errors_are_reported_as_problems_with_their_status() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, "orders", 1);
-    let refused = |answer: Answer, status: u16, words: &str| {
+    let refused = |response: HttpResponse, status: u16, words: &str| {
         assert_eq!(
-            (answer.status, answer.header("content-type")),
+            (response.status, response.header("content-type")),
             (status, Some("application/problem+json")),
-            "{answer:?}"
+            "{response:?}"
         );
-        let document = answer.json();
+        let document = response.json();
         assert_eq!(document["status"], status);
         assert!(document["detail"].as_str().unwrap().contains(words), "{document}");
     };
@@ -464,9 +464,9 @@ fn the_console_is_there_with_all_its_files() {
     let text = page.text();
     let files = text.split('"').filter(|word| word.starts_with("/console/"));
     for file in files {
-        let answer = http.get(file);
-        assert_eq!(answer.status, 200, "{file}");
-        let tag = answer.header("etag").unwrap().to_owned();
+        let response = http.get(file);
+        assert_eq!(response.status, 200, "{file}");
+        let tag = response.header("etag").unwrap().to_owned();
         assert_eq!(http.send("GET", file, &[("if-none-match", &tag)], b"").status, 304);
     }
     let paths = http.get("/openapi.json").json();
@@ -548,9 +548,9 @@ fn delete_records(kafka: SocketAddr, topic: &str) {
     connection.write_all(&request.encode(1, "test", 2).into_bytes()).expect("it takes the request");
     let mut size = [0; 4];
     connection.read_exact(&mut size).expect("it answers");
-    let mut answer = vec![0; usize::try_from(i32::from_be_bytes(size)).expect("a size")];
-    connection.read_exact(&mut answer).expect("it answers in full");
-    let (_, response) = DeleteRecordsResponse::decode(&answer, 2).expect("what became of it");
+    let mut reply = vec![0; usize::try_from(i32::from_be_bytes(size)).expect("a size")];
+    connection.read_exact(&mut reply).expect("it answers in full");
+    let (_, response) = DeleteRecordsResponse::decode(&reply, 2).expect("what became of it");
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None);
 }
 

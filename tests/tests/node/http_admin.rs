@@ -6,7 +6,7 @@ use ringmain_client::protocol::AlterAclsRequest;
 use ringmain_client::{Client, ClientConfig, CreateTopicRequest};
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::administered::{Administered, PASSWORD};
-use ringmain_tests::http_client::{Answer, Http};
+use ringmain_tests::http_client::{Http, HttpResponse};
 use serde_json::{Value, json};
 
 use super::cluster::wait;
@@ -37,7 +37,7 @@ impl Caller {
     }
 
     /// Sends `METHOD PATH [BODY]`, and checks that the response has no password.
-    fn send(&self, request: &str) -> Answer {
+    fn send(&self, request: &str) -> HttpResponse {
         let (method, rest) = request.split_once(' ').unwrap();
         let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
         let headers: Vec<_> = self.headers.iter().map(|(name, value)| (*name, value.as_str())).collect();

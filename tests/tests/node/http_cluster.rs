@@ -49,8 +49,8 @@ fn start(setup: Setup) -> (Beside, Http) {
 fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {
-        if let Some(answer) = ask() {
-            return answer;
+        if let Some(response) = ask() {
+            return response;
         }
         assert!(now() - began < Duration::from_secs(30), "{what}: it takes too long");
         std::thread::park_timeout(Duration::from_millis(50));
@@ -72,7 +72,7 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
         let body = format!("{{\"messages\":[{{\"value\":\"{key}\"}},{{\"key\":\"k\",\"value\":1}}]}}");
         let sent = || http.send("POST", path, &[("idempotency-key", key)], body.as_bytes());
         // Nodes learn of a new topic at different times.
-        wait_for("an answer", || Some(sent()).filter(|answer| ![404, 503].contains(&answer.status)))
+        wait_for("an answer", || Some(sent()).filter(|response| ![404, 503].contains(&response.status)))
     };
     // Make each node handle a key first, so that it learns of later keys only through the cluster.
     let early: Vec<Value> =
@@ -88,7 +88,7 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
     assert!(at_once[0]["messages"].is_array() && at_once.iter().all(|one| *one == at_once[0]), "{at_once:?}");
     // Leadership spreads over the nodes shortly after startup, and a partition briefly has no leader.
     let read = || https[2].get("/v1/topics/orders/messages");
-    let stored = wait_for("the records", || Some(read()).filter(|answer| answer.status != 503)).json();
+    let stored = wait_for("the records", || Some(read()).filter(|response| response.status != 503)).json();
     assert_eq!(stored["messages"].as_array().map(Vec::len), Some(8), "{stored}");
 
     // A user who deletes all topics also deletes the keys topic. Its entries do not reappear when it is recreated.
@@ -132,7 +132,8 @@ fn a_disconnected_node_directs_its_readers_elsewhere() {
     for (node, _) in nodes.drain(1..) {
         node.stop().unwrap();
     }
-    let unready = wait_for("a refusal", || Some(http.get("/readyz")).filter(|answer| answer.status != 200));
+    let unready =
+        wait_for("a refusal", || Some(http.get("/readyz")).filter(|response| response.status != 200));
     assert_eq!((unready.status, unready.header("retry-after")), (503, Some("1")), "{unready:?}");
     assert!(unready.text().contains("no majority"), "{unready:?}");
     let refused = http.get(path);
@@ -184,7 +185,7 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     assert_eq!(status(&http, "/readyz?in_sync=yes"), 400);
 
     nodes.pop().expect("there are three").0.stop().unwrap();
-    let refused = wait_for("a refusal", || Some(http.get(IN_SYNC)).filter(|answer| answer.status != 200));
+    let refused = wait_for("a refusal", || Some(http.get(IN_SYNC)).filter(|response| response.status != 200));
     assert!(refused.status == 503 && refused.text().contains("node 3"), "{refused:?}");
     wait_for("plain readiness", || {
         (status(&http, "/readyz?in_sync=false&from=balancer") == 200).then_some(())

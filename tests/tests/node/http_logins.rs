@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use ringmain_access::login::Demand;
 use ringmain_client::{ClientConfig, ErrorCode, Login, Security};
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
-use ringmain_tests::http_client::{Answer, Http};
+use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_tests::users::{change, user};
 use ringmain_wire::native::users::AlterUserRequest;
 
@@ -42,7 +42,14 @@ fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
-fn ask(http: &Http, method: &str, path: &str, login: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+fn ask(
+    http: &Http,
+    method: &str,
+    path: &str,
+    login: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> HttpResponse {
     let headers = [headers, &[("authorization", login)]].concat();
     http.send(method, path, &headers, body.as_bytes())
 }

@@ -32,8 +32,8 @@ fn now() -> Instant {
 fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {
-        if let Some(answer) = ask() {
-            return answer;
+        if let Some(response) = ask() {
+            return response;
         }
         assert!(now() - began < TIMEOUT, "{what}: not within {TIMEOUT:?}");
         std::thread::park_timeout(Duration::from_millis(20));
@@ -61,7 +61,7 @@ fn start(place: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
 
 /// Sends one request to a broker and returns the response for [`Response::decode`].
 fn ask<'a>(broker: SocketAddr, version: i16, request: &impl Request<'a>) -> Vec<u8> {
-    answer(send(broker, version, request))
+    response(send(broker, version, request))
 }
 
 fn send<'a>(broker: SocketAddr, version: i16, request: &impl Request<'a>) -> TcpStream {
@@ -71,12 +71,12 @@ fn send<'a>(broker: SocketAddr, version: i16, request: &impl Request<'a>) -> Tcp
     connection
 }
 
-fn answer(mut connection: TcpStream) -> Vec<u8> {
+fn response(mut connection: TcpStream) -> Vec<u8> {
     let mut size = [0; 4];
     connection.read_exact(&mut size).expect("it answers");
-    let mut answer = vec![0; usize::try_from(i32::from_be_bytes(size)).expect("a size")];
-    connection.read_exact(&mut answer).expect("it answers in full");
-    answer
+    let mut response = vec![0; usize::try_from(i32::from_be_bytes(size)).expect("a size")];
+    connection.read_exact(&mut response).expect("it answers in full");
+    response
 }
 
 /// Brokers with their ports, and the leader and epoch of each partition.
@@ -86,8 +86,8 @@ type Described = (BTreeSet<(i32, i32)>, Vec<(i32, i32)>);
 /// an unknown leader. Returns `None` while the topic is unknown.
 fn cluster(broker: SocketAddr, topic: &str) -> Option<Described> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic), ..Default::default() }]);
-    let answer = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
-    let (_, response) = MetadataResponse::decode(&answer, 12).expect("metadata");
+    let reply = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
+    let (_, response) = MetadataResponse::decode(&reply, 12).expect("metadata");
     let brokers: BTreeSet<(i32, i32)> =
         response.brokers.iter().map(|broker| (broker.node_id, broker.port)).collect();
     assert!(brokers.iter().any(|&(id, _)| id == response.controller_id), "{response:?}");
@@ -122,8 +122,8 @@ fn produce(broker: SocketAddr, index: i32) -> ErrorCode {
     let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
     let request =
         ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
-    let answer = ask(broker, 11, &request);
-    let (_, response) = ProduceResponse::decode(&answer, 11).expect("what became of it");
+    let reply = ask(broker, 11, &request);
+    let (_, response) = ProduceResponse::decode(&reply, 11).expect("what became of it");
     let part = &response.responses[0].partition_responses[0];
     assert_eq!(part.current_leader.leader_id >= 0, part.error_code == ErrorCode::NotLeaderOrFollower);
     part.error_code
@@ -152,16 +152,16 @@ fn fetch_request(
     FetchRequest { max_wait_ms, min_bytes: 1, topics: vec![topic], ..Default::default() }
 }
 
-fn fetched(answer: &[u8]) -> ErrorCode {
-    let (_, response) = FetchResponse::decode(answer, 12).expect("records, or why there are none");
+fn fetched(reply: &[u8]) -> ErrorCode {
+    let (_, response) = FetchResponse::decode(reply, 12).expect("records, or why there are none");
     response.responses[0].partitions[0].error_code
 }
 
 /// Returns a partition that another node leads and whose second replica is on the first node, together with its leader.
 fn followed_by_first(broker: SocketAddr) -> Option<(i32, i32)> {
     let topics = Some(vec![MetadataRequestTopic { name: Some("orders"), ..Default::default() }]);
-    let answer = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
-    let (_, response) = MetadataResponse::decode(&answer, 12).expect("metadata");
+    let reply = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
+    let (_, response) = MetadataResponse::decode(&reply, 12).expect("metadata");
     let mut partitions = response.topics.first()?.partitions.iter();
     let found = partitions.find(|part| part.leader_id > 1 && part.replica_nodes.contains(&1))?;
     Some((found.partition_index, found.leader_id))
@@ -170,8 +170,8 @@ fn followed_by_first(broker: SocketAddr) -> Option<(i32, i32)> {
 fn coordinator(broker: SocketAddr, group: &str) -> i32 {
     wait_for("a coordinator", || {
         let request = FindCoordinatorRequest { coordinator_keys: vec![group], ..Default::default() };
-        let answer = ask(broker, 4, &request);
-        let (_, response) = FindCoordinatorResponse::decode(&answer, 4).expect("a coordinator");
+        let reply = ask(broker, 4, &request);
+        let (_, response) = FindCoordinatorResponse::decode(&reply, 4).expect("a coordinator");
         let found = &response.coordinators[0];
         assert!(matches!(found.error_code, ErrorCode::None | ErrorCode::CoordinatorNotAvailable));
         (found.error_code == ErrorCode::None).then_some(found.node_id)
@@ -195,8 +195,8 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
     };
     wait_for("a topic", || {
         let request = CreateTopicsRequest { topics: vec![topic.clone()], ..Default::default() };
-        let answer = ask(brokers[0], 7, &request);
-        let (_, response) = CreateTopicsResponse::decode(&answer, 7).expect("what became of it");
+        let reply = ask(brokers[0], 7, &request);
+        let (_, response) = CreateTopicsResponse::decode(&reply, 7).expect("what became of it");
         let code = response.topics[0].error_code;
         matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists).then_some(())
     });
@@ -232,7 +232,7 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
 
     nodes.remove(0).stop().expect("it stops in order");
     brokers.remove(0);
-    assert_eq!(fetched(&answer(waiting)), ErrorCode::NotLeaderOrFollower, "it is told at once");
+    assert_eq!(fetched(&response(waiting)), ErrorCode::NotLeaderOrFollower, "it is told at once");
     // Both of two replicas are needed, so some partitions now have no leader. Metadata must report that, not the stopped node.
     wait_for("the node that is gone is told of no more", || {
         let views: Option<Vec<_>> = brokers.iter().map(|&node| cluster(node, "orders")).collect();

@@ -64,14 +64,14 @@ fn it_serves_kafka_and_http() {
     let mut kafka = TcpStream::connect(broker.kafka_address()).unwrap();
     // ApiVersions 0 with the correlation id 7, from a client without a name.
     kafka.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 255, 255]).unwrap();
-    let mut answer = [0; 10];
-    kafka.read_exact(&mut answer).unwrap();
-    assert_eq!(answer[4..], [0, 0, 0, 7, 0, 0]);
+    let mut response = [0; 10];
+    kafka.read_exact(&mut response).unwrap();
+    assert_eq!(response[4..], [0, 0, 0, 7, 0, 0]);
     let mut http = TcpStream::connect(broker.http_address()).unwrap();
     http.write_all(b"GET /healthz HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    http.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let mut response = String::new();
+    http.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[test]

@@ -324,10 +324,10 @@ async fn the_example_of_a_service_takes_orders() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, (stop, stopped)) = (listener.local_addr().unwrap(), oneshot::channel::<()>());
     let call = async |line: &str| {
-        let (mut stream, mut answer) = (TcpStream::connect(address).await.unwrap(), String::new());
+        let (mut stream, mut response) = (TcpStream::connect(address).await.unwrap(), String::new());
         stream.write_all(line.as_bytes()).await.unwrap();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     };
     let calls = async {
         assert_eq!(call("ada two coffees\n").await, "taken into partition 0\n");

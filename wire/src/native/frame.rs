@@ -55,7 +55,7 @@ pub struct FrameHeader {
     /// The [`Api`] number, kept raw so that a request from a newer version can still get an error response.
     pub api: u16,
     /// Whether the frame is a response.
-    pub answer: bool,
+    pub is_response: bool,
     /// The [`ErrorCode`] number of a response. If it is not 0, the body is an [`ErrorBody`].
     pub error: u16,
     /// Chosen by the client and echoed in the response.
@@ -88,7 +88,7 @@ impl FrameHeader {
         }
         Ok(Some(Self {
             api: u16_at(header, 2),
-            answer: flags & FLAG_RESPONSE != 0,
+            is_response: flags & FLAG_RESPONSE != 0,
             error: u16_at(header, 6),
             correlation: u32_at(header, 8),
             body_length: u32_at(header, 12),

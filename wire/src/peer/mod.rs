@@ -56,11 +56,11 @@ pub use self::replication::{
     Held, LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
 };
 pub use self::requests::{
-    AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
-    ListChange, Outcome, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought, ThrottleUpdate,
+    AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, ListChange, Outcome,
+    PeerGroupResponse, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought, ThrottleUpdate,
 };
 pub use self::transactions::{
-    AskTransaction, EnrolledCommit, TransactionAnswered, TransactionOperation, TransactionReply,
+    AskTransaction, EnrolledCommit, PeerTransactionResponse, TransactionOperation, TransactionReply,
     TransactionalIdAction,
 };
 use crate::ids::{NodeId, ShardId};
@@ -173,8 +173,8 @@ pub enum Kind {
     Leads = KINDS_FROM + 18,
     /// A client's request about a group that the receiver coordinates: [`AskGroup`].
     AskGroup = KINDS_FROM + 19,
-    /// The response to a forwarded group request: [`GroupAnswered`].
-    GroupAnswered = KINDS_FROM + 20,
+    /// The response to a forwarded group request: [`PeerGroupResponse`].
+    PeerGroupResponse = KINDS_FROM + 20,
     /// The offsets up to which all replicas have stored the partitions that the sender leads: [`Held`].
     Held = KINDS_FROM + 21,
     /// Where native clients reach each shard of the sender: [`ShardPorts`].
@@ -213,8 +213,8 @@ pub enum Kind {
     AcceptLoss = KINDS_FROM + 38,
     /// A transaction request for the leader of a partition: [`AskTransaction`].
     AskTransaction = KINDS_FROM + 39,
-    /// The response to a transaction request: [`TransactionAnswered`].
-    TransactionAnswered = KINDS_FROM + 40,
+    /// The response to a transaction request: [`PeerTransactionResponse`].
+    PeerTransactionResponse = KINDS_FROM + 40,
     /// Requests the partitions that cause most of the receiver's load: [`AskHeat`].
     AskHeat = KINDS_FROM + 41,
     /// The response with those partitions: [`HeatResponse`].
@@ -270,7 +270,7 @@ impl Kind {
         Self::Listens,
         Self::Leads,
         Self::AskGroup,
-        Self::GroupAnswered,
+        Self::PeerGroupResponse,
         Self::Held,
         Self::ShardPorts,
         Self::DiskFull,
@@ -290,7 +290,7 @@ impl Kind {
         Self::GiveWay,
         Self::AcceptLoss,
         Self::AskTransaction,
-        Self::TransactionAnswered,
+        Self::PeerTransactionResponse,
         Self::AskHeat,
         Self::HeatResponse,
         Self::ThrottleUpdate,
@@ -333,7 +333,7 @@ impl Kind {
     }
 
     /// Returns whether this kind is a response to a request from its receiver.
-    pub const fn is_answer(self) -> bool {
+    pub const fn is_response(self) -> bool {
         matches!(
             self,
             Self::Produced
@@ -341,8 +341,8 @@ impl Kind {
                 | Self::Found
                 | Self::Records
                 | Self::Replicas
-                | Self::GroupAnswered
-                | Self::TransactionAnswered
+                | Self::PeerGroupResponse
+                | Self::PeerTransactionResponse
                 | Self::ShareResponse
                 | Self::HeatResponse
                 | Self::StatusResponse
@@ -374,7 +374,7 @@ impl Kind {
             | Self::Moves
             | Self::GiveWay
             | Self::AcceptLoss => LAYOUT_VERSION,
-            Self::AskTransaction | Self::TransactionAnswered => TRANSACTIONS_VERSION,
+            Self::AskTransaction | Self::PeerTransactionResponse => TRANSACTIONS_VERSION,
             _ => 1,
         }
     }

@@ -137,10 +137,10 @@ pub struct AskGroup {
     pub correlation: u32,
 }
 
-/// Body of [`Kind::GroupAnswered`](super::Kind::GroupAnswered). The payload is the response frame for the client, or empty if no response
+/// Body of [`Kind::PeerGroupResponse`](super::Kind::GroupAnswered). The payload is the response frame for the client, or empty if no response
 /// is available.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct GroupAnswered {
+pub struct PeerGroupResponse {
     /// The ID of the request.
     pub request: u64,
 }

@@ -22,11 +22,11 @@ pub struct AskTransaction {
 
 /// Response to [`AskTransaction`].
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct TransactionAnswered {
+pub struct PeerTransactionResponse {
     /// The ID of the request.
     pub request: u64,
     /// The result.
-    pub answer: TransactionReply,
+    pub response: TransactionReply,
 }
 
 /// The operation of a transaction request.

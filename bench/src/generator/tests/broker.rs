@@ -101,21 +101,21 @@ fn serve(
             if stored.gone {
                 return;
             }
-            let answer = answer(&request, &mut stored, behavior, port);
+            let response = respond(&request, &mut stored, behavior, port);
             stored.gone = behavior == BrokerBehavior::Dies && stored.produced == 5;
             drop(stored);
             if request.header.api == Api::Produce.number() {
                 arrived.notify_all();
             }
             received.drain(..length);
-            if socket.write_all(&answer).is_err() {
+            if socket.write_all(&response).is_err() {
                 return;
             }
         }
     }
 }
 
-fn answer(request: &Frame<'_>, stored: &mut Stored, behavior: BrokerBehavior, port: u16) -> Vec<u8> {
+fn respond(request: &Frame<'_>, stored: &mut Stored, behavior: BrokerBehavior, port: u16) -> Vec<u8> {
     fn reply<T: Body>(request: &Frame<'_>, body: &T, payload: &[u8]) -> Vec<u8> {
         let length = u32::try_from(payload.len()).unwrap();
         let head = frame::encode(request.header.api, true, 0, request.header.correlation, body, length);

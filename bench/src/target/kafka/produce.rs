@@ -9,7 +9,7 @@ use ringmain_wire::kafka::produce::{
 use ringmain_wire::kafka::{self, ErrorCode};
 
 use super::super::numbering::Numbering;
-use super::super::{Acks, Answer, Answered, Partition, Producer, ProtocolError, Records};
+use super::super::{Acks, Parsed, Partition, Producer, ProtocolError, Records, Response};
 use super::frames::{self, only};
 
 /// How long the broker may wait for replicas.
@@ -61,9 +61,9 @@ impl Producer for KafkaProducer {
         frames::encode(&produce, request, Some(batch), out);
     }
 
-    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
+    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
         let Some((frame, length)) = frames::split(bytes)? else {
-            return Ok(Answered { length: 0, answer: None });
+            return Ok(Parsed { length: 0, response: None });
         };
         let (correlation, response) = frames::decode::<ProduceResponse<'_>>(frame)?;
         let code = only(&only(&response.responses)?.partition_responses)?.error_code;
@@ -71,6 +71,6 @@ impl Producer for KafkaProducer {
         if let (Some(_), Some(numbering)) = (&refused, &mut self.numbering) {
             numbering.handle_refused(correlation);
         }
-        Ok(Answered { length, answer: Some(Answer { request: correlation, refused }) })
+        Ok(Parsed { length, response: Some(Response { request: correlation, refused }) })
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use ringmain_wire::ids::TimestampMs;
 
-use super::super::{Answer, Records, Socket};
+use super::super::{Records, Response, Socket};
 use super::*;
 
 mod broker;
@@ -61,9 +61,9 @@ fn a_run_agrees_with_another_implementation_of_the_protocol() {
         let mut out = Vec::new();
         protocol.encode(request, Partition { topic: 0, index: 1 }, &records(&values), &mut out);
         exchange(&mut socket, &out, |received| {
-            let answered = protocol.parse(received, &mut Vec::new()).unwrap();
-            let whole = answered.length > 0;
-            assert_eq!(answered.answer, whole.then_some(Answer { request, refused: None }));
+            let responded = protocol.parse(received, &mut Vec::new()).unwrap();
+            let whole = responded.length > 0;
+            assert_eq!(responded.response, whole.then_some(Response { request, refused: None }));
             whole
         });
     }
@@ -115,9 +115,9 @@ fn answers_recorded_from_kafka_are_understood() {
     let mut producer = KafkaProducer::new(topics(), Acks::All, Codec::None, None);
     let mut rest = PRODUCED;
     for request in 0..4 {
-        let answered = producer.parse(rest, &mut Vec::new()).unwrap();
-        assert_eq!(answered.answer, Some(Answer { request, refused: None }));
-        rest = &rest[answered.length..];
+        let responded = producer.parse(rest, &mut Vec::new()).unwrap();
+        assert_eq!(responded.response, Some(Response { request, refused: None }));
+        rest = &rest[responded.length..];
     }
     assert!(rest.is_empty());
 
@@ -147,8 +147,8 @@ fn a_refusal_is_counted_by_its_name() {
     let mut refused = PRODUCED.to_vec();
     refused[CODE] = 19;
     let mut producer = KafkaProducer::new(topics(), Acks::All, Codec::None, None);
-    let answer = producer.parse(&refused, &mut Vec::new()).unwrap().answer.unwrap();
-    assert_eq!(answer.refused.as_deref(), Some("NOT_ENOUGH_REPLICAS"));
+    let response = producer.parse(&refused, &mut Vec::new()).unwrap().response.unwrap();
+    assert_eq!(response.refused.as_deref(), Some("NOT_ENOUGH_REPLICAS"));
 }
 
 #[test]

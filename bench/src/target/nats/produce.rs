@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
-use super::super::{Answer, Answered, Partition, Producer, ProtocolError, Records};
+use super::super::{Parsed, Partition, Producer, ProtocolError, Records, Response};
 use super::message::{Delivery, Message, PONG};
 use super::stream_name;
 
@@ -41,7 +41,7 @@ impl NatsProducer {
     }
 
     /// Handles an acknowledgement. Returns the response if it was the last one for its request.
-    fn take_acknowledgement(&mut self, delivery: &Delivery<'_>) -> Result<Option<Answer>, ProtocolError> {
+    fn take_acknowledgement(&mut self, delivery: &Delivery<'_>) -> Result<Option<Response>, ProtocolError> {
         let unsolicited =
             || ProtocolError::new(format!("a message to {} without a request", delivery.subject));
         let request = delivery.subject.strip_prefix(&self.inbox).and_then(|number| number.parse().ok());
@@ -54,7 +54,7 @@ impl NatsProducer {
         if waiting.acknowledgements > 0 {
             return Ok(None);
         }
-        Ok(self.waiting.remove(&request).map(|Waiting { refused, .. }| Answer { request, refused }))
+        Ok(self.waiting.remove(&request).map(|Waiting { refused, .. }| Response { request, refused }))
     }
 }
 
@@ -88,19 +88,19 @@ impl Producer for NatsProducer {
         self.waiting.insert(request, Waiting { acknowledgements, refused: None });
     }
 
-    fn parse(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
+    fn parse(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
         let mut rest = bytes;
-        let mut answer = None;
-        while answer.is_none() {
+        let mut response = None;
+        while response.is_none() {
             match Message::take(&mut rest)? {
                 None => break,
-                Some(Message::Delivery(delivery)) => answer = self.take_acknowledgement(&delivery)?,
+                Some(Message::Delivery(delivery)) => response = self.take_acknowledgement(&delivery)?,
                 Some(Message::Ping) => out.extend_from_slice(PONG),
                 Some(Message::Info(_)) => {}
                 Some(other) => return Err(other.unexpected()),
             }
         }
-        Ok(Answered { length: bytes.len() - rest.len(), answer })
+        Ok(Parsed { length: bytes.len() - rest.len(), response })
     }
 }
 

@@ -1,6 +1,6 @@
 use ringmain_wire::ids::TimestampMs;
 
-use super::super::{Acks, Answer, Answered, Records, replay};
+use super::super::{Acks, Parsed, Records, Response, replay};
 use super::*;
 
 const OPTIONS: ProduceOptions = ProduceOptions { acks: Acks::All, codec: Codec::None, replicas: None };
@@ -26,9 +26,9 @@ fn consumer() -> NatsConsumer {
 }
 
 /// Returns the greeting followed by the response to one JetStream request.
-fn greeted(answer: &str) -> &'static str {
-    let length = answer.len();
-    format!("{GREETING}MSG _INBOX.ringmain-bench.36.api 1 {length}\r\n{answer}\r\n").leak()
+fn greeted(response: &str) -> &'static str {
+    let length = response.len();
+    format!("{GREETING}MSG _INBOX.ringmain-bench.36.api 1 {length}\r\n{response}\r\n").leak()
 }
 
 #[test]
@@ -120,17 +120,17 @@ fn a_request_is_answered_when_all_its_messages_are() {
 
     let mut parse = |bytes: &str| {
         let mut out = Vec::new();
-        producer.parse(bytes.as_bytes(), &mut out).map(|answered| (answered, out))
+        producer.parse(bytes.as_bytes(), &mut out).map(|responded| (responded, out))
     };
     let stored = |request| format!("MSG _INBOX.{request} 1 29\r\n{}\r\n", r#"{"stream":"orders-1","seq":1}"#);
     // Streams are written independently, so a later request may complete first.
-    let answer = Some(Answer { request: 8, refused: None });
+    let response = Some(Response { request: 8, refused: None });
     let bytes = [stored(8), stored(7), "PING\r\n".to_owned(), stored(8)].concat();
-    assert_eq!(parse(&bytes).unwrap(), (Answered { length: bytes.len(), answer }, b"PONG\r\n".to_vec()));
+    assert_eq!(parse(&bytes).unwrap(), (Parsed { length: bytes.len(), response }, b"PONG\r\n".to_vec()));
     let full = r#"{"error":{"code":503,"err_code":10077,"description":"maximum messages exceeded"},"seq":0}"#;
-    let (answered, _) = parse(&format!("MSG _INBOX.7 1 {}\r\n{full}\r\n", full.len())).unwrap();
+    let (responded, _) = parse(&format!("MSG _INBOX.7 1 {}\r\n{full}\r\n", full.len())).unwrap();
     let refused = Some("maximum messages exceeded".to_owned());
-    assert_eq!(answered.answer, Some(Answer { request: 7, refused }));
+    assert_eq!(responded.response, Some(Response { request: 7, refused }));
     assert!(parse(&stored(7)).is_err(), "nothing was asked for");
     assert!(parse("-ERR 'Maximum Payload Violation'\r\n").is_err());
 }
@@ -158,8 +158,8 @@ fn several_records_are_batches_with_one_acknowledgement_each() {
 
     let stored = r#"{"stream":"orders-0","seq":9,"batch":"_INBOX.8.0","count":1000}"#;
     let stored = format!("MSG _INBOX.8 1 {}\r\n{stored}\r\n", stored.len());
-    let mut answer = || producer.parse(stored.as_bytes(), &mut Vec::new()).unwrap().answer;
-    assert_eq!([answer(), answer()], [None, Some(Answer { request: 8, refused: None })]);
+    let mut response = || producer.parse(stored.as_bytes(), &mut Vec::new()).unwrap().response;
+    assert_eq!([response(), response()], [None, Some(Response { request: 8, refused: None })]);
 }
 
 #[test]
@@ -169,8 +169,8 @@ fn a_subject_without_a_stream_is_a_refusal() {
     records.push(TimestampMs(0), None, b"v", b"");
     producer.encode(0, partition(0), &records, &mut Vec::new());
     let bytes = b"HMSG _INBOX.0 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n";
-    let answer = producer.parse(bytes, &mut Vec::new()).unwrap().answer.unwrap();
-    assert_eq!(answer.refused.as_deref(), Some("status 503"));
+    let response = producer.parse(bytes, &mut Vec::new()).unwrap().response.unwrap();
+    assert_eq!(response.refused.as_deref(), Some("status 503"));
 }
 
 #[test]

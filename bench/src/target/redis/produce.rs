@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::super::{Answer, Answered, Partition, Producer, ProtocolError, Records};
+use super::super::{Parsed, Partition, Producer, ProtocolError, Records, Response};
 use super::resp::{Element, put_bulk, put_number};
 use super::{KEY_FIELD, VALUE_FIELD, stream_name};
 
@@ -48,11 +48,11 @@ impl Producer for RedisProducer {
         self.waiting.push_back(Waiting { request, replies: records.len(), refused: None });
     }
 
-    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
+    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
         let mut rest = bytes;
         let Some(waiting) = self.waiting.front_mut() else {
             return match Element::take(&mut rest)? {
-                None => Ok(Answered { length: 0, answer: None }),
+                None => Ok(Parsed { length: 0, response: None }),
                 Some(element) => Err(ProtocolError::new(format!("{element:?} without a request"))),
             };
         };
@@ -70,10 +70,10 @@ impl Producer for RedisProducer {
         }
         let length = bytes.len() - rest.len();
         if waiting.replies > 0 {
-            return Ok(Answered { length, answer: None });
+            return Ok(Parsed { length, response: None });
         }
-        let answer =
-            self.waiting.pop_front().map(|Waiting { request, refused, .. }| Answer { request, refused });
-        Ok(Answered { length, answer })
+        let response =
+            self.waiting.pop_front().map(|Waiting { request, refused, .. }| Response { request, refused });
+        Ok(Parsed { length, response })
     }
 }

@@ -1,6 +1,6 @@
 use ringmain_wire::ids::TimestampMs;
 
-use super::super::{Acks, Answer, Answered, Records, replay};
+use super::super::{Acks, Parsed, Records, Response, replay};
 use super::*;
 
 const OPTIONS: ProduceOptions = ProduceOptions { acks: Acks::All, codec: Codec::None, replicas: None };
@@ -71,14 +71,14 @@ fn a_request_is_answered_when_all_its_entries_are() {
     let entry = "$15\r\n1797516438157-0\r\n";
     assert_eq!(
         parse(&[entry, &entry[..9]].concat()).unwrap(),
-        Answered { length: entry.len(), answer: None }
+        Parsed { length: entry.len(), response: None }
     );
-    let answered = parse(&[entry, entry].concat()).unwrap();
-    let answer = Some(Answer { request: 7, refused: None });
-    assert_eq!(answered, Answered { length: entry.len(), answer });
+    let responded = parse(&[entry, entry].concat()).unwrap();
+    let response = Some(Response { request: 7, refused: None });
+    assert_eq!(responded, Parsed { length: entry.len(), response });
     let full = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
-    let refused = parse(&[full, entry].concat()).unwrap().answer;
-    assert_eq!(refused, Some(Answer { request: 8, refused: Some("OOM".to_owned()) }));
+    let refused = parse(&[full, entry].concat()).unwrap().response;
+    assert_eq!(refused, Some(Response { request: 8, refused: Some("OOM".to_owned()) }));
     assert!(parse(entry).is_err(), "nothing was asked for");
     assert!(parse("HTTP/1.1 400 Bad Request\r\n").is_err());
 }

@@ -5,7 +5,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::messages::{FetchPart, FetchRequest, FetchResponse};
 
-use super::{damaged, error_name, has_moved, refusal, take_answer};
+use super::{damaged, error_name, has_moved, refusal, take_response};
 use crate::target::{Consumer, Partition, ProtocolError};
 
 /// How long the broker may wait for records.
@@ -65,15 +65,15 @@ impl Consumer for FetchConsumer {
         out: &mut Vec<u8>,
         take: &mut dyn FnMut(Partition, &[u8]),
     ) -> Result<usize, ProtocolError> {
-        let Some((answer, length)) = take_answer(bytes, Api::Fetch)? else { return Ok(0) };
-        if let Some(refused) = refusal(&answer) {
-            return Err(refused_with(answer.header.error, format!("a fetch was refused with {refused}")));
+        let Some((response, length)) = take_response(bytes, Api::Fetch)? else { return Ok(0) };
+        if let Some(refused) = refusal(&response) {
+            return Err(refused_with(response.header.error, format!("a fetch was refused with {refused}")));
         }
-        let body = frame::access::<FetchResponse>(answer.body).map_err(damaged)?;
+        let body = frame::access::<FetchResponse>(response.body).map_err(damaged)?;
         if body.parts.len() != self.partitions.len() {
             return Err(ProtocolError::new("a fetch answer with parts that were not asked for"));
         }
-        let mut payload = answer.payload;
+        let mut payload = response.payload;
         for ((part, &partition), wanted) in
             body.parts.iter().zip(&self.partitions).zip(&mut self.request.parts)
         {

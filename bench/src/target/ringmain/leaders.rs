@@ -12,7 +12,7 @@ use crate::target::dialling::Dialler;
 use crate::target::{Leaders, Partition, Socket};
 
 /// Timeout for each response; longer than a node's own timeout for its peers.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Queries the nodes listed in a URL, on dedicated connections.
 pub(super) struct LeaderSearch {
@@ -78,7 +78,7 @@ impl Leaders for LeaderSearch {
 }
 
 fn greet(dialler: &Dialler, address: SocketAddr) -> Option<Node> {
-    let control = dialler.connect_within(address, ANSWERED_WITHIN).ok()?;
+    let control = dialler.connect_within(address, RESPONSE_TIMEOUT).ok()?;
     let (session, hello) = Session::greet_on(control, dialler.login()).ok()?;
     Some(Node { address, hello, session })
 }
@@ -121,7 +121,7 @@ mod tests {
                 continue;
             };
             let (api, correlation) = (request.header.api, request.header.correlation);
-            let answer = if api == Api::Hello.number() {
+            let response = if api == Api::Hello.number() {
                 frame::encode(api, true, 0, correlation, greeting, 0)
             } else if api == Api::DescribeReplicas.number() {
                 frame::encode(api, true, 0, correlation, &TopicReplicas::default(), 0)
@@ -132,7 +132,7 @@ mod tests {
                 frame::encode(api, true, 0, correlation, &topic, 0)
             };
             received.drain(..bytes);
-            socket.write_all(&answer).unwrap();
+            socket.write_all(&response).unwrap();
         }
     }
 

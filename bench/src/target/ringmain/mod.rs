@@ -138,8 +138,8 @@ fn delete_at(dialler: &Dialler, address: SocketAddr, name: &str) -> Result<(), T
     if is_refused_with(&purged, ErrorCode::UnsupportedVersion) { Ok(()) } else { purged.map(|_| ()) }
 }
 
-fn is_refused_with<T>(answer: &Result<T, TargetError>, code: ErrorCode) -> bool {
-    matches!(answer, Err(TargetError::Refused { message, .. }) if message.starts_with(code.name()))
+fn is_refused_with<T>(response: &Result<T, TargetError>, code: ErrorCode) -> bool {
+    matches!(response, Err(TargetError::Refused { message, .. }) if message.starts_with(code.name()))
 }
 
 /// Returns an error if the wait for a topic has timed out.
@@ -287,7 +287,7 @@ impl Session {
         if let Some(login) = login {
             login.carry_out(|message| {
                 let request = LoginRequest { mechanism: MECHANISM_NUMBER, message };
-                session.request::<_, LoginResponse>(Api::Login, &request).map(|answer| answer.message)
+                session.request::<_, LoginResponse>(Api::Login, &request).map(|response| response.message)
             })?;
         }
         Ok((session, greeting))
@@ -298,15 +298,15 @@ impl Session {
         let correlation = self.correlation;
         self.control.send(&frame::encode(api.number(), false, 0, correlation, body, 0))?;
         self.control.receive(|bytes| {
-            let Some((answer, length)) = take_answer(bytes, api)? else { return Ok(None) };
-            if answer.header.correlation != correlation {
+            let Some((response, length)) = take_response(bytes, api)? else { return Ok(None) };
+            if response.header.correlation != correlation {
                 return Err(ProtocolError::new(format!("{api} is answered out of turn")));
             }
-            let answered = match refusal(&answer) {
+            let responded = match refusal(&response) {
                 Some(message) => Err(TargetError::Refused { request: api.to_string(), message }),
-                None => Ok(frame::decode::<A>(answer.body).map_err(damaged)?),
+                None => Ok(frame::decode::<A>(response.body).map_err(damaged)?),
             };
-            Ok(Some((answered, length)))
+            Ok(Some((responded, length)))
         })?
     }
 
@@ -336,21 +336,21 @@ impl Session {
 }
 
 /// Returns the response to an `api` request at the front of `bytes`, and its length.
-fn take_answer(bytes: &[u8], api: Api) -> Result<Option<(Frame<'_>, usize)>, ProtocolError> {
-    let answer = frame::split(bytes, FRAME_BYTES_MAX_DEFAULT).map_err(damaged)?;
-    match &answer {
-        Some((frame, _)) if !frame.header.answer || frame.header.api != api.number() => {
+fn take_response(bytes: &[u8], api: Api) -> Result<Option<(Frame<'_>, usize)>, ProtocolError> {
+    let response = frame::split(bytes, FRAME_BYTES_MAX_DEFAULT).map_err(damaged)?;
+    match &response {
+        Some((frame, _)) if !frame.header.is_response || frame.header.api != api.number() => {
             Err(ProtocolError::new(format!("{api} was asked, API {} answers", frame.header.api)))
         }
-        _ => Ok(answer),
+        _ => Ok(response),
     }
 }
 
 /// Returns the error message if the whole request was rejected.
-fn refusal(answer: &Frame<'_>) -> Option<String> {
-    (answer.header.error != 0).then(|| {
-        let name = error_name(answer.header.error);
-        match frame::decode::<ErrorBody>(answer.body) {
+fn refusal(response: &Frame<'_>) -> Option<String> {
+    (response.header.error != 0).then(|| {
+        let name = error_name(response.header.error);
+        match frame::decode::<ErrorBody>(response.body) {
             Ok(body) if !body.message.is_empty() => format!("{name}: {}", body.message),
             _ => name,
         }
@@ -397,7 +397,7 @@ mod tests {
                     continue;
                 };
                 let (api, correlation) = (request.header.api, request.header.correlation);
-                let answer = if api == Api::Hello.number() {
+                let response = if api == Api::Hello.number() {
                     frame::encode(api, true, 0, correlation, &HelloResponse::default(), 0)
                 } else {
                     let request: CreateTopicRequest = frame::decode(request.body).unwrap();
@@ -409,7 +409,7 @@ mod tests {
                     }
                 };
                 received.drain(..bytes);
-                socket.write_all(&answer).unwrap();
+                socket.write_all(&response).unwrap();
             }
         });
         let (mut session, _) = Session::greet(&Dialler::default(), address).unwrap();

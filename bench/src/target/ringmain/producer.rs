@@ -6,9 +6,9 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::native::messages::{ProducePart, ProduceRequest, ProduceResponse};
 
-use super::{damaged, error_name, has_moved, take_answer};
+use super::{damaged, error_name, has_moved, take_response};
 use crate::target::numbering::Numbering;
-use crate::target::{Answer, Answered, Partition, ProduceOptions, Producer, ProtocolError, Records};
+use crate::target::{Parsed, Partition, ProduceOptions, Producer, ProtocolError, Records, Response};
 
 /// How long a broker may wait for replicas.
 const TIMEOUT_MS: u32 = 30_000;
@@ -57,13 +57,13 @@ impl Producer for ProduceRequests {
         out.extend_from_slice(&batch);
     }
 
-    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
-        let Some((answer, length)) = take_answer(bytes, Api::Produce)? else {
-            return Ok(Answered { length: 0, answer: None });
+    fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
+        let Some((response, length)) = take_response(bytes, Api::Produce)? else {
+            return Ok(Parsed { length: 0, response: None });
         };
-        let error = match answer.header.error {
+        let error = match response.header.error {
             0 => {
-                let body = frame::access::<ProduceResponse>(answer.body).map_err(damaged)?;
+                let body = frame::access::<ProduceResponse>(response.body).map_err(damaged)?;
                 let part =
                     body.parts.first().ok_or_else(|| ProtocolError::new("a produce answer without parts"))?;
                 part.error.to_native()
@@ -76,11 +76,11 @@ impl Producer for ProduceRequests {
         // A resent batch may have been stored long before. Without resending, a duplicate counts as a rejection.
         let is_stored = error == 0 || self.follows_leaders && error == ErrorCode::DuplicateSequence.number();
         let refused = (!is_stored).then(|| error_name(error));
-        let request = answer.header.correlation;
+        let request = response.header.correlation;
         if let (Some(_), Some(numbering)) = (&refused, &mut self.numbering) {
             numbering.handle_refused(request);
         }
-        Ok(Answered { length, answer: Some(Answer { request, refused }) })
+        Ok(Parsed { length, response: Some(Response { request, refused }) })
     }
 }
 
@@ -93,23 +93,27 @@ mod tests {
     use crate::target::Acks;
 
     /// Returns the reason that the batch was rejected, if it was.
-    fn answered(error: ErrorCode, follows_leaders: bool) -> Result<Option<String>, ProtocolError> {
+    fn responded(error: ErrorCode, follows_leaders: bool) -> Result<Option<String>, ProtocolError> {
         let options = ProduceOptions { acks: Acks::All, codec: Codec::None, replicas: None };
         let mut requests = ProduceRequests::new(options, Vec::new(), None, follows_leaders);
         let part = ProducedPart { error: error.number(), ..ProducedPart::default() };
         let body = ProduceResponse { parts: vec![part] };
-        let answer = frame::encode(Api::Produce.number(), true, 0, 0, &body, 0);
-        let answered = requests.parse(&answer, &mut Vec::new())?;
-        Ok(answered.answer.unwrap().refused)
+        let response = frame::encode(Api::Produce.number(), true, 0, 0, &body, 0);
+        let responded = requests.parse(&response, &mut Vec::new())?;
+        Ok(responded.response.unwrap().refused)
     }
 
     #[test]
     fn what_another_node_has_to_take_is_refused_only_where_nobody_looks_for_it() {
-        assert!(answered(ErrorCode::NotLeader, true).unwrap_err().has_moved());
+        assert!(responded(ErrorCode::NotLeader, true).unwrap_err().has_moved());
         let refused = ErrorCode::NotLeader.name().to_owned();
-        assert_eq!(answered(ErrorCode::NotLeader, false), Ok(Some(refused)));
-        assert_eq!(answered(ErrorCode::DuplicateSequence, true), Ok(None));
+        assert_eq!(responded(ErrorCode::NotLeader, false), Ok(Some(refused)));
+        assert_eq!(responded(ErrorCode::DuplicateSequence, true), Ok(None));
         let refused = ErrorCode::DuplicateSequence.name().to_owned();
-        assert_eq!(answered(ErrorCode::DuplicateSequence, false), Ok(Some(refused)), "nothing is sent twice");
+        assert_eq!(
+            responded(ErrorCode::DuplicateSequence, false),
+            Ok(Some(refused)),
+            "nothing is sent twice"
+        );
     }
 }

@@ -59,7 +59,7 @@ impl ClientCore {
 
     /// Returns the next response to [`ClientCore::ask_group`].
     pub(crate) fn poll_group_response(&mut self) -> Option<(RequestId, GroupOutcome)> {
-        self.groups.poll_answer()
+        self.groups.poll_response()
     }
 }
 

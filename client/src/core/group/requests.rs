@@ -91,7 +91,7 @@ impl GroupRequests {
     /// Discards a request whose response is no longer needed.
     pub(in crate::core) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
-        self.responses.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(responded, _)| *responded != id);
     }
 
     /// Returns the requests that are ready to send, each with its lane.
@@ -143,7 +143,7 @@ impl GroupRequests {
     }
 
     /// Returns the next completed request.
-    pub(in crate::core) fn poll_answer(&mut self) -> Option<(RequestId, GroupOutcome)> {
+    pub(in crate::core) fn poll_response(&mut self) -> Option<(RequestId, GroupOutcome)> {
         self.responses.pop_front()
     }
 
@@ -173,10 +173,10 @@ mod tests {
         requests.handle_lost(RequestId(1));
         requests.handle_lost(RequestId(2));
         let lost = ClientError::ConnectionLost { request: "delete_group" };
-        assert_eq!(requests.poll_answer(), Some((RequestId(2), Err(lost))));
+        assert_eq!(requests.poll_response(), Some((RequestId(2), Err(lost))));
         assert_eq!(requests.due(), [(RequestId(1), Lane::Control)]);
         requests.handle_timeout(Duration::from_secs(1));
-        assert!(matches!(requests.poll_answer(), Some((RequestId(1), Err(ClientError::TimedOut { .. })))));
-        assert_eq!((requests.poll_answer(), requests.deadline()), (None, None));
+        assert!(matches!(requests.poll_response(), Some((RequestId(1), Err(ClientError::TimedOut { .. })))));
+        assert_eq!((requests.poll_response(), requests.deadline()), (None, None));
     }
 }

@@ -87,8 +87,9 @@ fn topic_gets_the_requested_replicas_if_the_broker_distinguishes_one_from_its_de
             world.core.create_topic(world.now, request, TIMEOUT);
             world.settle();
         }
-        let answered = |event: &Event| matches!(event, Event::Answered { outcome: Ok(Answer::Topic(_)), .. });
-        assert!(world.events.len() == 2 && world.events.iter().all(answered), "{:?}", world.events);
+        let responded =
+            |event: &Event| matches!(event, Event::Answered { outcome: Ok(Answer::Topic(_)), .. });
+        assert!(world.events.len() == 2 && world.events.iter().all(responded), "{:?}", world.events);
         // A broker of the first release refused the other requests, whose API number it does not know.
         let api = if is_first_release { Api::CreateTopic } else { Api::CreateTopicWithReplicas };
         let default = u16::from(is_first_release);

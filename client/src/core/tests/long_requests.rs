@@ -20,9 +20,9 @@ fn ask(world: &mut World, request: StorageRequest) -> RequestId {
 
 fn is_served(world: &mut World) -> bool {
     let id = world.core.ask(world.now, Request::Stats(StatsRequest::default()), TIMEOUT);
-    let is_answer =
+    let is_response =
         |event: &Event| matches!(event, Event::Answered { request, outcome: Ok(_) } if *request == id);
-    world.run(TIMEOUT, |world| world.events.iter().any(is_answer))
+    world.run(TIMEOUT, |world| world.events.iter().any(is_response))
 }
 
 #[test]
@@ -37,8 +37,8 @@ fn a_long_request_outlasts_timeouts_and_a_failover_and_is_sent_once() {
 
     world.cut_all();
     world.advance(TIMEOUT);
-    let (answered, outcome) = world.core.poll_admin_response().unwrap();
-    assert!(answered == id && matches!(outcome, Err(ClientError::ConnectionLost { .. })), "{outcome:?}");
+    let (responded, outcome) = world.core.poll_admin_response().unwrap();
+    assert!(responded == id && matches!(outcome, Err(ClientError::ConnectionLost { .. })), "{outcome:?}");
     assert_eq!(world.broker.storage_requests, 1);
 }
 

@@ -44,11 +44,11 @@ fn record_without_a_response_is_distinguished_from_one_never_sent() {
     world.broker.holds_produces = true;
     send(&mut world, producer);
     go_down(&mut world);
-    let unanswered = failure(&mut world, producer);
+    let pending = failure(&mut world, producer);
     send(&mut world, producer);
     let unsent = failure(&mut world, producer);
     assert_eq!(unsent.to_string(), "timed out waiting for delivery within 10000 ms, never sent");
-    for (error, progress) in [(unanswered, Progress::Unknown), (unsent, Progress::NotSent)] {
+    for (error, progress) in [(pending, Progress::Unknown), (unsent, Progress::NotSent)] {
         assert!(matches!(error, ClientError::TimedOut { .. }), "{error}");
         assert_eq!(error.progress(), progress, "{error}");
     }

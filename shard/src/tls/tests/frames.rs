@@ -33,7 +33,7 @@ pub(super) struct Client {
     received: BytesMut,
     /// The length of the receive buffer when it was handed to the event loop.
     before: usize,
-    answers: VecDeque<Vec<Bytes>>,
+    responses: VecDeque<Vec<Bytes>>,
     sending: Option<Vec<Bytes>>,
     has_ended: bool,
 }
@@ -48,10 +48,10 @@ impl Client {
             let middle = length / 2;
             // Send in several slices, as records are laid out in memory.
             let segments = [frame.slice(..4), frame.slice(4..middle.max(4)), frame.slice(middle.max(4)..)];
-            self.answers.push_back(segments.into_iter().filter(|segment| !segment.is_empty()).collect());
+            self.responses.push_back(segments.into_iter().filter(|segment| !segment.is_empty()).collect());
         }
         if self.sending.is_none()
-            && let Some(response) = self.answers.pop_front()
+            && let Some(response) = self.responses.pop_front()
         {
             self.sending = Some(response.clone());
             effects.push(Effect::Send { connection, segments: response });

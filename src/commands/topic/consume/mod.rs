@@ -35,7 +35,7 @@ use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::{PROGRESS_INTERVAL, Progress, bar, stdout_closed};
 use crate::session::{
-    Interrupts, RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, answers, reporting_silence, with_client,
+    Interrupts, RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, reporting_silence, responds, with_client,
 };
 
 /// How long the broker holds a fetch while there are no records.
@@ -306,7 +306,7 @@ impl Consumption {
         let last_moments = RESPONSE_TIMEOUT.min(record_timeout / 4);
         tokio::time::sleep(record_timeout - last_moments).await;
         let (is_responsive, ()) =
-            tokio::join!(answers(&self.client, last_moments), tokio::time::sleep(last_moments));
+            tokio::join!(responds(&self.client, last_moments), tokio::time::sleep(last_moments));
         if is_responsive {
             let waited_for = format!("a record of topic {:?}", self.topic.name);
             return ClientError::TimedOut { waited_for }.into();

@@ -15,7 +15,7 @@ use super::{ConsumerGroup, Partitions, STATIC_LEAVE_EPOCH};
 use crate::groups::context::Context;
 use crate::groups::journal::{AppendAction, FailureCount};
 use crate::groups::topic_log::TopicLog;
-use crate::groups::{Answer, Cause, ConsumerHeard, GroupError, Joined, Name, Ticket, Topics};
+use crate::groups::{Cause, ConsumerHeard, GroupError, GroupReply, Joined, Name, Ticket, Topics};
 use ringmain_scheduling::allowance::Allowance;
 
 /// The cost, in steps, of responding to a heartbeat, excluding its partitions.
@@ -157,7 +157,7 @@ impl ConsumerGroup {
         let current_round = current_round.take().into_iter().flat_map(|round| round.waiting);
         for beat in ready.drain(..).chain(current_round).chain(waiting.drain(..)) {
             let (ticket, response) = beat.waiter.refuse(error.clone());
-            cx.answer(ticket, response);
+            cx.respond(ticket, response);
         }
     }
 
@@ -275,10 +275,10 @@ impl Waiter {
         }
     }
 
-    pub(in crate::groups) fn refuse(self, error: GroupError) -> (Ticket, Answer) {
+    pub(in crate::groups) fn refuse(self, error: GroupError) -> (Ticket, GroupReply) {
         match self {
-            Self::Heartbeat(ticket) => (ticket, Answer::ConsumerHeartbeat(Err(error))),
-            Self::Join(ticket, _) => (ticket, Answer::Join(Err(error))),
+            Self::Heartbeat(ticket) => (ticket, GroupReply::ConsumerHeartbeat(Err(error))),
+            Self::Join(ticket, _) => (ticket, GroupReply::Join(Err(error))),
         }
     }
 }

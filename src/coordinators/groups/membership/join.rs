@@ -12,7 +12,7 @@ use crate::groups::context::Context;
 use crate::groups::journal::{AppendAction, Replaced};
 use crate::groups::timers::Timer;
 use crate::groups::{
-    Answer, GROUP_BYTES_MAX, GroupError, JoinGroup, Joined, JoinedMember, Name, Protocol, Ticket, Topics,
+    GROUP_BYTES_MAX, GroupError, GroupReply, JoinGroup, Joined, JoinedMember, Name, Protocol, Ticket, Topics,
 };
 
 /// How long a new member's request may wait. The member does not know its id, so it cannot send heartbeats; if it is alive, it retries.
@@ -28,7 +28,7 @@ impl Membership {
         join: JoinGroup,
     ) {
         if let Err(error) = self.try_join(cx, topics, ticket, join) {
-            cx.answer(ticket, Answer::Join(Err(error)));
+            cx.respond(ticket, GroupReply::Join(Err(error)));
         }
     }
 
@@ -112,7 +112,7 @@ impl Membership {
         if is_current {
             self.record_activity(cx, id);
             let joined = self.joined(id, is_leader);
-            cx.answer(ticket, Answer::Join(Ok(joined)));
+            cx.respond(ticket, GroupReply::Join(Ok(joined)));
             return;
         }
         let cause = if has_changed { Cause::Changed } else { Cause::Asked };
@@ -183,7 +183,7 @@ impl Membership {
             let leader = leader.unwrap_or_else(|| joined.leader.clone());
             Joined { leader, skip_assignment, ..joined }
         });
-        cx.answer(ticket, Answer::Join(joined));
+        cx.respond(ticket, GroupReply::Join(joined));
     }
 
     /// Builds a member's join response for the current generation. `with_members` includes all members, for the member that assigns.

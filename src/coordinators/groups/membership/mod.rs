@@ -28,7 +28,7 @@ use self::member::{Member, Waiting};
 use super::context::Context;
 use super::record::Generation;
 use super::timers::Timer;
-use super::{Answer, GroupError, Name};
+use super::{GroupError, GroupReply, Name};
 
 pub use self::describe::{GroupState, GroupType, MemberStep};
 pub(super) use self::member::join_bytes;
@@ -260,8 +260,8 @@ impl Membership {
 /// Responds to a waiting request with an error.
 fn refuse(cx: &mut Context<'_>, waiting: Option<Waiting>, error: GroupError) {
     match waiting {
-        Some(Waiting::Join(ticket)) => cx.answer(ticket, Answer::Join(Err(error))),
-        Some(Waiting::Sync(ticket)) => cx.answer(ticket, Answer::Sync(Err(error))),
+        Some(Waiting::Join(ticket)) => cx.respond(ticket, GroupReply::Join(Err(error))),
+        Some(Waiting::Sync(ticket)) => cx.respond(ticket, GroupReply::Sync(Err(error))),
         None => {}
     }
 }

@@ -11,7 +11,7 @@ use crate::groups::context::Context;
 use crate::groups::journal::AppendAction;
 use crate::groups::record::{Generation, Record};
 use crate::groups::timers::Timer;
-use crate::groups::{Answer, GroupError, Name};
+use crate::groups::{GroupError, GroupReply, Name};
 
 /// The number of recent rebalances that a group remembers for diagnostics.
 const REBALANCES_MAX: usize = 10;
@@ -178,7 +178,7 @@ impl Membership {
             }
             self.record_activity(cx, id);
             let response = self.joined(id, self.leader.as_ref() == Some(id));
-            cx.answer(ticket, Answer::Join(Ok(response)));
+            cx.respond(ticket, GroupReply::Join(Ok(response)));
         }
         tracing::info!(
             group = %self.group, generation = self.generation, members = self.members.len(), "generation begins"

@@ -9,13 +9,13 @@ use super::{Membership, Phase};
 use crate::groups::context::Context;
 use crate::groups::journal::AppendAction;
 use crate::groups::timers::Timer;
-use crate::groups::{Answer, GroupError, Name, SyncGroup, Synced, Ticket};
+use crate::groups::{GroupError, GroupReply, Name, SyncGroup, Synced, Ticket};
 
 impl Membership {
     /// Handles a member's request for its assignment. The leader's request carries all assignments.
     pub(in crate::groups) fn sync(&mut self, cx: &mut Context<'_>, ticket: Ticket, sync: SyncGroup) {
         if let Err(error) = self.try_sync(cx, ticket, sync) {
-            cx.answer(ticket, Answer::Sync(Err(error)));
+            cx.respond(ticket, GroupReply::Sync(Err(error)));
         }
     }
 
@@ -38,7 +38,7 @@ impl Membership {
             Phase::Stable { .. } => {
                 self.record_activity(cx, &id);
                 let synced = self.synced(&id);
-                cx.answer(ticket, Answer::Sync(Ok(synced)));
+                cx.respond(ticket, GroupReply::Sync(Ok(synced)));
             }
         }
         self.note_synced(cx, &id);
@@ -86,7 +86,7 @@ impl Membership {
             if let Some(Waiting::Sync(ticket)) = self.stop_waiting(&id) {
                 self.record_activity(cx, &id);
                 let synced = self.synced(&id);
-                cx.answer(ticket, Answer::Sync(Ok(synced)));
+                cx.respond(ticket, GroupReply::Sync(Ok(synced)));
             }
         }
     }

@@ -39,7 +39,7 @@ type Outcome = Result<(ShareReply, Vec<ShareRecord>), QueueError>;
 const DONE: ShareReply = ShareReply::Client(QueueGroupResponse::Done, Vec::new());
 
 impl Coordinator {
-    /// Handles a share group's request. The reply may be sent once `ticket` gets a successful [`Answer::Commit`](super::Answer::Commit).
+    /// Handles a share group's request. The reply may be sent once `ticket` gets a successful [`GroupReply::Commit`](super::Answer::Commit).
     #[doc(hidden)]
     pub fn handle_share(
         &mut self,
@@ -250,7 +250,7 @@ impl Coordinator {
             }
             _ => return Some(request),
         };
-        self.answer(ticket, request.refuse(error));
+        self.respond(ticket, request.refuse(error));
         None
     }
 

@@ -8,7 +8,7 @@ use ringmain_wire::ids::PartitionId;
 
 use super::consumers::{HEARTBEAT_EVERY, SESSION, beat};
 use super::world::{GROUP, TOPIC, World};
-use crate::groups::{Answer, Caller, ConsumerHeard, ConsumerHeartbeat, GroupError, Request, Ticket};
+use crate::groups::{Caller, ConsumerHeard, ConsumerHeartbeat, GroupError, GroupReply, Request, Ticket};
 
 /// A consumer that sends heartbeats, releases revoked partitions and keeps reading.
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ impl AssignedClient {
         if let Some((ticket, sent)) = self.beating {
             let Some(response) = world.take(ticket) else { return };
             self.beating = None;
-            let Answer::ConsumerHeartbeat(response) = response else { panic!("{response:?}") };
+            let GroupReply::ConsumerHeartbeat(response) = response else { panic!("{response:?}") };
             self.hear(now, sent, response);
         }
         if self.beat_at > now {

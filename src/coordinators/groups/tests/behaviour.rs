@@ -8,22 +8,22 @@ use ringmain_metadata::coordinator_settings::GroupSettings;
 use super::assignment::subscription;
 use super::world::{GROUP, World, caller, consumer, nobody, static_consumer};
 use crate::groups::{
-    Answer, Caller, Cause, GroupError, GroupState, JoinGroup, LeaveGroup, Leaving, MemberStep, Protocol,
+    Caller, Cause, GroupError, GroupReply, GroupState, JoinGroup, LeaveGroup, Leaving, MemberStep, Protocol,
     Request,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
 
 fn heartbeat(world: &mut World, from: Caller) -> Result<(), GroupError> {
-    match world.answer(Request::Heartbeat(from)) {
-        Answer::Heartbeat(result) => result,
+    match world.response_to(Request::Heartbeat(from)) {
+        GroupReply::Heartbeat(result) => result,
         other => panic!("{other:?}"),
     }
 }
 
 fn describe(world: &mut World) -> crate::groups::GroupDescription {
-    match world.answer(Request::Describe(GROUP.to_owned())) {
-        Answer::Describe(description) => description.unwrap(),
+    match world.response_to(Request::Describe(GROUP.to_owned())) {
+        GroupReply::Describe(description) => description.unwrap(),
         other => panic!("{other:?}"),
     }
 }
@@ -143,7 +143,7 @@ fn waiters_are_notified_on_shutdown_and_pending_writes_complete() {
     assert_eq!(world.joined(waits), Err(GroupError::NotCoordinator));
     world.write(Ok(()));
     world.poll();
-    assert_eq!(world.take(committed), Some(Answer::Commit(Ok(vec![Ok(())]))));
+    assert_eq!(world.take(committed), Some(GroupReply::Commit(Ok(vec![Ok(())]))));
 }
 
 #[test]
@@ -256,9 +256,9 @@ fn members_leave_together_and_operators_name_them_by_instance() {
         leaving("stranger", None),
         leaving("", None),
     ];
-    let left = world.answer(Request::Leave(LeaveGroup { group: GROUP.into(), members }));
+    let left = world.response_to(Request::Leave(LeaveGroup { group: GROUP.into(), members }));
     let unknown = || Err(GroupError::UnknownMember);
-    assert_eq!(left, Answer::Leave(Ok(vec![Ok(()), unknown(), unknown(), unknown()])));
+    assert_eq!(left, GroupReply::Leave(Ok(vec![Ok(()), unknown(), unknown(), unknown()])));
     assert_eq!(describe(&mut world).state, GroupState::Empty);
 }
 

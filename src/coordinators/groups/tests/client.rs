@@ -8,7 +8,8 @@ use ringmain_wire::collections::SortedSet;
 use super::assignment::{assign, decode, subscription_with};
 use super::world::{World, caller, commit, consumer};
 use crate::groups::{
-    Answer, Caller, GroupError, JoinGroup, Joined, LeaveGroup, Leaving, Protocol, Request, SyncGroup, Ticket,
+    Caller, GroupError, GroupReply, JoinGroup, Joined, LeaveGroup, Leaving, Protocol, Request, SyncGroup,
+    Ticket,
 };
 
 /// Number of partitions of the topic.
@@ -120,19 +121,19 @@ impl Client {
             State::Outside => self.request_to_join(world),
             State::Joining(ticket) => match world.take(ticket) {
                 None => State::Joining(ticket),
-                Some(Answer::Join(Ok(joined))) => self.sync(world, joined),
-                Some(Answer::Join(Err(error))) => self.start_over(&error),
+                Some(GroupReply::Join(Ok(joined))) => self.sync(world, joined),
+                Some(GroupReply::Join(Err(error))) => self.start_over(&error),
                 Some(other) => panic!("asked to join, got {other:?}"),
             },
             State::Syncing(joined, ticket) => match world.take(ticket) {
                 None => State::Syncing(joined, ticket),
-                Some(Answer::Sync(Ok(synced))) => {
+                Some(GroupReply::Sync(Ok(synced))) => {
                     (self.heard, self.heartbeat_at) = (self.asked, world.now.mono + HEARTBEAT_EVERY);
                     self.has = decode(&synced.assignment);
                     // Other members get the revoked partitions once this one has rejoined without them.
                     if self.had.is_subset(&self.has) { State::Reading(joined) } else { State::Outside }
                 }
-                Some(Answer::Sync(Err(error))) => self.start_over(&error),
+                Some(GroupReply::Sync(Err(error))) => self.start_over(&error),
                 Some(other) => panic!("asked to sync, got {other:?}"),
             },
             State::Reading(joined) => self.read(world, joined),
@@ -186,13 +187,13 @@ impl Client {
             && let Some(response) = world.take(ticket)
         {
             self.commit = None;
-            if let Answer::Commit(Ok(results)) = response {
+            if let GroupReply::Commit(Ok(results)) = response {
                 assert_eq!(results, [Ok(())]);
                 self.acknowledged.push((partition, offset));
             }
         }
         match self.heartbeat.map(|ticket| world.take(ticket)) {
-            Some(Some(Answer::Heartbeat(Err(error)))) => {
+            Some(Some(GroupReply::Heartbeat(Err(error)))) => {
                 (self.heartbeat, self.commit) = (None, None);
                 return self.start_over(&error);
             }

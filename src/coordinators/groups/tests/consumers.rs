@@ -11,8 +11,8 @@ use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, Topic
 use super::assigned_client::AssignedClient;
 use super::world::{GROUP, TOPIC, World, caller, commit, consumer, nobody, static_consumer};
 use crate::groups::{
-    Answer, Caller, CommitOffset, CommitOffsets, ConsumerHeard, ConsumerHeartbeat, GroupError, GroupState,
-    GroupType, LeaveGroup, Leaving, Request, TopicChange, TopicShape,
+    Caller, CommitOffset, CommitOffsets, ConsumerHeard, ConsumerHeartbeat, GroupError, GroupReply,
+    GroupState, GroupType, LeaveGroup, Leaving, Request, TopicChange, TopicShape,
 };
 
 pub(super) const SESSION: Duration = Duration::from_secs(45);
@@ -45,8 +45,8 @@ fn partitions(indexes: impl IntoIterator<Item = u32>) -> BTreeSet<PartitionId> {
 
 impl World {
     fn beat(&mut self, beat: ConsumerHeartbeat) -> Result<ConsumerHeard, GroupError> {
-        match self.answer(Request::ConsumerHeartbeat(beat)) {
-            Answer::ConsumerHeartbeat(heard) => heard,
+        match self.response_to(Request::ConsumerHeartbeat(beat)) {
+            GroupReply::ConsumerHeartbeat(heard) => heard,
             other => panic!("{other:?}"),
         }
     }
@@ -58,8 +58,8 @@ impl World {
     }
 
     pub(super) fn state(&mut self) -> GroupState {
-        match self.answer(Request::Describe(GROUP.into())) {
-            Answer::Describe(Ok(description)) => description.state,
+        match self.response_to(Request::Describe(GROUP.into())) {
+            GroupReply::Describe(Ok(description)) => description.state,
             other => panic!("{other:?}"),
         }
     }
@@ -84,8 +84,8 @@ fn offsets_count_in_the_epoch_that_the_member_is_in() {
     let mut world = world(&[(TOPIC, 2)]);
     world.reported(join("a"));
     let from = |epoch| Caller { group: GROUP.into(), member: "a".into(), generation: epoch, instance: None };
-    let mut commit = |epoch| match world.answer(commit(from(epoch), 0, 5)) {
-        Answer::Commit(result) => result,
+    let mut commit = |epoch| match world.response_to(commit(from(epoch), 0, 5)) {
+        GroupReply::Commit(result) => result,
         other => panic!("{other:?}"),
     };
     assert_eq!(commit(1), Ok(vec![Ok(())]));
@@ -132,8 +132,8 @@ fn member_that_does_not_revoke_in_time_is_removed() {
         let _ = world.beat(ConsumerHeartbeat { partitions: Some(partitions(0..2)), ..beat("a", 1) });
     }
     assert_eq!(world.beat(beat("a", 1)), Err(GroupError::UnknownMember));
-    let everything = world.answer(Request::DescribeConsumers(GROUP.into()));
-    let Answer::DescribeConsumers(Ok(group)) = everything else { panic!("{everything:?}") };
+    let everything = world.response_to(Request::DescribeConsumers(GROUP.into()));
+    let GroupReply::DescribeConsumers(Ok(group)) = everything else { panic!("{everything:?}") };
     assert_eq!(group.members[0].assigned[0].partitions.len(), 2, "b has them now");
 }
 
@@ -287,7 +287,7 @@ fn heartbeat_response_waits_until_the_state_it_depends_on_is_durable() {
     world.write(Ok(()));
     world.is_slow = false;
     world.poll();
-    let refused = Some(Answer::ConsumerHeartbeat(Err(GroupError::Unavailable)));
+    let refused = Some(GroupReply::ConsumerHeartbeat(Err(GroupError::Unavailable)));
     assert_eq!(tickets.map(|ticket| world.take(ticket)), [refused.clone(), refused]);
     assert_eq!(world.reported(join("a")), (1, Some(2)));
     world.restart();
@@ -305,9 +305,9 @@ fn members_are_removed_when_that_is_durable() {
     assert_eq!(world.take(ticket), None);
     world.write(Err(GroupError::Unavailable));
     world.poll();
-    assert_eq!(world.take(ticket), Some(Answer::Leave(Err(GroupError::Unavailable))));
+    assert_eq!(world.take(ticket), Some(GroupReply::Leave(Err(GroupError::Unavailable))));
     world.is_slow = false;
-    assert_eq!(world.answer(remove), Answer::Leave(Ok(vec![Err(GroupError::UnknownMember)])));
+    assert_eq!(world.response_to(remove), GroupReply::Leave(Ok(vec![Err(GroupError::UnknownMember)])));
     world.restart();
     assert_eq!(world.beat(beat("a", 1)), Err(GroupError::UnknownMember));
 }
@@ -320,7 +320,7 @@ fn deleted_group_leaves_no_member_in_the_log() {
     world.ask(Request::ConsumerHeartbeat(beat("a", -1)));
     world.write(Err(GroupError::Unavailable));
     world.is_slow = false;
-    assert_eq!(world.answer(Request::Delete(GROUP.into())), Answer::Delete(Ok(())));
+    assert_eq!(world.response_to(Request::Delete(GROUP.into())), GroupReply::Delete(Ok(())));
     assert_eq!(world.reported(join("b")), (1, Some(2)));
     world.restart();
     assert_eq!(world.reported(beat("b", 1)), (1, None), "it shares them with nobody");
@@ -338,7 +338,7 @@ fn instance_id_belongs_to_the_member_that_had_it_last() {
     world.write(Ok(()));
     world.is_slow = false;
     world.poll();
-    let refused = Answer::ConsumerHeartbeat(Err(GroupError::Unavailable));
+    let refused = GroupReply::ConsumerHeartbeat(Err(GroupError::Unavailable));
     assert_eq!(world.take(ticket), Some(refused), "that a is gone is not written down");
     world.restart();
     assert_eq!(world.reported(one(join("b"))), (3, Some(2)));
@@ -360,7 +360,7 @@ fn offsets_do_not_expire_before_patterns_are_resolved() {
     let mut world = world(&[(TOPIC, 1)]);
     let offset = CommitOffset { topic: TOPIC.into(), offset: Offset(7), ..CommitOffset::default() };
     let retention = Some(Duration::from_secs(590));
-    world.answer(Request::Commit(CommitOffsets { from: nobody(), offsets: vec![offset], retention }));
+    world.response_to(Request::Commit(CommitOffsets { from: nobody(), offsets: vec![offset], retention }));
     world.wait(Duration::from_secs(595));
     // The coordinator has no time for anything but requests.
     world.steps = 0;
@@ -400,7 +400,7 @@ fn members_joining_during_target_computation_share_the_next_round() {
     world.poll();
     let mut rounds = SortedSet::new();
     for ticket in tickets {
-        let Some(Answer::ConsumerHeartbeat(Ok(heard))) = world.take(ticket) else { panic!("not heard") };
+        let Some(GroupReply::ConsumerHeartbeat(Ok(heard))) = world.take(ticket) else { panic!("not heard") };
         rounds.insert(heard.epoch);
     }
     assert!(rounds.len() < 5 && rounds.contains(&100), "{rounds:?}");
@@ -414,8 +414,8 @@ fn member_waiting_for_a_target_always_gets_a_response() {
     world.ask(Request::ConsumerHeartbeat(beat("a", -1)));
     world.steps = usize::MAX;
     world.poll();
-    assert_eq!(world.take(gone), Some(Answer::ConsumerHeartbeat(Err(GroupError::UnknownMember))));
-    let Some(Answer::ConsumerHeartbeat(Ok(heard))) = world.take(stays) else { panic!("not heard") };
+    assert_eq!(world.take(gone), Some(GroupReply::ConsumerHeartbeat(Err(GroupError::UnknownMember))));
+    let Some(GroupReply::ConsumerHeartbeat(Ok(heard))) = world.take(stays) else { panic!("not heard") };
     assert_eq!(
         world.reported(beat("b", heard.epoch)),
         (3, Some(1_000)),
@@ -424,7 +424,7 @@ fn member_waiting_for_a_target_always_gets_a_response() {
     world.steps = 1;
     let waits = world.ask(Request::ConsumerHeartbeat(join("c")));
     world.restart();
-    assert_eq!(world.take(waits), Some(Answer::ConsumerHeartbeat(Err(GroupError::NotCoordinator))));
+    assert_eq!(world.take(waits), Some(GroupReply::ConsumerHeartbeat(Err(GroupError::NotCoordinator))));
 }
 
 #[derive(Clone, Debug)]
@@ -529,8 +529,9 @@ impl Run {
             assert!(rounds < 1_000, "after 500 s without faults: {:?}", self.clients);
             self.world.wait(Duration::from_millis(500));
         }
-        let described = |world: &mut World| match world.answer(Request::DescribeConsumers(GROUP.into())) {
-            Answer::DescribeConsumers(Ok(group)) => group
+        let described = |world: &mut World| match world.response_to(Request::DescribeConsumers(GROUP.into()))
+        {
+            GroupReply::DescribeConsumers(Ok(group)) => group
                 .members
                 .into_iter()
                 .map(|member| (member.id, member.epoch, member.topics))

@@ -7,7 +7,7 @@ use ringmain_wire::consumer_protocol::encode_assignment;
 use ringmain_wire::ids::{PartitionIndex, TopicId};
 
 use super::world::{TOPIC, World, caller, static_consumer};
-use crate::groups::{Answer, GroupError, JoinGroup, Joined, Request, SyncGroup, TopicChange, TopicShape};
+use crate::groups::{GroupError, GroupReply, JoinGroup, Joined, Request, SyncGroup, TopicChange, TopicShape};
 
 const ID: TopicId = TopicId([7; 16]);
 
@@ -37,8 +37,8 @@ fn start(world: &mut World, join: JoinGroup, partitions: u32) -> Joined {
 }
 
 fn heartbeat(world: &mut World, joined: &Joined) -> Result<(), GroupError> {
-    match world.answer(Request::Heartbeat(caller(joined))) {
-        Answer::Heartbeat(result) => result,
+    match world.response_to(Request::Heartbeat(caller(joined))) {
+        GroupReply::Heartbeat(result) => result,
         other => panic!("{other:?}"),
     }
 }

@@ -12,7 +12,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// Fetches the committed offset, as a consumer does that assigned itself this partition.
 fn go_on(world: &mut World, partition: u32) {
     let topics = Some(vec![(TOPIC.to_owned(), vec![PartitionIndex(partition)])]);
-    world.answer(Request::FetchOffsets(FetchOffsets {
+    world.response_to(Request::FetchOffsets(FetchOffsets {
         group: GROUP.into(),
         topics,
         member: None,

@@ -11,7 +11,7 @@ use ringmain_wire::native::transactions::Incarnation;
 use super::assignment::subscription;
 use super::world::{GROUP, TOPIC, World, caller, commit, consumer, nobody};
 use crate::groups::{
-    Answer, CommitOffset, CommitOffsets, DeleteOffsets, Enrolment, FetchOffsets, GroupError, JoinGroup,
+    CommitOffset, CommitOffsets, DeleteOffsets, Enrolment, FetchOffsets, GroupError, GroupReply, JoinGroup,
     Protocol, Request, TopicChange, TopicShape,
 };
 
@@ -29,8 +29,8 @@ fn replace_topic(world: &mut World) {
     world.topics.0.insert(TOPIC.into(), TopicShape { id: TopicId([8; 16]), partitions: 5 });
 }
 
-fn delete(world: &mut World) -> Answer {
-    world.answer(Request::Delete(GROUP.to_owned()))
+fn delete(world: &mut World) -> GroupReply {
+    world.response_to(Request::Delete(GROUP.to_owned()))
 }
 
 /// Returns the number of groups that a coordinator would load from the log now.
@@ -53,8 +53,8 @@ fn commit_is_acknowledged_and_visible_once_durable() {
     assert_eq!((world.take(second), world.committed(0)), (None, None));
     world.write(Err(GroupError::Unavailable));
     world.poll();
-    assert_eq!(world.take(first), Some(Answer::Commit(Err(GroupError::Unavailable))));
-    assert_eq!(world.take(second), Some(Answer::Commit(Ok(vec![Ok(())]))));
+    assert_eq!(world.take(first), Some(GroupReply::Commit(Err(GroupError::Unavailable))));
+    assert_eq!(world.take(second), Some(GroupReply::Commit(Ok(vec![Ok(())]))));
     assert_eq!(world.committed(0), Some(8));
 }
 
@@ -69,7 +69,7 @@ fn a_commit_that_has_failed_does_not_come_back_though_the_log_has_it() {
         world.log.push(late.batch);
         world.coordinator.handle_timed_out(world.now, late.number);
         world.poll();
-        assert_eq!(world.take(ticket), Some(Answer::Commit(Err(GroupError::Unavailable))));
+        assert_eq!(world.take(ticket), Some(GroupReply::Commit(Err(GroupError::Unavailable))));
     }
     let committed = |world: &mut World| [0, 1, 2].map(|partition| world.committed(partition));
     assert_eq!(committed(&mut world), [Some(5), None, None]);
@@ -93,16 +93,17 @@ fn each_offset_of_a_commit_has_a_result_and_all_fields_round_trip() {
     };
     let offsets =
         vec![offset("a", "note".into()), offset("b", "x".repeat(4_097)), offset("c", String::new())];
-    let response = world.answer(Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None }));
-    assert_eq!(response, Answer::Commit(Ok(vec![Ok(()), Err(GroupError::MetadataTooLarge), Ok(())])));
+    let response =
+        world.response_to(Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None }));
+    assert_eq!(response, GroupReply::Commit(Ok(vec![Ok(()), Err(GroupError::MetadataTooLarge), Ok(())])));
     world.restart();
-    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+    let all = world.response_to(Request::FetchOffsets(FetchOffsets {
         group: GROUP.into(),
         topics: None,
         member: None,
         wants_stable: false,
     }));
-    let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
+    let GroupReply::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
     assert_eq!(topics.iter().map(|topic| topic.topic.as_str()).collect::<Vec<_>>(), ["a", "c"]);
     assert_eq!(topics[0].partitions[0].1.as_ref().unwrap().metadata, "note");
 }
@@ -110,10 +111,10 @@ fn each_offset_of_a_commit_has_a_result_and_all_fields_round_trip() {
 #[test]
 fn empty_group_is_deleted_with_its_offsets_including_those_in_flight() {
     let mut world = World::quick();
-    assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::UnknownGroup)));
+    assert_eq!(delete(&mut world), GroupReply::Delete(Err(GroupError::UnknownGroup)));
     let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
-    assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::NotEmpty)));
+    assert_eq!(delete(&mut world), GroupReply::Delete(Err(GroupError::NotEmpty)));
     world.wait(Duration::from_secs(45));
     world.is_slow = true;
     world.ask(commit(nobody(), 1, 8));
@@ -121,7 +122,7 @@ fn empty_group_is_deleted_with_its_offsets_including_those_in_flight() {
     assert_eq!(world.committed(0), Some(7), "nothing is durable yet");
     world.is_slow = false;
     world.poll();
-    assert_eq!(world.take(ticket), Some(Answer::Delete(Ok(()))));
+    assert_eq!(world.take(ticket), Some(GroupReply::Delete(Ok(()))));
     assert_eq!((world.coordinator.groups(), world.coordinator.held_bytes()), (0, 0));
     assert_eq!(groups_in_log(&mut world), 0);
 }
@@ -133,10 +134,10 @@ fn offsets_of_topics_that_are_read_are_not_deleted() {
     world.commit(caller(&joined), 0, 7).unwrap();
     let partitions = vec![(TOPIC.to_owned(), PartitionIndex(0)), ("other".to_owned(), PartitionIndex(0))];
     let request = Request::DeleteOffsets(DeleteOffsets { group: GROUP.into(), partitions });
-    let response = world.answer(request.clone());
-    assert_eq!(response, Answer::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())])));
+    let response = world.response_to(request.clone());
+    assert_eq!(response, GroupReply::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())])));
     world.wait(Duration::from_secs(45));
-    assert_eq!(world.answer(request), Answer::DeleteOffsets(Ok(vec![Ok(()), Ok(())])));
+    assert_eq!(world.response_to(request), GroupReply::DeleteOffsets(Ok(vec![Ok(()), Ok(())])));
     assert_eq!(world.committed(0), None);
 }
 
@@ -150,12 +151,12 @@ fn group_with_all_offsets_deleted_can_be_deleted_and_expires_automatically() {
         if has_moved {
             world.restart();
         }
-        assert_eq!(world.answer(request.clone()), Answer::DeleteOffsets(Ok(vec![Ok(())])));
-        assert_eq!(delete(&mut world), Answer::Delete(Ok(())));
+        assert_eq!(world.response_to(request.clone()), GroupReply::DeleteOffsets(Ok(vec![Ok(())])));
+        assert_eq!(delete(&mut world), GroupReply::Delete(Ok(())));
         assert_eq!(world.coordinator.groups(), 0);
     }
     world.commit(nobody(), 0, 7).unwrap();
-    world.answer(request);
+    world.response_to(request);
     assert_eq!(world.coordinator.groups(), 1);
     world.wait(Duration::from_secs(11 * 60));
     assert_eq!((world.coordinator.groups(), groups_in_log(&mut world)), (0, 0));
@@ -195,18 +196,18 @@ fn a_reader_keeps_its_offsets_however_old_and_loses_those_of_topics_that_it_left
     world.commit(caller(&joined), 0, 7).unwrap();
     let other = CommitOffset { topic: "left".into(), offset: Offset(1), ..CommitOffset::default() };
     let request = CommitOffsets { from: caller(&joined), offsets: vec![other], retention: None };
-    world.answer(Request::Commit(request));
+    world.response_to(Request::Commit(request));
     for _ in 0..8 * 24 * 4 {
         world.wait(Duration::from_secs(15 * 60));
-        assert_eq!(world.answer(Request::Heartbeat(caller(&joined))), Answer::Heartbeat(Ok(())));
+        assert_eq!(world.response_to(Request::Heartbeat(caller(&joined))), GroupReply::Heartbeat(Ok(())));
     }
-    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+    let all = world.response_to(Request::FetchOffsets(FetchOffsets {
         group: GROUP.into(),
         topics: None,
         member: None,
         wants_stable: false,
     }));
-    let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
+    let GroupReply::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
     assert_eq!(topics.iter().map(|topic| topic.topic.as_str()).collect::<Vec<_>>(), [TOPIC]);
 }
 
@@ -221,7 +222,7 @@ fn many_offsets_expire_in_steps() {
             ..CommitOffset::default()
         };
         let offsets = (0..100).map(offset).collect();
-        world.answer(Request::Commit(CommitOffsets { from, offsets, retention: Some(DAY) }));
+        world.response_to(Request::Commit(CommitOffsets { from, offsets, retention: Some(DAY) }));
     }
     world.wait(DAY - Duration::from_secs(1));
     while world.coordinator.groups() == 30 {
@@ -237,7 +238,7 @@ fn offset_being_recommitted_does_not_expire() {
     let mut world = World::quick();
     let old = CommitOffset { topic: TOPIC.into(), offset: Offset(7), ..CommitOffset::default() };
     let old = CommitOffsets { from: nobody(), offsets: vec![old], retention: Some(Duration::from_secs(599)) };
-    world.answer(Request::Commit(old));
+    world.response_to(Request::Commit(old));
     world.wait(Duration::from_secs(599));
     world.is_slow = true;
     world.ask(commit(nobody(), 0, 8));
@@ -272,7 +273,7 @@ fn pending_transactional_offsets_of_deleted_topics_are_dropped() {
         let mut world = World::quick();
         let Request::Commit(offsets) = commit(nobody(), 0, 7) else { unreachable!() };
         let (holder, enrolled) = (Incarnation::default(), CoordinatorPosition::NONE);
-        world.answer(Request::CommitInTransaction(Enrolment { holder, enrolled }, offsets));
+        world.response_to(Request::CommitInTransaction(Enrolment { holder, enrolled }, offsets));
         if is_replaced {
             replace_topic(&mut world);
         }
@@ -288,7 +289,7 @@ fn pending_transactional_offsets_of_deleted_topics_are_dropped() {
             decided_at: None,
             first: None,
         };
-        world.answer(Request::EndTransaction(marker));
+        world.response_to(Request::EndTransaction(marker));
         assert_eq!(world.committed(0), (!is_replaced).then_some(7));
     }
 }
@@ -358,7 +359,7 @@ fn offset_in_flight_during_topic_deletion_does_not_apply_to_the_recreated_topic(
     world.coordinator.handle_topic(world.now, deleted(None));
     world.is_slow = false;
     world.poll();
-    assert_eq!(world.take(ticket), Some(Answer::Commit(Ok(vec![Ok(())]))));
+    assert_eq!(world.take(ticket), Some(GroupReply::Commit(Ok(vec![Ok(())]))));
     assert_eq!(world.committed(0), None);
 }
 
@@ -393,13 +394,13 @@ fn subscribed_groups_read_a_new_partition_from_its_first_record() {
     let committed =
         |world: &mut World| (0..5).map(|partition| world.committed(partition)).collect::<Vec<_>>();
     assert_eq!(committed(&mut world), [None, None, Some(0), Some(0), None]);
-    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+    let all = world.response_to(Request::FetchOffsets(FetchOffsets {
         group: "elsewhere".into(),
         topics: None,
         member: None,
         wants_stable: false,
     }));
-    assert_eq!(all, Answer::FetchOffsets(Ok(Vec::new())));
+    assert_eq!(all, GroupReply::FetchOffsets(Ok(Vec::new())));
 
     // A repeated notification does not reset the offset.
     world.wait(Duration::from_secs(45));
@@ -422,13 +423,13 @@ fn group_with_absent_consumers_gets_offsets_for_new_partitions_but_a_tools_group
     world.coordinator.handle_topic(world.now, grown);
     world.poll();
     assert_eq!(world.committed(2), Some(0));
-    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+    let all = world.response_to(Request::FetchOffsets(FetchOffsets {
         group: "tool".into(),
         topics: None,
         member: None,
         wants_stable: false,
     }));
-    let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
+    let GroupReply::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
     assert_eq!(topics[0].partitions.len(), 1);
 }
 
@@ -483,16 +484,16 @@ fn more_offsets_than_a_group_may_hold_are_refused() {
         let offsets = partitions.map(offset).collect();
         Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None })
     };
-    assert!(matches!(world.answer(request(0..400)), Answer::Commit(Ok(_))));
-    assert_eq!(world.answer(request(400..500)), Answer::Commit(Err(GroupError::TooLarge)));
+    assert!(matches!(world.response_to(request(0..400)), GroupReply::Commit(Ok(_))));
+    assert_eq!(world.response_to(request(400..500)), GroupReply::Commit(Err(GroupError::TooLarge)));
     world.coordinator.set_room(0);
-    let passing = world.answer(request(400..401));
-    assert_eq!(passing, Answer::Commit(Err(GroupError::Full)), "other groups may go");
+    let passing = world.response_to(request(400..401));
+    assert_eq!(passing, GroupReply::Commit(Err(GroupError::Full)), "other groups may go");
     assert!(
-        matches!(world.answer(request(0..400)), Answer::Commit(Ok(_))),
+        matches!(world.response_to(request(0..400)), GroupReply::Commit(Ok(_))),
         "those that are there may change"
     );
-    assert_eq!(delete(&mut world), Answer::Delete(Ok(())));
+    assert_eq!(delete(&mut world), GroupReply::Delete(Ok(())));
 }
 
 #[test]
@@ -501,7 +502,9 @@ fn metadata_is_measured_in_characters() {
     let mut commit = |metadata: String| {
         let offset = CommitOffset { topic: TOPIC.into(), metadata, ..CommitOffset::default() };
         let commit = CommitOffsets { from: nobody(), offsets: vec![offset], retention: None };
-        let Answer::Commit(Ok(results)) = world.answer(Request::Commit(commit)) else { panic!("refused") };
+        let GroupReply::Commit(Ok(results)) = world.response_to(Request::Commit(commit)) else {
+            panic!("refused")
+        };
         results
     };
     assert_eq!(commit("\u{e9}".repeat(4_096)), [Ok(())]);

@@ -4,7 +4,7 @@ use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 
 use super::world::{TOPIC, World, commit, nobody};
 use crate::groups::{
-    Allowance, Answer, Caller, CommitOffset, CommitOffsets, FetchOffsets, GroupError, Loading, Request,
+    Allowance, Caller, CommitOffset, CommitOffsets, FetchOffsets, GroupError, GroupReply, Loading, Request,
     TopicChange,
 };
 
@@ -17,10 +17,11 @@ fn each_offset_of_a_commit_has_its_own_result() {
     let mut world = World::quick();
     let topics = ["a", "gone", "a", "b", "b", "gone", "gone", "b"];
     let offsets = topics.iter().zip(0..).map(|(topic, partition)| offset(topic, partition)).collect();
-    let response = world.answer(Request::Commit(CommitOffsets { from: nobody(), retention: None, offsets }));
+    let response =
+        world.response_to(Request::Commit(CommitOffsets { from: nobody(), retention: None, offsets }));
     let expected =
         topics.map(|topic| if topic == "gone" { Err(GroupError::UnknownPartition) } else { Ok(()) });
-    assert_eq!(response, Answer::Commit(Ok(expected.to_vec())));
+    assert_eq!(response, GroupReply::Commit(Ok(expected.to_vec())));
 }
 
 /// Builds a commit with more offsets than are processed in one step.
@@ -46,18 +47,18 @@ fn very_many_offsets_are_checked_in_chunks_and_stored_together() {
     while world.coordinator.has_work() {
         world.poll();
     }
-    let Some(Answer::FetchOffsets(Ok(topics))) = world.take(seen) else { panic!("no offsets") };
+    let Some(GroupReply::FetchOffsets(Ok(topics))) = world.take(seen) else { panic!("no offsets") };
     let mut offsets = topics[0].partitions.iter().filter_map(|(_, committed)| committed.as_ref());
     assert_eq!((topics[0].partitions.len(), offsets.all(|seen| seen.offset > Offset::ZERO)), (1_000, true));
-    assert_eq!(world.take(first), Some(Answer::Commit(Ok(vec![Ok(()); 1_000]))));
-    assert_eq!(world.take(second), Some(Answer::Commit(Ok(vec![Ok(())]))));
+    assert_eq!(world.take(first), Some(GroupReply::Commit(Ok(vec![Ok(()); 1_000]))));
+    assert_eq!(world.take(second), Some(GroupReply::Commit(Ok(vec![Ok(())]))));
     assert_eq!([6, 7, 8].map(|partition| world.committed(partition)), [Some(1), Some(2), Some(1)]);
 }
 
 #[test]
 fn a_long_batch_is_loaded_some_records_at_a_time() {
     let mut world = World::quick();
-    world.answer(commit_many(1));
+    world.response_to(commit_many(1));
     let (mut loading, mut pieces) = (Loading::default(), 0);
     for batch in &world.log {
         let mut taken = Some(0);
@@ -80,8 +81,8 @@ fn no_offset_is_kept_for_a_topic_deleted_during_the_check() {
     let behind = world.ask(commit(nobody(), 7, 2));
     world.coordinator.handle_topic(world.now, deleted());
     world.poll();
-    assert_eq!(world.take(ticket), Some(Answer::Commit(Err(GroupError::Loading))));
-    assert_eq!(world.take(behind), Some(Answer::Commit(Err(GroupError::Loading))));
+    assert_eq!(world.take(ticket), Some(GroupReply::Commit(Err(GroupError::Loading))));
+    assert_eq!(world.take(behind), Some(GroupReply::Commit(Err(GroupError::Loading))));
     assert_eq!((world.log.len(), world.coordinator.groups()), (0, 0));
 }
 
@@ -96,7 +97,7 @@ fn offsets_of_a_deleted_topic_are_removed_in_chunks() {
     for group in 0..20 {
         let from = Caller { group: format!("group-{group}"), ..nobody() };
         let offsets = (0..OFFSETS).map(|partition| offset(TOPIC, partition)).collect();
-        world.answer(Request::Commit(CommitOffsets { from, retention: None, offsets }));
+        world.response_to(Request::Commit(CommitOffsets { from, retention: None, offsets }));
     }
     world.coordinator.handle_topic(world.now, deleted());
     let mut pieces = 0;

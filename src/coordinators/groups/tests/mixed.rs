@@ -11,7 +11,7 @@ use super::assigned_client::AssignedClient;
 use super::client::{Client, PARTITIONS};
 use super::consumers::world;
 use super::world::{TOPIC, World, commit};
-use crate::groups::{Answer, Caller, Ticket};
+use crate::groups::{Caller, GroupReply, Ticket};
 
 const PROGRAMS: usize = 5;
 
@@ -178,7 +178,7 @@ impl Run {
         for (ticket, partition, offset) in core::mem::take(&mut self.commits) {
             match self.world.take(ticket) {
                 None => self.commits.push((ticket, partition, offset)),
-                Some(Answer::Commit(Ok(results))) => {
+                Some(GroupReply::Commit(Ok(results))) => {
                     assert_eq!(results, [Ok(())]);
                     self.acknowledged.insert(partition, offset);
                 }

@@ -6,7 +6,7 @@ use super::assignment::{decode, encode, subscription, subscription_with};
 use super::consumers::{beat, join, world};
 use super::world::{GROUP, TOPIC, World, caller, consumer, static_consumer};
 use crate::groups::{
-    Answer, Caller, ConsumerHeartbeat, GroupError, GroupState, GroupType, JoinGroup, Joined, LeaveGroup,
+    Caller, ConsumerHeartbeat, GroupError, GroupReply, GroupState, GroupType, JoinGroup, Joined, LeaveGroup,
     Leaving, Protocol, Request, SyncGroup,
 };
 
@@ -52,8 +52,8 @@ fn take_part(world: &mut World, member: &str, join: JoinGroup) -> (Joined, Vec<u
 }
 
 fn heartbeat(world: &mut World, from: Caller) -> Result<(), GroupError> {
-    match world.answer(Request::Heartbeat(from)) {
-        Answer::Heartbeat(result) => result,
+    match world.response_to(Request::Heartbeat(from)) {
+        GroupReply::Heartbeat(result) => result,
         other => panic!("{other:?}"),
     }
 }
@@ -228,8 +228,8 @@ fn a_classic_group_whose_end_the_log_has_refused_does_not_come_back() {
     world.reported(beat("a", -1));
     let members = vec![Leaving { member: old.member.to_string(), instance: None }];
     let leave = Request::Leave(LeaveGroup { group: GROUP.into(), members });
-    assert_eq!(world.answer(leave), Answer::Leave(Ok(vec![Ok(())])));
-    assert_eq!(world.answer(Request::Delete(GROUP.into())), Answer::Delete(Ok(())));
+    assert_eq!(world.response_to(leave), GroupReply::Leave(Ok(vec![Ok(())])));
+    assert_eq!(world.response_to(Request::Delete(GROUP.into())), GroupReply::Delete(Ok(())));
     world.compact();
     assert_eq!(world.reload().groups(), 0);
 }
@@ -258,8 +258,8 @@ fn static_member_can_switch_protocol_even_in_a_full_group() {
     let mut world = world(&[(TOPIC, 4)]);
     world.coordinator.settings.members_max = 1;
     settle(&mut world, static_consumer("1"), &[0, 1, 2, 3]);
-    let refused = Answer::ConsumerHeartbeat(Err(GroupError::Full));
-    assert_eq!(world.answer(Request::ConsumerHeartbeat(join("a"))), refused);
+    let refused = GroupReply::ConsumerHeartbeat(Err(GroupError::Full));
+    assert_eq!(world.response_to(Request::ConsumerHeartbeat(join("a"))), refused);
     let back = ConsumerHeartbeat { instance: Some("1".into()), ..join("a") };
     assert_eq!(world.reported(back), (2, Some(4)));
 }

@@ -75,7 +75,7 @@ fn a_fenced_member_joins_again() {
 fn deleting_a_group_without_members_deletes_its_state() {
     let world = &mut World::quick();
     load(world, 0, 2, 9);
-    world.answer(Request::Delete(GROUP.into()));
+    world.response_to(Request::Delete(GROUP.into()));
     world.restart();
     assert_eq!(load(world, 0, 2, 20).unwrap().next, Offset(20));
 }

@@ -7,7 +7,7 @@ use ringmain_metadata::coordinator_settings::OwnTimes;
 use ringmain_wire::ids::TopicId;
 
 use super::world::{GROUP, TOPIC, World};
-use crate::groups::{Answer, ConsumerHeartbeat, Request, TopicShape};
+use crate::groups::{ConsumerHeartbeat, GroupReply, Request, TopicShape};
 
 /// Sends a heartbeat (the first one joins) and returns the heartbeat interval.
 fn beat(world: &mut World, epoch: i32) -> Duration {
@@ -20,16 +20,18 @@ fn beat(world: &mut World, epoch: i32) -> Duration {
         partitions: (epoch == 0).then(BTreeSet::new),
         ..ConsumerHeartbeat::default()
     };
-    match world.answer(Request::ConsumerHeartbeat(beat)) {
-        Answer::ConsumerHeartbeat(Ok(heard)) => heard.heartbeat_every,
+    match world.response_to(Request::ConsumerHeartbeat(beat)) {
+        GroupReply::ConsumerHeartbeat(Ok(heard)) => heard.heartbeat_every,
         other => panic!("{other:?}"),
     }
 }
 
 /// Returns the session timeouts of all members.
 fn described(world: &mut World) -> Vec<Duration> {
-    match world.answer(Request::Describe(GROUP.into())) {
-        Answer::Describe(Ok(group)) => group.members.iter().map(|member| member.session_timeout).collect(),
+    match world.response_to(Request::Describe(GROUP.into())) {
+        GroupReply::Describe(Ok(group)) => {
+            group.members.iter().map(|member| member.session_timeout).collect()
+        }
         other => panic!("{other:?}"),
     }
 }

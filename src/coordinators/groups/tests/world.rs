@@ -13,8 +13,8 @@ use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 
 use super::assignment::subscription;
 use crate::groups::{
-    Allowance, Answer, Append, BATCH_BYTES_MAX, Caller, CommitOffset, CommitOffsets, Coordinator,
-    FetchOffsets, GroupError, JoinGroup, Joined, Loading, Protocol, Request, SyncGroup, Synced, Ticket,
+    Allowance, Append, BATCH_BYTES_MAX, Caller, CommitOffset, CommitOffsets, Coordinator, FetchOffsets,
+    GroupError, GroupReply, JoinGroup, Joined, Loading, Protocol, Request, SyncGroup, Synced, Ticket,
     TopicShape, Topics,
 };
 
@@ -66,11 +66,11 @@ pub(super) struct World {
     /// The appends in flight.
     pub(super) writing: VecDeque<Append>,
     pub(super) is_slow: bool,
-    pub(super) answers: SortedMap<Ticket, Answer>,
+    pub(super) responses: SortedMap<Ticket, GroupReply>,
     /// Steps of long-running work done at a time, before any other event.
     pub(super) steps: usize,
     pub(super) asked: u64,
-    answered: u64,
+    responded: u64,
     starts: u64,
 }
 
@@ -86,10 +86,10 @@ impl World {
             log: Vec::new(),
             writing: VecDeque::new(),
             is_slow: false,
-            answers: SortedMap::new(),
+            responses: SortedMap::new(),
             steps: usize::MAX,
             asked: 0,
-            answered: 0,
+            responded: 0,
             starts: 1,
         }
     }
@@ -108,13 +108,13 @@ impl World {
     }
 
     /// Sends a request and returns its response, which must be immediate as long as the log is not slow.
-    pub(super) fn answer(&mut self, request: Request) -> Answer {
+    pub(super) fn response_to(&mut self, request: Request) -> GroupReply {
         let ticket = self.ask(request);
         self.take(ticket).expect("an answer")
     }
 
-    pub(super) fn take(&mut self, ticket: Ticket) -> Option<Answer> {
-        self.answers.remove(&ticket)
+    pub(super) fn take(&mut self, ticket: Ticket) -> Option<GroupReply> {
+        self.responses.remove(&ticket)
     }
 
     /// Advances time, firing every timer that expires on the way.
@@ -155,8 +155,8 @@ impl World {
             while let Some(append) = self.coordinator.poll_append() {
                 self.writing.push_back(append);
             }
-            while let Some((ticket, answer)) = self.coordinator.poll_answer() {
-                self.handle_response(ticket, answer);
+            while let Some((ticket, response_to)) = self.coordinator.poll_answer() {
+                self.handle_response(ticket, response_to);
             }
             if self.is_slow || !self.write(Ok(())) {
                 break;
@@ -191,9 +191,9 @@ impl World {
         true
     }
 
-    fn handle_response(&mut self, ticket: Ticket, answer: Answer) {
-        self.answered += 1;
-        assert!(self.answers.insert(ticket, answer).is_none(), "{ticket:?} was answered twice");
+    fn handle_response(&mut self, ticket: Ticket, response: GroupReply) {
+        self.responded += 1;
+        assert!(self.responses.insert(ticket, response).is_none(), "{ticket:?} was answered twice");
     }
 
     /// Returns a coordinator loaded from the log.
@@ -235,18 +235,18 @@ impl World {
         let next = self.reload();
         self.writing.clear();
         let last = core::mem::replace(&mut self.coordinator, next);
-        for (ticket, answer) in last.close(self.now) {
-            self.handle_response(ticket, answer);
+        for (ticket, response_to) in last.close(self.now) {
+            self.handle_response(ticket, response_to);
         }
-        assert_eq!(self.answered, self.asked, "everybody who asked was answered");
+        assert_eq!(self.responded, self.asked, "everybody who asked was answered");
         self.poll();
     }
 
     /// Joins with the member id that the coordinator assigns. Returns the ticket of the final request.
     pub(super) fn join(&mut self, join: JoinGroup) -> Ticket {
         let ticket = self.ask(Request::Join(join.clone()));
-        match self.answers.get(&ticket) {
-            Some(Answer::Join(Err(GroupError::MemberIdRequired(id)))) => {
+        match self.responses.get(&ticket) {
+            Some(GroupReply::Join(Err(GroupError::MemberIdRequired(id)))) => {
                 let member = id.to_string();
                 self.take(ticket);
                 self.ask(Request::Join(JoinGroup { member, ..join }))
@@ -257,7 +257,7 @@ impl World {
 
     pub(super) fn joined(&mut self, ticket: Ticket) -> Result<Joined, GroupError> {
         match self.take(ticket) {
-            Some(Answer::Join(joined)) => joined,
+            Some(GroupReply::Join(joined)) => joined,
             other => panic!("not joined: {other:?}"),
         }
     }
@@ -275,7 +275,7 @@ impl World {
 
     pub(super) fn synced(&mut self, ticket: Ticket) -> Result<Synced, GroupError> {
         match self.take(ticket) {
-            Some(Answer::Sync(synced)) => synced,
+            Some(GroupReply::Sync(synced)) => synced,
             other => panic!("not synced: {other:?}"),
         }
     }
@@ -290,9 +290,9 @@ impl World {
     }
 
     pub(super) fn commit(&mut self, from: Caller, partition: u32, offset: i64) -> Result<(), GroupError> {
-        match self.answer(commit(from, partition, offset)) {
-            Answer::Commit(Ok(results)) => results.into_iter().collect(),
-            Answer::Commit(Err(error)) => Err(error),
+        match self.response_to(commit(from, partition, offset)) {
+            GroupReply::Commit(Ok(results)) => results.into_iter().collect(),
+            GroupReply::Commit(Err(error)) => Err(error),
             other => panic!("{other:?}"),
         }
     }
@@ -300,8 +300,8 @@ impl World {
     pub(super) fn committed(&mut self, partition: u32) -> Option<i64> {
         // Fetch all offsets, as tools do: naming partitions would mark their offsets as in use.
         let fetch = FetchOffsets { group: GROUP.to_owned(), topics: None, member: None, wants_stable: false };
-        match self.answer(Request::FetchOffsets(fetch)) {
-            Answer::FetchOffsets(Ok(topics)) => {
+        match self.response_to(Request::FetchOffsets(fetch)) {
+            GroupReply::FetchOffsets(Ok(topics)) => {
                 let topic = topics.into_iter().find(|topic| topic.topic == TOPIC)?;
                 let mut partitions = topic.partitions.into_iter();
                 let (_, committed) = partitions.find(|(index, _)| index.get() == partition)?;

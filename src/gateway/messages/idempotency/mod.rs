@@ -50,7 +50,7 @@ enum KeyState {
 
 /// The outcome of a request.
 #[derive(Debug)]
-pub(super) enum Answered {
+pub(super) enum Outcome {
     /// The records were sent now.
     Now(Outcomes),
     /// The records were stored earlier, at these positions.
@@ -91,7 +91,7 @@ impl IdempotencyKeys {
         name: &str,
         fingerprint: u64,
         records: &mut [NewRecord],
-    ) -> Result<Answered, Problem> {
+    ) -> Result<Outcome, Problem> {
         // The topic id is part of the key, and the topic may have been recreated.
         let known = clients.caller.refreshed_topic(topic).await?;
         // The journal is written with the node's rights, so the caller's are checked first: refused requests must not fill it.
@@ -128,7 +128,7 @@ impl IdempotencyKeys {
         key: &Key,
         state: KeyState,
         records: &mut [NewRecord],
-    ) -> Result<Answered, Problem> {
+    ) -> Result<Outcome, Problem> {
         let (begun, is_ours) = match state {
             KeyState::Ours(begun) => (begun, true),
             KeyState::Begun(begun) => (begun, false),
@@ -170,7 +170,7 @@ impl IdempotencyKeys {
             }
         }
         self.ledger().release(key, line);
-        Ok(Answered::Now(outcomes))
+        Ok(Outcome::Now(outcomes))
     }
 
     /// Returns the journal, opening and loading it if needed.
@@ -282,12 +282,12 @@ async fn before(
     journal: &Journal,
     key: &Key,
     line: Option<Offset>,
-) -> Result<Answered, Problem> {
+) -> Result<Outcome, Problem> {
     let places = match line {
         Some(line) => journal.places(client, key, line).await?,
         None => None,
     };
-    places.map(Answered::Replayed).ok_or_else(|| {
+    places.map(Outcome::Replayed).ok_or_else(|| {
         let detail = "a request with this Idempotency-Key was carried out, all of it or in part, and where its records are is \
                       not known any more: look which of them are in the topic, and send those that are missing with a new key";
         Problem::new(StatusCode::CONFLICT, "places_unknown", detail)
@@ -366,10 +366,10 @@ mod tests {
 
             let mut records = [NewRecord { value: Some(b"tea".to_vec()), ..NewRecord::default() }];
             let clients = Clients { node: client, caller: client };
-            let answered = here.send(clients, &journal, TOPIC, &key, state, &mut records).await.unwrap();
+            let responded = here.send(clients, &journal, TOPIC, &key, state, &mut records).await.unwrap();
             assert!(
-                matches!(&answered, Answered::Replayed(places) if *places == [(0, Some(5))]),
-                "{answered:?}"
+                matches!(&responded, Outcome::Replayed(places) if *places == [(0, Some(5))]),
+                "{responded:?}"
             );
             let end = client.offset_of(TOPIC, PartitionIndex(0), Start::End).await.unwrap();
             assert_eq!(end, Offset(1), "its record is not stored a second time");

@@ -28,19 +28,19 @@ fn ask<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, Connection
     (node, connection)
 }
 
-fn answer(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
+fn response(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
     let sent = node.take_sent(connection);
-    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap()?;
-    ErrorCode::from_number(answer.header.error)
+    let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap()?;
+    ErrorCode::from_number(response.header.error)
 }
 
 #[test]
 fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
     let create = CreateTopicRequest::new("orders", 1);
     let (mut node, connection) = ask(CONTROLLER_WAIT_MAX / 2, Api::CreateTopic, &create);
-    assert_eq!(answer(&mut node, connection), None, "an election may be under way");
+    assert_eq!(response(&mut node, connection), None, "an election may be under way");
     let (mut node, connection) = ask(CONTROLLER_WAIT_MAX, Api::CreateTopic, &create);
-    assert_eq!(answer(&mut node, connection), Some(ErrorCode::NotLeader));
+    assert_eq!(response(&mut node, connection), Some(ErrorCode::NotLeader));
 }
 
 /// Returns the error that a client gets when the controller is lost after receiving its request.
@@ -55,7 +55,7 @@ fn reported<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
     host.abandon_peer_requests(now, to, &mut Vec::new());
     // Triggers another iteration.
     node.connect(0, Listener::Native);
-    answer(&mut node, connection)
+    response(&mut node, connection)
 }
 
 #[test]

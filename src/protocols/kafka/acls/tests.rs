@@ -23,8 +23,8 @@ fn creation<'a>(resource_type: i8, resource_name: &'a str, operation: i8) -> Acl
 
 /// Creates ACLs and returns the error and message of each. A missing message is returned as an empty string.
 fn create(client: &mut Client, creations: Vec<AclCreation<'_>>) -> Vec<(KafkaError, String)> {
-    let answer = client.ask(&CreateAclsRequest { creations });
-    let response: CreateAclsResponse<'_> = answer.read();
+    let reply = client.ask(&CreateAclsRequest { creations });
+    let response: CreateAclsResponse<'_> = reply.read();
     let results = response.results.iter();
     results
         .map(|result| (result.error_code, result.error_message.as_deref().unwrap_or_default().to_owned()))
@@ -43,7 +43,7 @@ fn any<'a>() -> DeleteAclsFilter<'a> {
 
 /// Returns the matching resource names with the operations allowed on each.
 fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, Vec<i8>)> {
-    let answer = client.ask(&DescribeAclsRequest {
+    let reply = client.ask(&DescribeAclsRequest {
         resource_type_filter: filter.resource_type_filter,
         resource_name_filter: filter.resource_name_filter,
         pattern_type_filter: filter.pattern_type_filter,
@@ -52,7 +52,7 @@ fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, 
         operation: filter.operation,
         permission_type: filter.permission_type,
     });
-    let response: DescribeAclsResponse<'_> = answer.read();
+    let response: DescribeAclsResponse<'_> = reply.read();
     assert_eq!(response.error_code, KafkaError::None);
     let reported = response.resources.iter().map(|resource| {
         (resource.resource_name.to_string(), resource.acls.iter().map(|acl| acl.operation).collect())
@@ -92,8 +92,8 @@ fn acls_are_created_described_and_deleted_as_in_kafka() {
     let none = DeleteAclsFilter { principal_filter: Some("User:eve"), ..any() };
     let unknown = DeleteAclsFilter { operation: 99, ..any() };
     let filters = vec![matching(), exact.clone(), exact, none, unknown];
-    let answer = client.ask(&DeleteAclsRequest { filters });
-    let response: DeleteAclsResponse<'_> = answer.read();
+    let reply = client.ask(&DeleteAclsRequest { filters });
+    let response: DeleteAclsResponse<'_> = reply.read();
     let deleted =
         response.filter_results.iter().map(|result| (result.error_code, result.matching_acls.len()));
     let (done, refused) = (KafkaError::None, KafkaError::InvalidRequest);
@@ -141,8 +141,8 @@ fn very_many_acls_are_described_and_deleted() {
     assert!(reported.len() == names.len() && reported.iter().all(|(code, _)| *code == KafkaError::None));
     let reported: Vec<String> = describe(&mut client, &any()).into_iter().map(|(name, _)| name).collect();
     assert_eq!(reported, names);
-    let answer = client.ask(&DeleteAclsRequest { filters: vec![any()] });
-    let response: DeleteAclsResponse<'_> = answer.read();
+    let reply = client.ask(&DeleteAclsRequest { filters: vec![any()] });
+    let response: DeleteAclsResponse<'_> = reply.read();
     assert_eq!(response.filter_results[0].matching_acls.len(), names.len());
     assert!(describe(&mut client, &any()).is_empty());
 }
@@ -153,12 +153,12 @@ fn there_are_no_acls_without_authentication() {
     let off = KafkaError::SecurityDisabled;
     let reported = create(&mut client, vec![creation(2, "orders", 3)]);
     assert_eq!(reported, [(off, "No Authorizer is configured.".to_owned())]);
-    let answer = client.ask(&DescribeAclsRequest { resource_type_filter: FILTER_ANY, ..Default::default() });
-    let response: DescribeAclsResponse<'_> = answer.read();
+    let reply = client.ask(&DescribeAclsRequest { resource_type_filter: FILTER_ANY, ..Default::default() });
+    let response: DescribeAclsResponse<'_> = reply.read();
     assert_eq!(response.error_code, off);
     assert_eq!(response.error_message.as_deref(), Some("No Authorizer is configured on the broker"));
-    let answer = client.ask(&DeleteAclsRequest { filters: vec![any()] });
-    assert_eq!(answer.read::<DeleteAclsResponse<'_>>().filter_results[0].error_code, off);
+    let reply = client.ask(&DeleteAclsRequest { filters: vec![any()] });
+    assert_eq!(reply.read::<DeleteAclsResponse<'_>>().filter_results[0].error_code, off);
 }
 
 #[test]
@@ -169,8 +169,8 @@ fn topic_creator_sees_the_settings_only_with_permission() {
         let topic =
             CreatableTopic { name: "orders", num_partitions: 1, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
-        let answer = client.ask(&request);
-        let response: CreateTopicsResponse<'_> = answer.read();
+        let reply = client.ask(&request);
+        let response: CreateTopicsResponse<'_> = reply.read();
         let created = response.topics.iter().next().unwrap();
         assert_eq!(created.error_code, KafkaError::None);
         (
@@ -198,7 +198,7 @@ fn a_fetch_that_waits_gets_no_records_after_its_permission_is_removed() {
         FetchRequest { max_wait_ms: 60_000, min_bytes: 1_000, topics: vec![topic], ..Default::default() };
     let connection = client.connection(0);
     client.send(connection, 12, &fetch);
-    assert!(client.answer(connection, 12).is_none());
+    assert!(client.response(connection, 12).is_none());
 
     let acls = client.node.shard(0).catalog().permissions().iter();
     let remove = acls.filter(|acl| acl.operation == Operation::Read).cloned().collect();
@@ -208,8 +208,8 @@ fn a_fetch_that_waits_gets_no_records_after_its_permission_is_removed() {
         if resend {
             client.send(connection, 12, &fetch);
         }
-        let answer = client.answer(connection, 12).expect("it waits no longer");
-        let response: FetchResponse<'_> = answer.read();
+        let reply = client.response(connection, 12).expect("it waits no longer");
+        let response: FetchResponse<'_> = reply.read();
         let parts = response.responses[0].partitions.iter();
         parts
             .map(|part| (part.error_code, matches!(part.records, Records::Within([_, ..]))))

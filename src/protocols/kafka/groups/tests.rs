@@ -43,8 +43,8 @@ fn commit(client: &mut Client, group: &str, topic: &str, partition_index: i32, o
         topics: vec![topic],
         ..Default::default()
     };
-    let answer = client.ask(&request);
-    let response: OffsetCommitResponse<'_> = answer.read();
+    let reply = client.ask(&request);
+    let response: OffsetCommitResponse<'_> = reply.read();
     response.topics[0].partitions[0].error_code
 }
 
@@ -52,12 +52,12 @@ fn commit(client: &mut Client, group: &str, topic: &str, partition_index: i32, o
 fn every_group_is_coordinated_where_the_client_is() {
     let mut client = Client::new(2);
     let request = FindCoordinatorRequest { coordinator_keys: vec!["a", "b"], ..Default::default() };
-    let answer = client.ask(&request);
-    let response: FindCoordinatorResponse<'_> = answer.read();
+    let reply = client.ask(&request);
+    let response: FindCoordinatorResponse<'_> = reply.read();
     let found: Vec<_> = response.coordinators.iter().map(|found| (&*found.key, found.port)).collect();
     assert_eq!(found, [("a", 9092), ("b", 9092)]);
-    let answer = client.ask_shard(1, 2, &FindCoordinatorRequest { key: "a", ..Default::default() });
-    let response: FindCoordinatorResponse<'_> = answer.read();
+    let reply = client.ask_shard(1, 2, &FindCoordinatorRequest { key: "a", ..Default::default() });
+    let response: FindCoordinatorResponse<'_> = reply.read();
     assert_eq!((response.error_code, response.port), (KafkaError::None, 9092));
 }
 
@@ -71,8 +71,8 @@ fn requesting_the_offsets_topic_before_the_first_group_returns_it() {
             allow_auto_topic_creation: true,
             ..Default::default()
         };
-        let answer = client.ask(&request);
-        let response: MetadataResponse<'_> = answer.read();
+        let reply = client.ask(&request);
+        let response: MetadataResponse<'_> = reply.read();
         (response.topics[0].error_code, response.topics[0].partitions.len())
     };
     assert_eq!(ask(OFFSETS_TOPIC), (KafkaError::LeaderNotAvailable, 0), "clients ask again");
@@ -93,14 +93,14 @@ fn offsets_of_nonexistent_partitions_cannot_be_deleted() {
         partitions: indexes.iter().copied().map(part).collect(),
     };
     let topics = vec![topic("none", &[0]), topic("orders", &[2, 1, -1])];
-    let answer = client.ask(&OffsetDeleteRequest { group_id: "billing", topics });
-    let response: OffsetDeleteResponse<'_> = answer.read();
+    let reply = client.ask(&OffsetDeleteRequest { group_id: "billing", topics });
+    let response: OffsetDeleteResponse<'_> = reply.read();
     let reported = response.topics.iter().flat_map(|topic| &topic.partitions).map(|part| part.error_code);
     let unknown = KafkaError::UnknownTopicOrPartition;
     assert!(reported.eq([unknown, unknown, KafkaError::None, unknown]));
     let none = OffsetDeleteRequest { group_id: "none", topics: vec![topic("none", &[0])] };
-    let answer = client.ask(&none);
-    assert_eq!(answer.read::<OffsetDeleteResponse<'_>>().error_code, KafkaError::GroupIdNotFound);
+    let reply = client.ask(&none);
+    assert_eq!(reply.read::<OffsetDeleteResponse<'_>>().error_code, KafkaError::GroupIdNotFound);
 }
 
 #[test]
@@ -111,8 +111,8 @@ fn committed_offsets_are_returned_in_every_version() {
     assert_eq!(commit(&mut client, "billing", "orders", 2, 42), KafkaError::UnknownTopicOrPartition);
 
     let group = OffsetFetchRequestGroup { group_id: "billing", topics: None, ..Default::default() };
-    let answer = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
-    let response: OffsetFetchResponse<'_> = answer.read();
+    let reply = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
+    let response: OffsetFetchResponse<'_> = reply.read();
     let reported = &response.groups[0].topics[0].partitions[0];
     assert_eq!(
         (reported.partition_index, reported.committed_offset, reported.committed_leader_epoch),
@@ -124,8 +124,8 @@ fn committed_offsets_are_returned_in_every_version() {
         let topic = OffsetFetchRequestTopic { name: "orders", partition_indexes: vec![0, 1, 0] };
         let request =
             OffsetFetchRequest { group_id: "billing", topics: Some(vec![topic]), ..Default::default() };
-        let answer = client.ask_shard(1, version, &request);
-        let response: OffsetFetchResponse<'_> = answer.read();
+        let reply = client.ask_shard(1, version, &request);
+        let response: OffsetFetchResponse<'_> = reply.read();
         let offsets = response.topics[0].partitions.iter().map(|part| part.committed_offset);
         assert_eq!(offsets.collect::<Vec<_>>(), [-1, 42], "version {version}");
     }
@@ -145,8 +145,8 @@ fn commit_for_a_missing_group_gets_the_error_its_version_understands() {
             topics: vec![OffsetCommitRequestTopic { name: "orders", partitions: vec![partition()] }],
             ..Default::default()
         };
-        let answer = client.ask_shard(0, version, &request);
-        let response: OffsetCommitResponse<'_> = answer.read();
+        let reply = client.ask_shard(0, version, &request);
+        let response: OffsetCommitResponse<'_> = reply.read();
         assert_eq!(response.topics[0].partitions[0].error_code, code);
     }
 }
@@ -159,8 +159,8 @@ fn groups_are_listed_described_and_deleted() {
         assert_eq!(commit(&mut client, group, "orders", 0, 1), KafkaError::None);
     }
     let mut list = |states_filter: Vec<&str>| -> Vec<String> {
-        let answer = client.ask(&ListGroupsRequest { states_filter, ..Default::default() });
-        let response: ListGroupsResponse<'_> = answer.read();
+        let reply = client.ask(&ListGroupsRequest { states_filter, ..Default::default() });
+        let response: ListGroupsResponse<'_> = reply.read();
         response.groups.iter().map(|group| group.group_id.to_string()).collect()
     };
     assert_eq!(list(vec![]), ["billing", "shipping"]);
@@ -170,8 +170,8 @@ fn groups_are_listed_described_and_deleted() {
     let request =
         DescribeGroupsRequest { groups: vec!["billing", "nobody", "billing"], ..Default::default() };
     for (version, code) in [(6, KafkaError::GroupIdNotFound), (5, KafkaError::None)] {
-        let answer = client.ask_shard(0, version, &request);
-        let response: DescribeGroupsResponse<'_> = answer.read();
+        let reply = client.ask_shard(0, version, &request);
+        let response: DescribeGroupsResponse<'_> = reply.read();
         let reported: Vec<_> =
             response.groups.iter().map(|group| (group.error_code, &*group.group_state)).collect();
         assert_eq!(reported, [(KafkaError::None, "Empty"), (code, "Dead")]);
@@ -179,8 +179,8 @@ fn groups_are_listed_described_and_deleted() {
         assert_eq!(response.groups[1].error_message.as_deref(), expected);
     }
 
-    let answer = client.ask(&DeleteGroupsRequest { groups_names: vec!["billing", "nobody"] });
-    let response: DeleteGroupsResponse<'_> = answer.read();
+    let reply = client.ask(&DeleteGroupsRequest { groups_names: vec!["billing", "nobody"] });
+    let response: DeleteGroupsResponse<'_> = reply.read();
     let codes: Vec<_> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [KafkaError::None, KafkaError::GroupIdNotFound]);
 }
@@ -200,8 +200,8 @@ fn a_protocol_that_a_member_names_twice_is_chosen_all_the_same() {
     let connection = client.connection(0);
     client.send(connection, 3, &request);
     client.node.pass(Duration::from_secs(5));
-    let answer = client.answer(connection, 3).expect("a generation begins");
-    let response: JoinGroupResponse<'_> = answer.read();
+    let reply = client.response(connection, 3).expect("a generation begins");
+    let response: JoinGroupResponse<'_> = reply.read();
     assert_eq!(response.protocol_name.as_deref(), Some("range"));
 }
 
@@ -216,8 +216,8 @@ fn node_out_of_contact_with_its_cluster_does_not_report_no_committed_offsets() {
     grant_lease(client.node.shard_mut(0));
     let fetch = |client: &mut Client| {
         let group = OffsetFetchRequestGroup { group_id: "billing", topics: None, ..Default::default() };
-        let answer = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
-        let response: OffsetFetchResponse<'_> = answer.read();
+        let reply = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
+        let response: OffsetFetchResponse<'_> = reply.read();
         response.groups[0].error_code
     };
     assert_eq!(fetch(&mut client), KafkaError::NotCoordinator);

@@ -40,7 +40,7 @@ fn node(shards: u16) -> Client {
         let partitions = vec![OffsetCommitRequestPartition::default()];
         let topics = vec![OffsetCommitRequestTopic { name: "orders", partitions }];
         client.send(connection, 8, &OffsetCommitRequest { group_id: group, topics, ..Default::default() });
-        client.answer(connection, 8).expect("a commit needs no time");
+        client.response(connection, 8).expect("a commit needs no time");
     }
     for shard in 0..shards.into() {
         let host = client.node.shard_mut(shard);
@@ -50,7 +50,7 @@ fn node(shards: u16) -> Client {
 }
 
 /// Returns the number of iterations until a response arrives.
-fn turns_until_answer(client: &mut Client, connection: ConnectionId) -> usize {
+fn turns_until_response(client: &mut Client, connection: ConnectionId) -> usize {
     let has_response = |client: &mut Client| !client.node.take_sent(connection).is_empty();
     (0..)
         .find(|_| {
@@ -68,10 +68,10 @@ fn all_groups_are_listed_by_name_over_many_iterations() {
         let mut client = node(shards);
         let connection = client.connection(0);
         client.node.send_at_once([(connection, frame(&ListGroupsRequest::default()))]);
-        assert!(client.answer(connection, VERSION).is_none(), "not all at once");
+        assert!(client.response(connection, VERSION).is_none(), "not all at once");
         client.node.pass(Duration::ZERO);
-        let answer = client.answer(connection, VERSION).unwrap();
-        let response: ListGroupsResponse<'_> = answer.read();
+        let reply = client.response(connection, VERSION).unwrap();
+        let response: ListGroupsResponse<'_> = reply.read();
         assert!(response.groups.iter().map(|group| &*group.group_id).eq(names()), "{shards} shards");
     }
 }
@@ -84,8 +84,8 @@ fn client_with_many_concurrent_list_requests_gets_all_responses() {
     client.node.send_at_once([(connection, BytesMut::from(&sent[..]))]);
     client.node.pass(Duration::ZERO);
     for _ in 0..10 {
-        let answer = client.answer(connection, VERSION).unwrap();
-        let response: ListGroupsResponse<'_> = answer.read();
+        let reply = client.response(connection, VERSION).unwrap();
+        let response: ListGroupsResponse<'_> = reply.read();
         assert_eq!(response.groups.len(), GROUPS);
     }
 }
@@ -99,11 +99,11 @@ fn members_are_served_during_a_request_for_all_groups() {
         DescribeGroupsRequest { groups: names.iter().map(String::as_str).collect(), ..Default::default() };
     let heartbeat = HeartbeatRequest { group_id: "group-0000", member_id: "gone", ..Default::default() };
     client.node.send_at_once([(tool, frame(&describe)), (member, frame(&heartbeat))]);
-    let heard = turns_until_answer(&mut client, member);
-    assert!(client.answer(tool, VERSION).is_none(), "answered before {heard} turns");
+    let heard = turns_until_response(&mut client, member);
+    assert!(client.response(tool, VERSION).is_none(), "answered before {heard} turns");
     client.node.pass(Duration::ZERO);
-    let answer = client.answer(tool, VERSION).unwrap();
-    let response: DescribeGroupsResponse<'_> = answer.read();
+    let reply = client.response(tool, VERSION).unwrap();
+    let response: DescribeGroupsResponse<'_> = reply.read();
     assert!(response.groups.iter().map(|group| &*group.group_id).eq(names));
     assert!(response.groups.iter().all(|group| group.group_state == "Empty"));
 }
@@ -117,11 +117,11 @@ fn requests_after_a_long_request_run_only_when_it_is_complete() {
     sent.extend_from_slice(&frame(&ListGroupsRequest::default()));
     client.node.send_at_once([(connection, sent)]);
     client.node.pass(Duration::ZERO);
-    let answer = client.answer(connection, VERSION).unwrap();
-    let response: DeleteGroupsResponse<'_> = answer.read();
+    let reply = client.response(connection, VERSION).unwrap();
+    let response: DeleteGroupsResponse<'_> = reply.read();
     assert!(response.results.iter().map(|result| &*result.group_id).eq(names));
-    let answer = client.answer(connection, VERSION).unwrap();
-    let response: ListGroupsResponse<'_> = answer.read();
+    let reply = client.response(connection, VERSION).unwrap();
+    let response: ListGroupsResponse<'_> = reply.read();
     assert!(response.groups.is_empty(), "{} are left", response.groups.len());
 }
 
@@ -145,7 +145,7 @@ fn no_more_groups_are_queried_after_the_client_disconnects() {
 fn a_group_that_is_named_twice_is_described_once() {
     let mut client = Client::new(1);
     let request = ConsumerGroupDescribeRequest { group_ids: vec!["a", "b", "a"], ..Default::default() };
-    let answer = client.ask(&request);
-    let response: ConsumerGroupDescribeResponse<'_> = answer.read();
+    let reply = client.ask(&request);
+    let response: ConsumerGroupDescribeResponse<'_> = reply.read();
     assert!(response.groups.iter().map(|group| &*group.group_id).eq(["a", "b"]));
 }

@@ -112,7 +112,7 @@ macro_rules! ask {
 
 /// Returns the responses to all requests under each set in [`PERMITTED`]: all of them for the first set, and only the differences for the
 /// others.
-pub(super) fn answers(broker: &mut impl Broker) -> String {
+pub(super) fn responses(broker: &mut impl Broker) -> String {
     let (mut text, mut first) = (String::new(), Vec::new());
     for permitted in PERMITTED {
         prepare(broker);
@@ -417,13 +417,13 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         };
         let describe =
             describe_configs::DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let answer = ask!(broker, false, 4, describe, describe_configs::DescribeConfigsResponse<'_>);
-        results.push((label, format!("DescribeConfigs {}", is_denied(&answer))));
+        let reply = ask!(broker, false, 4, describe, describe_configs::DescribeConfigsResponse<'_>);
+        results.push((label, format!("DescribeConfigs {}", is_denied(&reply))));
         let resource =
             alter_configs::AlterConfigsResource { resource_type, resource_name, ..Default::default() };
         let alter = alter_configs::AlterConfigsRequest { resources: vec![resource], validate_only: true };
-        let answer = ask!(broker, false, 2, alter, alter_configs::AlterConfigsResponse<'_>);
-        results.push((label, format!("AlterConfigs {}", is_denied(&answer))));
+        let reply = ask!(broker, false, 2, alter, alter_configs::AlterConfigsResponse<'_>);
+        results.push((label, format!("AlterConfigs {}", is_denied(&reply))));
         let resource = incremental_alter_configs::AlterConfigsResource {
             resource_type,
             resource_name,
@@ -434,8 +434,8 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
             validate_only: true,
         };
         type Altered<'a> = incremental_alter_configs::IncrementalAlterConfigsResponse<'a>;
-        let answer = ask!(broker, false, 1, alter, Altered<'_>);
-        results.push((label, format!("IncrementalAlterConfigs {}", is_denied(&answer))));
+        let reply = ask!(broker, false, 1, alter, Altered<'_>);
+        results.push((label, format!("IncrementalAlterConfigs {}", is_denied(&reply))));
     }
     let list = list_config_resources::ListConfigResourcesRequest::default();
     report!("ListConfigResources", 1, list, list_config_resources::ListConfigResourcesResponse<'_>);

@@ -124,7 +124,7 @@ pub(in crate::kafka) fn kafka_share_group_describe(
 }
 
 impl LongList for MemberList {
-    type Answer<'a> = ShareGroupDescribeResponse<'a>;
+    type Response<'a> = ShareGroupDescribeResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, encoded: &mut Written, left: &mut Allowance) -> bool {
         let Some((RequestedGroup { name, .. }, description)) = self.groups.pop(left) else { return false };
@@ -155,7 +155,7 @@ impl LongList for MemberList {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, encoded: Written) -> Self::Answer<'a> {
+    fn response<'a>(&self, _host: &'a ShardHost, encoded: Written) -> Self::Response<'a> {
         ShareGroupDescribeResponse { groups: Elements::Written(encoded), ..Default::default() }
     }
 }
@@ -207,7 +207,7 @@ pub(in crate::kafka) fn kafka_describe_share_group_offsets(
 }
 
 impl LongList for OffsetList {
-    type Answer<'a> = DescribeShareGroupOffsetsResponse<'a>;
+    type Response<'a> = DescribeShareGroupOffsetsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, encoded: &mut Written, left: &mut Allowance) -> bool {
         let Some((RequestedGroup { name, topics, .. }, description)) = self.0.pop(left) else { return false };
@@ -223,7 +223,7 @@ impl LongList for OffsetList {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, encoded: Written) -> Self::Answer<'a> {
+    fn response<'a>(&self, _host: &'a ShardHost, encoded: Written) -> Self::Response<'a> {
         DescribeShareGroupOffsetsResponse { groups: Elements::Written(encoded), ..Default::default() }
     }
 }

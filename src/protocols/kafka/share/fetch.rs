@@ -3,7 +3,7 @@
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_node::host::ShardHost;
-use ringmain_node::host::connection::{AnswerKey, Segment};
+use ringmain_node::host::connection::{ResponseKey, Segment};
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::reply::send_fetch_response;
@@ -242,7 +242,7 @@ fn acknowledgements(
 /// Sends the response, with the batches of each partition between its encoded parts.
 pub(in crate::kafka) fn complete(
     host: &mut ShardHost,
-    key: AnswerKey,
+    key: ResponseKey,
     context: ResponseContext,
     fetched: QueueFetchResponse,
     batches: Vec<Vec<Segment>>,

@@ -10,7 +10,7 @@ mod tests;
 
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit;
-use ringmain_node::host::connection::AnswerKey;
+use ringmain_node::host::connection::ResponseKey;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::queues::QueueGroupResponse;
 
@@ -30,7 +30,7 @@ fn by_topic(partitions: &[PartitionId]) -> impl Iterator<Item = (TopicId, Vec<i3
 /// Responds to a request once its coordinators have responded.
 pub(super) fn complete(
     host: &mut ShardHost,
-    key: AnswerKey,
+    key: ResponseKey,
     mut context: ResponseContext,
     responses: Vec<QueueGroupResponse>,
 ) {

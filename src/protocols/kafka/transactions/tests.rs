@@ -32,7 +32,7 @@ use ringmain_wire::kafka::write_txn_markers::{
 use ringmain_wire::kafka::{Records, Request};
 
 use super::*;
-use crate::kafka::testing::{Answer as Frame, Client};
+use crate::kafka::testing::{Client, ResponseFrame as Frame};
 
 const ID: &str = "payments";
 const TOPIC: &str = "orders";
@@ -61,7 +61,7 @@ impl Producer {
         let connection = self.client.connection(1);
         self.client.send(connection, version, request);
         self.client.node.pass(Duration::from_millis(20));
-        self.client.answer(connection, version).expect("an answer")
+        self.client.response(connection, version).expect("an answer")
     }
 
     fn init(&mut self) -> KafkaError {
@@ -87,8 +87,8 @@ impl Producer {
             v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: TOPIC, partitions }],
             ..Default::default()
         };
-        let answer = self.ask(3, &request);
-        let response: AddPartitionsToTxnResponse<'_> = answer.read();
+        let reply = self.ask(3, &request);
+        let response: AddPartitionsToTxnResponse<'_> = reply.read();
         response.results_by_topic_v3_and_below[0]
             .results_by_partition
             .iter()
@@ -160,8 +160,8 @@ impl Producer {
         let partitions =
             vec![FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() }];
         let topics = vec![FetchTopic { topic: TOPIC, partitions, ..Default::default() }];
-        let answer = self.ask(12, &FetchRequest { isolation_level: 1, topics, ..Default::default() });
-        let response: FetchResponse<'_> = answer.read();
+        let reply = self.ask(12, &FetchRequest { isolation_level: 1, topics, ..Default::default() });
+        let response: FetchResponse<'_> = reply.read();
         let part = &response.responses[0].partitions[0];
         let Records::Within(records) = part.records else { panic!("{part:?}") };
         let aborted = part.aborted_transactions.iter().flatten().map(|aborted| aborted.first_offset);
@@ -170,9 +170,9 @@ impl Producer {
 
     fn offset(&mut self, require_stable: bool) -> (KafkaError, i64) {
         let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC, partition_indexes: vec![0] }]);
-        let answer = self
+        let reply = self
             .ask(7, &OffsetFetchRequest { group_id: GROUP, topics, require_stable, ..Default::default() });
-        let response: OffsetFetchResponse<'_> = answer.read();
+        let response: OffsetFetchResponse<'_> = reply.read();
         let part = &response.topics[0].partitions[0];
         (part.error_code, part.committed_offset)
     }
@@ -256,7 +256,7 @@ fn batches_wait_in_order_behind_the_first() {
     producer.client.node.send(connection, &requests.concat());
     producer.client.node.pass(Duration::ZERO);
     for offset in 0..5 {
-        let response = producer.client.answer(connection, 12).expect("an answer");
+        let response = producer.client.response(connection, 12).expect("an answer");
         let part = response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].clone();
         assert_eq!((part.error_code, part.base_offset), (FINE, offset));
     }
@@ -313,8 +313,8 @@ fn tools_list_transactions_and_abort_one_in_a_partition() {
             transactional_id_pattern: Some(pattern),
             ..Default::default()
         };
-        let answer = producer.ask(2, &request);
-        let response: ListTransactionsResponse<'_> = answer.read();
+        let reply = producer.ask(2, &request);
+        let response: ListTransactionsResponse<'_> = reply.read();
         assert_eq!(
             (response.transaction_states.len(), response.unknown_state_filters),
             (listed, vec!["Lost".into()])
@@ -327,8 +327,8 @@ fn tools_list_transactions_and_abort_one_in_a_partition() {
         topics,
         ..Default::default()
     };
-    let answer = producer.ask(1, &WriteTxnMarkersRequest { markers: vec![marker] });
-    let response: WriteTxnMarkersResponse<'_> = answer.read();
+    let reply = producer.ask(1, &WriteTxnMarkersRequest { markers: vec![marker] });
+    let response: WriteTxnMarkersResponse<'_> = reply.read();
     let codes: Vec<KafkaError> =
         response.markers[0].topics[0].partitions.iter().map(|part| part.error_code).collect();
     assert_eq!((codes, producer.read(0)), (vec![FINE, KafkaError::UnknownTopicOrPartition], (2, 2, vec![0])));

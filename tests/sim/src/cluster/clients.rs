@@ -36,7 +36,7 @@ const READER: usize = CLIENTS - 1;
 const FOLLOWING: u32 = 0;
 const WHOLE: u32 = 1;
 /// Timeout after which an unresponsive node is abandoned.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Client {
@@ -81,7 +81,7 @@ impl Client {
     fn of_nodes(index: usize, nodes: Range<usize>, seed: u64) -> Self {
         let config = ClientConfig {
             client_name: format!("client {index}"),
-            request_timeout: ANSWERED_WITHIN,
+            request_timeout: RESPONSE_TIMEOUT,
             ..ClientConfig::default()
         };
         let endpoint = |number: usize| Endpoint { host: format!("node-{}", number % NODES + 1), port: 7092 };
@@ -157,7 +157,7 @@ impl World {
 
     /// Sends a client's request to the cluster.
     pub(super) fn ask(&mut self, index: usize, request: Request) -> RequestId {
-        self.clients[index].core.ask(Duration::from_nanos(self.now), request, 4 * ANSWERED_WITHIN)
+        self.clients[index].core.ask(Duration::from_nanos(self.now), request, 4 * RESPONSE_TIMEOUT)
     }
 
     pub(super) fn write(&mut self, index: usize, partition: Partition) {
@@ -207,7 +207,7 @@ impl World {
                 timestamp: TIMESTAMP_END,
             };
             let client = &mut self.clients[READER];
-            let asked = client.core.ask(now, request, ANSWERED_WITHIN);
+            let asked = client.core.ask(now, request, RESPONSE_TIMEOUT);
             client.ends.insert(asked, (partition, least));
         }
         Ok(())

@@ -33,7 +33,7 @@ pub(super) enum EntryMode {
     RequestKind {
         disk: [u8; 16],
         wire: Option<u64>,
-        answer: BytesMut,
+        response: BytesMut,
     },
     Admitted {
         disk: [u8; 16],
@@ -97,7 +97,7 @@ impl World {
 
     fn apply(&mut self, node: usize, disk: [u8; 16]) {
         self.nodes[node].is_off = false;
-        self.nodes[node].entry_mode = EntryMode::RequestKind { disk, wire: None, answer: BytesMut::new() };
+        self.nodes[node].entry_mode = EntryMode::RequestKind { disk, wire: None, response: BytesMut::new() };
         self.after(0, SimEvent::Apply { node });
     }
 
@@ -117,12 +117,12 @@ impl World {
 
     pub(super) fn applicant_connected(&mut self, node: usize, made: u64) {
         let host = self.flags(node).host.unwrap_or_default();
-        let EntryMode::RequestKind { disk, wire: wire @ None, answer } = &mut self.nodes[node].entry_mode
+        let EntryMode::RequestKind { disk, wire: wire @ None, response } = &mut self.nodes[node].entry_mode
         else {
             return self.cut(made);
         };
         *wire = Some(made);
-        answer.clear();
+        response.clear();
         let site = Site { host, port: PEER_PORT, rack: None };
         let application =
             Application { version_max: VERSION, node: Some(NodeId(node as u32 + 1)), disk: *disk, site };
@@ -130,9 +130,9 @@ impl World {
     }
 
     pub(super) fn applicant_received(&mut self, node: usize, bytes: &[u8]) {
-        let EntryMode::RequestKind { disk, answer, .. } = &mut self.nodes[node].entry_mode else { return };
-        answer.extend_from_slice(bytes);
-        let Ok(Some((frame, _))) = frame::split(answer, u32::MAX) else { return };
+        let EntryMode::RequestKind { disk, response, .. } = &mut self.nodes[node].entry_mode else { return };
+        response.extend_from_slice(bytes);
+        let Ok(Some((frame, _))) = frame::split(response, u32::MAX) else { return };
         if Kind::from_number(frame.header.api) == Some(Kind::Admitted) {
             let admission = frame::decode(frame.body).expect("nodes say what can be read");
             self.nodes[node].entry_mode = EntryMode::Admitted { disk: *disk, admission };

@@ -104,8 +104,8 @@ impl Connection {
                 requests.push_back(send(session, self.topic, batch)?);
             }
             if let Some(request) = requests.pop_front() {
-                let (answer, _): (ProduceResponse, _) = session.receive(Api::Produce, request)?;
-                self.handle_response(answer, start)?;
+                let (response, _): (ProduceResponse, _) = session.receive(Api::Produce, request)?;
+                self.handle_response(response, start)?;
             }
         }
     }
@@ -119,8 +119,8 @@ impl Connection {
     }
 
     /// Handles the response to the oldest batch, and reports it before another batch takes its place.
-    fn handle_response(&mut self, answer: ProduceResponse, start: LeaderEpoch) -> Result<(), SessionError> {
-        let part = answer.parts.into_iter().next().ok_or(SessionError::WrongAnswer)?;
+    fn handle_response(&mut self, response: ProduceResponse, start: LeaderEpoch) -> Result<(), SessionError> {
+        let part = response.parts.into_iter().next().ok_or(SessionError::UnexpectedResponse)?;
         if part.error != 0 {
             return Err(SessionError::refused(part.error, part.message));
         }
@@ -132,7 +132,7 @@ impl Connection {
             records: batch.records,
             duplicate: part.duplicate,
             sent_to: batch.sent_to.expect("it was sent"),
-            answered_by: start,
+            responded_by: start,
         }));
         Ok(())
     }

@@ -94,11 +94,11 @@ fn begin(options: &ProducerOptions, orders: &Orders) -> Result<(ProducerId, Topi
 fn find_topic(session: &mut Session) -> Result<(TopicId, LeaderEpoch), SessionError> {
     let request = MetadataRequest { topics: Some(vec![TOPIC.to_owned()]) };
     let (metadata, _): (MetadataResponse, _) = session.request(Api::Metadata, &request)?;
-    let topic = metadata.topics.into_iter().next().ok_or(SessionError::WrongAnswer)?;
+    let topic = metadata.topics.into_iter().next().ok_or(SessionError::UnexpectedResponse)?;
     if topic.error != 0 {
         return Err(SessionError::refused(topic.error, None));
     }
-    let start = topic.partitions.first().ok_or(SessionError::WrongAnswer)?.leader_epoch;
+    let start = topic.partitions.first().ok_or(SessionError::UnexpectedResponse)?.leader_epoch;
     Ok((topic.id, start))
 }
 

@@ -137,8 +137,8 @@ impl Writer {
         let part = ProducePart { topic: self.topic, partition: PARTITION, length };
         let request = ProduceRequest { acks: ACKS_ALL, timeout_ms: TIMEOUT_MS, parts: vec![part] };
         let number = self.session.send(Api::Produce, &request, &bytes)?;
-        let (answer, _): (ProduceResponse, _) = self.session.receive(Api::Produce, number)?;
-        let part = answer.parts.into_iter().next().ok_or(SessionError::WrongAnswer)?;
+        let (response, _): (ProduceResponse, _) = self.session.receive(Api::Produce, number)?;
+        let part = response.parts.into_iter().next().ok_or(SessionError::UnexpectedResponse)?;
         if part.error != 0 {
             return Err(SessionError::refused(part.error, part.message));
         }

@@ -97,7 +97,7 @@ struct Session {
 /// The successful results that the client reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Understood {
-    answers: u32,
+    responses: u32,
     batches_delivered: u32,
     records_fetched: usize,
 }
@@ -139,7 +139,7 @@ impl Session {
     }
 
     /// Runs until there are no more responses or nothing is pending.
-    fn run(mut self, mut answer: impl FnMut(&FrameHeader) -> Option<Vec<u8>>) -> Understood {
+    fn run(mut self, mut response: impl FnMut(&FrameHeader) -> Option<Vec<u8>>) -> Understood {
         let mut deadlines = 0;
         loop {
             let mut pending_requests = VecDeque::new();
@@ -156,7 +156,7 @@ impl Session {
                 deadlines += 1;
             }
             for (connection, request) in pending_requests {
-                let Some(bytes) = answer(&request) else {
+                let Some(bytes) = response(&request) else {
                     self.core.handle_closed(self.now, connection, "no answers are left".to_owned());
                     self.listen();
                     return self.understood;
@@ -182,7 +182,7 @@ impl Session {
     /// Drains the client's events.
     fn listen(&mut self) {
         while let Some(event) = self.core.poll_event() {
-            self.understood.answers += u32::from(matches!(event, Event::Answered { outcome: Ok(_), .. }));
+            self.understood.responses += u32::from(matches!(event, Event::Answered { outcome: Ok(_), .. }));
         }
         while let Some(delivery) = self.core.poll_delivery(self.producer) {
             self.understood.batches_delivered += u32::from(delivery.outcome.is_ok());
@@ -336,7 +336,7 @@ mod tests {
     fn a_session_reaches_every_kind_of_answer() {
         for codec in [Codec::None, Codec::Zstd] {
             let understood = recorded(codec).1;
-            assert_eq!((understood.answers, understood.batches_delivered), (7, 1), "{codec}");
+            assert_eq!((understood.responses, understood.batches_delivered), (7, 1), "{codec}");
             assert!(understood.records_fetched >= 5, "{codec}");
         }
     }

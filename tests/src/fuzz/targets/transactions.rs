@@ -7,7 +7,7 @@ use ringmain_wire::ids::{
 use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset};
 use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::{
-    AskTransaction, EnrolledCommit, TransactionAnswered, TransactionOperation, TransactionReply,
+    AskTransaction, EnrolledCommit, PeerTransactionResponse, TransactionOperation, TransactionReply,
     TransactionalIdAction,
 };
 
@@ -89,13 +89,13 @@ impl Sample for AskTransaction {
     }
 }
 
-impl Sample for TransactionAnswered {
+impl Sample for PeerTransactionResponse {
     fn sample() -> Self {
-        Self { request: 8, answer: TransactionReply::Described(descriptions()) }
+        Self { request: 8, response: TransactionReply::Described(descriptions()) }
     }
 
     fn least() -> Self {
-        Self { request: 0, answer: TransactionErrorCode::Busy.into() }
+        Self { request: 0, response: TransactionErrorCode::Busy.into() }
     }
 }
 

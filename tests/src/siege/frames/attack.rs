@@ -62,7 +62,7 @@ pub(super) fn run(address: SocketAddr, script: &Script) -> Result<Counts, SiegeE
             Ok(socket)
         });
     let socket = socket.map_err(SiegeError::io("connecting to attack"))?;
-    let mut attack = Attack { socket, received: Vec::new(), answered: 0, counts: Counts::default() };
+    let mut attack = Attack { socket, received: Vec::new(), responded: 0, counts: Counts::default() };
     let expected = &script.expected;
     let ended = attack.converse(script)?;
     attack.evaluate(expected, ended)?;
@@ -74,7 +74,7 @@ struct Attack {
     socket: TcpStream,
     received: Vec<u8>,
     /// Number of responses so far, all of them as expected.
-    answered: usize,
+    responded: usize,
     counts: Counts,
 }
 
@@ -85,14 +85,14 @@ impl Attack {
         let mut pieces = script.bytes.chunks(SYSCALL_BYTES_MAX);
         match pieces.try_for_each(|piece| self.socket.write_all(piece)) {
             Ok(()) => {}
-            Err(error) if is_reset(&error) => return self.take_answers(expected, usize::MAX, HUNG_AFTER),
+            Err(error) if is_reset(&error) => return self.take_responses(expected, usize::MAX, HUNG_AFTER),
             Err(error) if is_silence(&error) => return Err(hung("takes no bytes")),
             Err(error) => return Err(SiegeError::Io { during: "attacking", error }),
         }
         if !expected.closes {
             let timeout = if expected.may_wait { TIMEOUT } else { HUNG_AFTER };
-            let ended = self.take_answers(expected, expected.answers.len(), timeout)?;
-            if ended != End::Silent || self.answered < expected.answers.len() && !expected.may_wait {
+            let ended = self.take_responses(expected, expected.responses.len(), timeout)?;
+            if ended != End::Silent || self.responded < expected.responses.len() && !expected.may_wait {
                 return Ok(ended);
             }
             match self.socket.shutdown(Shutdown::Write) {
@@ -101,11 +101,11 @@ impl Attack {
                 Err(error) => return Err(SiegeError::Io { during: "attacking", error }),
             }
         }
-        self.take_answers(expected, usize::MAX, HUNG_AFTER)
+        self.take_responses(expected, usize::MAX, HUNG_AFTER)
     }
 
     /// Reads responses until `enough` have arrived in total, or no more arrive.
-    fn take_answers(
+    fn take_responses(
         &mut self,
         expected: &Expectation,
         enough: usize,
@@ -113,8 +113,8 @@ impl Attack {
     ) -> Result<End, SiegeError> {
         self.socket.set_read_timeout(Some(timeout)).map_err(SiegeError::io("attacking"))?;
         loop {
-            self.check_answers(expected)?;
-            if self.answered >= enough {
+            self.check_responses(expected)?;
+            if self.responded >= enough {
                 return Ok(End::Silent);
             }
             let filled = self.received.len();
@@ -132,24 +132,27 @@ impl Attack {
     }
 
     /// Compares the received responses with the expected ones.
-    fn check_answers(&mut self, expected: &Expectation) -> Result<(), SiegeError> {
+    fn check_responses(&mut self, expected: &Expectation) -> Result<(), SiegeError> {
         let mut consumed = 0;
         loop {
             let split = frame::split(&self.received[consumed..], FRAME_BYTES_MAX_DEFAULT);
-            let Some((answer, length)) =
+            let Some((response, length)) =
                 split.map_err(|error| SiegeError::broken(format!("answers are frames: {error}")))?
             else {
                 break;
             };
-            let found = (answer.header.api, answer.header.correlation);
-            let due = expected.answers.get(self.answered);
-            if !answer.header.answer || due != Some(&found) {
+            let found = (response.header.api, response.header.correlation);
+            let due = expected.responses.get(self.responded);
+            if !response.header.is_response || due != Some(&found) {
                 let promise = format!("requests are answered in order: {found:?} came where {due:?} was due");
                 return Err(SiegeError::broken(promise));
             }
-            self.answered += 1;
-            *(if answer.header.error == 0 { &mut self.counts.accepted } else { &mut self.counts.refused }) +=
-                1;
+            self.responded += 1;
+            *(if response.header.error == 0 {
+                &mut self.counts.accepted
+            } else {
+                &mut self.counts.refused
+            }) += 1;
             consumed += length;
         }
         self.received.drain(..consumed);
@@ -157,15 +160,15 @@ impl Attack {
     }
 
     fn evaluate(&self, expected: &Expectation, ended: End) -> Result<(), SiegeError> {
-        let (answered, due) = (self.answered, expected.answers.len());
+        let (responded, due) = (self.responded, expected.responses.len());
         if ended == End::Silent {
-            let promise = format!("answered {answered} of {due} requests and neither goes on nor closes");
+            let promise = format!("answered {responded} of {due} requests and neither goes on nor closes");
             return Err(hung(&promise));
         }
         let may_be_short = expected.may_close || expected.may_wait || ended == End::Reset && expected.closes;
-        if answered < due && !may_be_short {
+        if responded < due && !may_be_short {
             return Err(SiegeError::broken(format!(
-                "what is not answered is closed for a reason: {answered} of {due} answered, {ended:?}"
+                "what is not answered is closed for a reason: {responded} of {due} answered, {ended:?}"
             )));
         }
         if ended == End::Reset && !expected.closes && !expected.may_close {

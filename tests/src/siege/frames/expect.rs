@@ -19,7 +19,7 @@ const BATCHES_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Expectation {
     /// API and correlation id of every expected response, in order.
-    pub(super) answers: Vec<(u16, u32)>,
+    pub(super) responses: Vec<(u16, u32)>,
     /// Whether the broker closes the connection after those responses.
     pub(super) closes: bool,
     /// Whether the broker may close despite valid frames, because it may reject a request that expects no response.
@@ -69,7 +69,7 @@ pub(super) fn expect(bytes: &[u8]) -> Expectation {
                 break;
             }
             Err(_) => {
-                expected.answers.push((0, 0));
+                expected.responses.push((0, 0));
                 expected.closes = true;
             }
         }
@@ -83,13 +83,13 @@ fn expect_frame(frame: &Frame<'_>, is_greeted: &mut bool, expected: &mut Expecta
     let takes_batches = matches!(api, Some(Api::Produce | Api::ProduceToLeader));
     let is_sound = (takes_batches || frame.payload.is_empty()) && frame.body.len() <= REQUEST_BODY_BYTES_MAX;
     let mut has_response = true;
-    if header.answer || *is_greeted == (api == Some(Api::Hello)) {
+    if header.is_response || *is_greeted == (api == Some(Api::Hello)) {
         expected.closes = true;
     } else if is_sound {
         match api {
             Some(Api::Hello) => expect_hello(frame, is_greeted, expected),
             Some(Api::Produce | Api::ProduceToLeader) => {
-                has_response = is_produce_answered(frame);
+                has_response = has_produce_response(frame);
                 expected.may_close |= !has_response;
             }
             Some(Api::Fetch) => expected.may_wait |= frame::decode::<FetchRequest>(frame.body).is_ok(),
@@ -97,7 +97,7 @@ fn expect_frame(frame: &Frame<'_>, is_greeted: &mut bool, expected: &mut Expecta
         }
     }
     if has_response {
-        expected.answers.push((header.api, header.correlation));
+        expected.responses.push((header.api, header.correlation));
     }
 }
 
@@ -109,7 +109,7 @@ fn expect_hello(frame: &Frame<'_>, is_greeted: &mut bool, expected: &mut Expecta
 }
 
 /// Returns whether a produce request gets a response, which it does unless it is valid and asks for none.
-fn is_produce_answered(frame: &Frame<'_>) -> bool {
+fn has_produce_response(frame: &Frame<'_>) -> bool {
     let Ok(ProduceRequest { acks, parts, .. }) = frame::decode(frame.body) else { return true };
     let lengths: u64 = parts.iter().map(|part| u64::from(part.length)).sum();
     acks != 0 || !(1..=BATCHES_MAX).contains(&parts.len()) || lengths != frame.payload.len() as u64
@@ -164,20 +164,20 @@ mod tests {
         let sound = [hello(), list(2), list(3)].concat();
         let expected = expect(&sound);
         let list_topics = Api::ListTopics.number();
-        assert_eq!(expected.answers, [(0, 1), (list_topics, 2), (list_topics, 3)]);
+        assert_eq!(expected.responses, [(0, 1), (list_topics, 2), (list_topics, 3)]);
         assert!(expected.is_open());
 
         let mut damaged = sound.clone();
         *damaged.last_mut().unwrap() ^= 1;
         let expected = expect(&damaged);
-        assert_eq!(expected.answers, [(0, 1), (list_topics, 2), (0, 0)]);
+        assert_eq!(expected.responses, [(0, 1), (list_topics, 2), (0, 0)]);
         assert!(expected.closes);
 
         assert!(expect(&sound[..sound.len() - 1]).is_incomplete);
         assert!(expect(&list(2)).closes, "a connection begins with hello");
         assert!(expect(&[hello(), hello()].concat()).closes, "hello comes once");
         let unknown_client = expect(b"GET / HTTP/1.1\r\n\r\n");
-        assert!(unknown_client.closes && unknown_client.answers.is_empty(), "{unknown_client:?}");
+        assert!(unknown_client.closes && unknown_client.responses.is_empty(), "{unknown_client:?}");
     }
 
     #[test]

@@ -161,17 +161,17 @@ mod tests {
     #[test]
     fn seed_and_number_decide_a_script_and_every_ending_is_met() {
         let templates = Templates::about(TopicId([7; 16]));
-        let (mut answers, mut closed, mut open, mut frames) = (0, 0, 0, 0);
+        let (mut responses, mut closed, mut open, mut frames) = (0, 0, 0, 0);
         for number in 0..2_000 {
             let made = script(&templates, 1, number);
             assert_eq!(made.bytes, script(&templates, 1, number).bytes);
             assert_ne!(made.bytes, script(&templates, 2, number).bytes);
-            answers += made.expected.answers.len();
+            responses += made.expected.responses.len();
             closed += usize::from(made.expected.closes);
             open += usize::from(made.expected.is_open());
             frames += made.frames;
         }
-        assert!(answers > 2_000 && closed > 500 && open > 200, "{answers} {closed} {open} of {frames}");
+        assert!(responses > 2_000 && closed > 500 && open > 200, "{responses} {closed} {open} of {frames}");
     }
 
     #[test]

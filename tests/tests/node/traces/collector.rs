@@ -24,12 +24,12 @@ pub(super) struct Request {
     pub(super) head: String,
     pub(super) spans: Vec<Value>,
     pub(super) resource: Value,
-    answer: Sender<String>,
+    response: Sender<String>,
 }
 
 impl Request {
-    pub(super) fn answer(self, status: u16, body: &str) -> Vec<Value> {
-        self.answer
+    pub(super) fn response(self, status: u16, body: &str) -> Vec<Value> {
+        self.response
             .send(format!("HTTP/1.1 {status} So\r\ncontent-length: {}\r\n\r\n{body}", body.len()))
             .unwrap();
         self.spans
@@ -62,7 +62,7 @@ impl Collector {
     pub(super) fn take(&self, count: usize) -> Vec<Value> {
         let mut spans = Vec::new();
         while spans.len() < count {
-            spans.extend(self.next().answer(200, "{}"));
+            spans.extend(self.next().response(200, "{}"));
         }
         assert_eq!(spans.len(), count, "{spans:?}");
         spans
@@ -88,11 +88,11 @@ fn serve(stream: impl Read + Write, requests: &Sender<Request>) -> io::Result<()
         let body: Value = serde_json::from_slice(&body).unwrap();
         let spans = body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().clone();
         let resource = body["resourceSpans"][0]["resource"].clone();
-        let (answer, answered) = channel();
-        drop(requests.send(Request { head, spans, resource, answer }));
+        let (response, responded) = channel();
+        drop(requests.send(Request { head, spans, resource, response }));
         // Dropping a request closes its connection.
-        let Ok(answer) = answered.recv() else { return Ok(()) };
-        stream.get_mut().write_all(answer.as_bytes())?;
+        let Ok(response) = responded.recv() else { return Ok(()) };
+        stream.get_mut().write_all(response.as_bytes())?;
         stream.get_mut().flush()?;
     }
 }

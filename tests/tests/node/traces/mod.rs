@@ -108,22 +108,22 @@ fn sampled_records_get_spans_whichever_way_they_come() {
 fn a_collector_that_fails_costs_nothing_but_spans() {
     let (directory, collector) = (directory(), Collector::start(None));
     let (node, client) = start(directory.path(), settings(&collector));
-    let answered = |trace, status, body| {
+    let responded = |trace, status, body| {
         produce(&client, "orders", 0, trace, Codec::None);
-        collector.next().answer(status, body)
+        collector.next().response(status, body)
     };
-    let first_try = answered(1, 503, "");
+    let first_try = responded(1, 503, "");
     assert_eq!(collector.take(1), first_try);
-    answered(2, 400, "");
-    answered(3, 200, r#"{"partialSuccess":{"rejectedSpans":"1"}}"#);
+    responded(2, 400, "");
+    responded(3, 200, r#"{"partialSuccess":{"rejectedSpans":"1"}}"#);
     wait(|| counted(&node), |counted| *counted == [1, 2]);
     produce(&client, "orders", 0, 4, Codec::None);
-    let unanswered = collector.next();
+    let pending = collector.next();
     produce(&client, "orders", 0, 5, Codec::None);
     assert_eq!(read(&client, "orders", 0, 10).len(), 10);
     drop(client);
     node.stop().unwrap();
-    drop(unanswered);
+    drop(pending);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn variables_configure_the_export_and_a_web_page_does_not_confirm_it() {
         }
         assert_eq!(attribute(&request.resource, "service.name"), "events");
         assert_eq!(attribute(&request.resource, "team"), "a,\"b");
-        request.answer(status, body);
+        request.response(status, body);
     }
     wait(|| counted(&node), |counted| *counted == [3, 1]);
 }
@@ -188,7 +188,8 @@ fn in_a_cluster_the_leader_traces_replication_and_others_trace_forwarding() {
     (0..3).for_each(|place| produce(&cluster.client(place), "orders", 0, place as u128 + 1, Codec::Lz4));
     let mut spans = Vec::new();
     while spans.len() < 5 {
-        spans.extend(collector.next().answer(200, "{}").into_iter().filter(|span| span["status"].is_null()));
+        spans
+            .extend(collector.next().response(200, "{}").into_iter().filter(|span| span["status"].is_null()));
     }
     let reported = reported(&spans);
     let count = |name, end| reported.iter().filter(|span| span.contains(name) && span.ends_with(end)).count();

@@ -130,7 +130,7 @@ macro_rules! evaluated {
             }
 
             #[test]
-            fn answers() {
+            fn responses() {
                 evaluate(&Compared {
                     api: $response::API,
                     is_request: false,

@@ -13,7 +13,7 @@ use crate::kafka::*;
 #[test]
 fn record_batches_are_spliced_into_the_response_without_copying() {
     let batches: [&[&'static [u8]]; 4] = [&[b"one", b"batch"], &[], &[b"three"], &[b"four"]];
-    let answer = |records: &dyn Fn(usize) -> Records<'static>| FetchResponse {
+    let response = |records: &dyn Fn(usize) -> Records<'static>| FetchResponse {
         responses: vec![FetchableTopicResponse {
             topic: "orders".into(),
             partitions: (0..4)
@@ -30,8 +30,8 @@ fn record_batches_are_spliced_into_the_response_without_copying() {
     let whole: Vec<Vec<u8>> = batches.iter().map(|batches| batches.concat()).collect();
     let whole: Vec<&'static [u8]> = whole.into_iter().map(|records| &*records.leak()).collect();
     for version in Api::Fetch.versions() {
-        let within = answer(&|partition| Records::Within(whole[partition])).encode(7, version).into_bytes();
-        let apart = answer(&|partition| Records::Apart(whole[partition].len() as u32)).encode(7, version);
+        let within = response(&|partition| Records::Within(whole[partition])).encode(7, version).into_bytes();
+        let apart = response(&|partition| Records::Apart(whole[partition].len() as u32)).encode(7, version);
         let pieces =
             apart.weave(batches.map(|batches| batches.iter().copied().map(Bytes::from_static)), |head| head);
         assert_eq!(pieces.concat(), within, "version {version}");
@@ -99,7 +99,7 @@ fn pre_encoded_elements_give_the_same_response() {
         partitions: vec![MetadataResponsePartition { replica_nodes: vec![1, number], ..Default::default() }],
         ..Default::default()
     };
-    let answer = |topics| MetadataResponse {
+    let response = |topics| MetadataResponse {
         brokers: vec![MetadataResponseBroker { host: "here".into(), ..Default::default() }],
         topics,
         ..Default::default()
@@ -107,8 +107,8 @@ fn pre_encoded_elements_give_the_same_response() {
     for (version, count) in Api::Metadata.versions().flat_map(|version| [(version, 2), (version, 5_000)]) {
         let mut written = Written::new(Api::Metadata, version);
         (0..count).for_each(|number| written.push(&topic(number)));
-        let pieces = answer(Elements::Written(written)).encode(7, version).into_pieces();
-        let at_once = answer((0..count).map(topic).collect()).encode(7, version).into_bytes();
+        let pieces = response(Elements::Written(written)).encode(7, version).into_pieces();
+        let at_once = response((0..count).map(topic).collect()).encode(7, version).into_bytes();
         assert_eq!(pieces.concat(), at_once, "version {version}");
         assert_eq!(pieces.len() > 1, count > 2, "what is long is not copied");
     }

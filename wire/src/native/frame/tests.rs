@@ -253,7 +253,7 @@ fn every_body_survives_the_wire_at_any_alignment() {
             assert!(is_read_from(found.body), "{frame:?}");
             let expected = FrameHeader {
                 api: Api::Fetch.number(),
-                answer: true,
+                is_response: true,
                 error: 0,
                 correlation: 77,
                 body_length: found.body.len() as u32,
@@ -328,7 +328,7 @@ fn oversize_is_refused_before_the_bytes_are_there() {
 fn error_response_carries_code_and_message() {
     let bytes = encode_error(999, 5, ErrorCode::UnsupportedVersion, "api 999 is not in this version");
     let (frame, _) = split(&bytes, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-    assert_eq!((frame.header.api, frame.header.answer), (999, true));
+    assert_eq!((frame.header.api, frame.header.is_response), (999, true));
     assert_eq!(ErrorCode::from_number(frame.header.error), Some(ErrorCode::UnsupportedVersion));
     assert_eq!(decode::<ErrorBody>(frame.body).unwrap().message, "api 999 is not in this version");
 }

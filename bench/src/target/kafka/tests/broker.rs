@@ -72,24 +72,24 @@ fn serve(mut socket: TcpStream, state: &Mutex<State>) {
     while socket.read_exact(&mut length).is_ok() {
         let mut request = vec![0; u32::from_be_bytes(length) as usize];
         socket.read_exact(&mut request).unwrap();
-        let answer = state.lock().unwrap().answer(request.into());
-        socket.write_all(&(answer.len() as u32).to_be_bytes()).unwrap();
-        socket.write_all(&answer).unwrap();
+        let response = state.lock().unwrap().handle(request.into());
+        socket.write_all(&(response.len() as u32).to_be_bytes()).unwrap();
+        socket.write_all(&response).unwrap();
     }
 }
 
 impl State {
-    fn answer(&mut self, mut request: Bytes) -> BytesMut {
+    fn handle(&mut self, mut request: Bytes) -> BytesMut {
         let key = ApiKey::try_from(i16::from_be_bytes([request[0], request[1]])).unwrap();
         let version = i16::from_be_bytes([request[2], request[3]]);
         let header = RequestHeader::decode(&mut request, key.request_header_version(version)).unwrap();
         let body = RequestKind::decode(key, &mut request, version).unwrap();
         assert!(!request.has_remaining(), "{key:?} has bytes that its version {version} does not");
-        let mut answer = BytesMut::new();
-        let answer_header = ResponseHeader::default().with_correlation_id(header.correlation_id);
-        answer_header.encode(&mut answer, key.response_header_version(version)).unwrap();
-        self.respond(body).encode(&mut answer, version).unwrap();
-        answer
+        let mut response = BytesMut::new();
+        let response_header = ResponseHeader::default().with_correlation_id(header.correlation_id);
+        response_header.encode(&mut response, key.response_header_version(version)).unwrap();
+        self.respond(body).encode(&mut response, version).unwrap();
+        response
     }
 
     /// Returns whether to respond "not ready".
@@ -124,8 +124,8 @@ impl State {
             }
             RequestKind::InitProducerId(_) => {
                 let code = if self.refuses() { COORDINATOR_LOADING } else { 0 };
-                let answer = InitProducerIdResponse::default().with_error_code(code);
-                ResponseKind::InitProducerId(answer.with_producer_id(ProducerId(70)).with_producer_epoch(3))
+                let response = InitProducerIdResponse::default().with_error_code(code);
+                ResponseKind::InitProducerId(response.with_producer_id(ProducerId(70)).with_producer_epoch(3))
             }
             RequestKind::DescribeConfigs(_) => {
                 let settings = self.settings.iter().map(|(key, value)| {
@@ -188,9 +188,9 @@ impl State {
             batch::stamp(&mut records, end, LeaderEpoch(1));
             log.extend(records);
         }
-        let answer = PartitionProduceResponse::default().with_index(partition.index).with_error_code(code);
+        let response = PartitionProduceResponse::default().with_index(partition.index).with_error_code(code);
         let topic = TopicProduceResponse::default().with_name(topic.name.clone());
-        ProduceResponse::default().with_responses(vec![topic.with_partition_responses(vec![answer])])
+        ProduceResponse::default().with_responses(vec![topic.with_partition_responses(vec![response])])
     }
 
     /// Returns all batches, starting with the one that contains the requested offset.
@@ -205,8 +205,8 @@ impl State {
                     .with_partition_index(asked.partition)
                     .with_records(Some(records.into()))
             });
-            let answer = FetchableTopicResponse::default().with_topic(topic.topic.clone());
-            answer.with_partitions(partitions.collect())
+            let response = FetchableTopicResponse::default().with_topic(topic.topic.clone());
+            response.with_partitions(partitions.collect())
         });
         FetchResponse::default().with_responses(topics.collect())
     }

@@ -5,7 +5,7 @@ use ringmain_wal::state::Vote;
 use ringmain_wire::batch::blank;
 
 use super::*;
-use crate::replica::message::{Answer, Append, Body, Entry, Restart};
+use crate::replica::message::{Append, AppendResult, Body, Entry, Restart};
 use crate::replica::position::Position;
 
 fn is_whole(cluster: &Cluster, node: usize) -> bool {
@@ -244,7 +244,8 @@ fn goes_on(
     let mut effects: Effects<()> = Vec::new();
     replica.replicas.handle_message(now, peer(node), message, &mut replica.store, &mut effects);
     let mut responses = core::iter::from_fn(|| replica.replicas.poll_message(&replica.store));
-    !responses.any(|(_, message)| matches!(message.body, Body::Appended { answer: Answer::Damaged, .. }))
+    !responses
+        .any(|(_, message)| matches!(message.body, Body::Appended { response: AppendResult::Damaged, .. }))
 }
 
 #[test]
@@ -435,7 +436,7 @@ fn replica_on_a_slow_disk_resets_once_however_often_it_is_requested() {
     for _ in 0..50 {
         cluster.step(follower);
     }
-    let response = Body::Appended { round: 1_001, answer: Answer::Durable(position) };
+    let response = Body::Appended { round: 1_001, response: AppendResult::Durable(position) };
     assert!(
         cluster.under_way.iter().any(|(_, _, message)| message.body == response),
         "{:?}",

@@ -19,7 +19,7 @@ use ringmain_wire::kafka::{
     describe_share_group_offsets as describe, incremental_alter_configs as configs,
 };
 
-use crate::kafka::testing::{Answer, Client, batch};
+use crate::kafka::testing::{Client, ResponseFrame, batch};
 
 const GROUP: &str = "mailers";
 const TOPIC: &str = "jobs";
@@ -54,8 +54,8 @@ fn first_error(codes: impl IntoIterator<Item = ErrorCode>) -> Result<(), ErrorCo
     codes.into_iter().find(|&code| code != ErrorCode::None).map_or(Ok(()), Err)
 }
 
-fn acquired(answer: &Answer) -> Acquired {
-    let response: ShareFetchResponse<'_> = answer.read();
+fn acquired(reply: &ResponseFrame) -> Acquired {
+    let response: ShareFetchResponse<'_> = reply.read();
     let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
     first_error(
         partitions().flat_map(|it| [it.acknowledge_error_code, it.error_code]).chain([response.error_code]),
@@ -84,10 +84,10 @@ impl Queue {
         let configs = vec![configs::AlterableConfig { name, value: Some(value), ..Default::default() }];
         let resource_type = crate::kafka::describe_configs::GROUP;
         let resources = vec![configs::AlterConfigsResource { resource_type, resource_name: GROUP, configs }];
-        let answer =
+        let response =
             self.client.ask(&configs::IncrementalAlterConfigsRequest { resources, validate_only: false });
         assert_eq!(
-            answer.read::<configs::IncrementalAlterConfigsResponse<'_>>().responses[0].error_code,
+            response.read::<configs::IncrementalAlterConfigsResponse<'_>>().responses[0].error_code,
             ErrorCode::None
         );
     }
@@ -120,10 +120,10 @@ impl Queue {
         }
     }
 
-    fn send(&mut self, worker: &Worker, version: i16, request: &ShareFetchRequest<'_>) -> Answer {
+    fn send(&mut self, worker: &Worker, version: i16, request: &ShareFetchRequest<'_>) -> ResponseFrame {
         self.client.send(worker.connection, version, request);
         self.client.node.pass(WAIT);
-        self.client.answer(worker.connection, version).expect("a response")
+        self.client.response(worker.connection, version).expect("a response")
     }
 
     fn fetch(&mut self, worker: &mut Worker, max_records: i32, acks: Acks<'_>) -> Acquired {
@@ -141,8 +141,8 @@ impl Queue {
             &ShareAcknowledgeRequest { group_id, member_id, share_session_epoch, is_renew_ack, topics },
         );
         self.client.node.pass(Duration::ZERO);
-        let answer = self.client.answer(worker.connection, 2).expect("a response");
-        let response: ShareAcknowledgeResponse<'_> = answer.read();
+        let reply = self.client.response(worker.connection, 2).expect("a response");
+        let response: ShareAcknowledgeResponse<'_> = reply.read();
         first_error([response.error_code])?;
         first_error(acks.first().map(|_| response.responses[0].partitions[0].error_code))
     }
@@ -150,14 +150,14 @@ impl Queue {
     /// Returns the member's next epoch, and the number of its partitions if they have changed.
     fn heartbeat(&mut self, member_id: &str, member_epoch: i32) -> Result<(i32, Option<usize>), ErrorCode> {
         let subscribed_topic_names = (member_epoch == 0).then(|| vec![TOPIC]);
-        let answer = self.client.ask(&ShareGroupHeartbeatRequest {
+        let reply = self.client.ask(&ShareGroupHeartbeatRequest {
             group_id: GROUP,
             member_id,
             member_epoch,
             rack_id: None,
             subscribed_topic_names,
         });
-        let response: ShareGroupHeartbeatResponse<'_> = answer.read();
+        let response: ShareGroupHeartbeatResponse<'_> = reply.read();
         first_error([response.error_code])?;
         Ok((
             response.member_epoch,
@@ -168,9 +168,9 @@ impl Queue {
     }
 
     fn members(&mut self) -> Result<usize, ErrorCode> {
-        let answer =
+        let response =
             self.client.ask(&ShareGroupDescribeRequest { group_ids: vec![GROUP], ..Default::default() });
-        let group = &answer.read::<ShareGroupDescribeResponse<'_>>().groups[0];
+        let group = &response.read::<ShareGroupDescribeResponse<'_>>().groups[0];
         first_error([group.error_code]).map(|()| group.members.len())
     }
 
@@ -178,8 +178,8 @@ impl Queue {
     fn offsets(&mut self, topic: Option<&str>) -> Result<Vec<(i64, i64)>, ErrorCode> {
         let topics = topic.map(|topic_name| vec![describe::RequestTopic { topic_name, partitions: vec![0] }]);
         let groups = vec![describe::RequestGroup { group_id: GROUP, topics }];
-        let answer = self.client.ask(&describe::DescribeShareGroupOffsetsRequest { groups });
-        let group = &answer.read::<describe::DescribeShareGroupOffsetsResponse<'_>>().groups[0];
+        let response = self.client.ask(&describe::DescribeShareGroupOffsetsRequest { groups });
+        let group = &response.read::<describe::DescribeShareGroupOffsetsResponse<'_>>().groups[0];
         let partitions = || group.topics.iter().flat_map(|topic| &topic.partitions);
         first_error(partitions().map(|it| it.error_code).chain([group.error_code]))?;
         Ok(partitions().map(|it| (it.start_offset, it.lag)).collect())
@@ -191,16 +191,16 @@ impl Queue {
             start_offset,
         });
         let topics = vec![alter::RequestTopic { topic_name: TOPIC, partitions: partitions.collect() }];
-        let answer = self.client.ask(&alter::AlterShareGroupOffsetsRequest { group_id: GROUP, topics });
-        let response: alter::AlterShareGroupOffsetsResponse<'_> = answer.read();
+        let reply = self.client.ask(&alter::AlterShareGroupOffsetsRequest { group_id: GROUP, topics });
+        let response: alter::AlterShareGroupOffsetsResponse<'_> = reply.read();
         first_error([response.error_code])?;
         first_error(response.responses[0].partitions.iter().map(|it| it.error_code))
     }
 
     fn delete_offsets(&mut self) -> Result<(), ErrorCode> {
         let topics = vec![delete::RequestTopic { topic_name: TOPIC }];
-        let answer = self.client.ask(&delete::DeleteShareGroupOffsetsRequest { group_id: GROUP, topics });
-        let response: delete::DeleteShareGroupOffsetsResponse<'_> = answer.read();
+        let reply = self.client.ask(&delete::DeleteShareGroupOffsetsRequest { group_id: GROUP, topics });
+        let response: delete::DeleteShareGroupOffsetsResponse<'_> = reply.read();
         first_error([response.error_code])?;
         first_error([response.responses[0].error_code])
     }

@@ -82,7 +82,7 @@ fn a_fetch_that_loses_its_permission_while_it_waits_gets_no_records() {
     queue.client.produce(TOPIC, 0, &batch(PRODUCED_AT, &["secret"]));
     queue.client.node.pass(WAIT);
     assert_eq!(
-        acquired(&queue.client.answer(ann.connection, 2).unwrap()),
+        acquired(&queue.client.response(ann.connection, 2).unwrap()),
         Err(ErrorCode::TopicAuthorizationFailed)
     );
     queue.client.permit(&[(Read, Resource::topic(TOPIC))], None);

@@ -17,9 +17,9 @@ fn version_1_acquires_whole_batches_and_names_no_leader() {
     let mut queue = Queue::new();
     let mut ann = queue.worker("ann", 0);
     let request = queue.request(&mut ann, 2, &[]);
-    let answer = queue.send(&ann, 1, &request);
-    assert_eq!(acquired(&answer), Ok(vec![(0, 5, 1)]));
-    let response: ShareFetchResponse<'_> = answer.read();
+    let reply = queue.send(&ann, 1, &request);
+    assert_eq!(acquired(&reply), Ok(vec![(0, 5, 1)]));
+    let response: ShareFetchResponse<'_> = reply.read();
     let data = &response.responses[0].partitions[0];
     assert_eq!((response.acquisition_lock_timeout_ms, data.current_leader.leader_id), (30_000, -1));
     assert!(
@@ -130,12 +130,12 @@ fn a_waiting_fetch_wakes_when_the_window_opens_or_a_record_returns() {
         queue.fetch(&mut ann, 100, &[]).unwrap();
         let request = ShareFetchRequest { max_wait_ms: 20_000, ..queue.request(&mut bob, 1, &[]) };
         queue.client.send(bob.connection, 2, &request);
-        assert!(queue.client.answer(bob.connection, 2).is_none());
+        assert!(queue.client.response(bob.connection, 2).is_none());
         if let Some(kind) = kind {
             queue.acknowledge(&mut ann, &[(0, 0, &[kind])]).unwrap();
         }
         queue.client.node.pass(Duration::from_secs(seconds));
-        assert_eq!(queue.client.answer(bob.connection, 2).as_ref().map(acquired), Some(Ok(vec![expected])));
+        assert_eq!(queue.client.response(bob.connection, 2).as_ref().map(acquired), Some(Ok(vec![expected])));
     }
 }
 
@@ -174,9 +174,9 @@ fn a_throttled_fetch_acknowledges_but_acquires_nothing() {
     let mut ann = queue.worker("ann", 0);
     assert_eq!(queue.fetch(&mut ann, 1, &[]), Ok(vec![(6, 6, 1)]));
     let request = queue.request(&mut ann, 1, &[(6, 6, &[ACCEPT])]);
-    let answer = queue.send(&ann, 2, &request);
-    assert!(answer.read::<ShareFetchResponse<'_>>().throttle_time_ms > 0);
-    assert_eq!((acquired(&answer), queue.offsets(None)), (Ok(vec![]), Ok(vec![(7, 1)])));
+    let response = queue.send(&ann, 2, &request);
+    assert!(response.read::<ShareFetchResponse<'_>>().throttle_time_ms > 0);
+    assert_eq!((acquired(&response), queue.offsets(None)), (Ok(vec![]), Ok(vec![(7, 1)])));
     queue.client.node.pass(Duration::from_secs(30));
     assert_eq!(queue.fetch(&mut ann, 1, &[]), Ok(vec![(7, 7, 1)]));
 }

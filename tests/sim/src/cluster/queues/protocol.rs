@@ -77,11 +77,11 @@ impl Protocol {
         received: &mut BytesMut,
     ) -> Option<Response> {
         Some(match self {
-            Self::Native => decode_native(&native::take_answer(received)?),
+            Self::Native => decode_native(&native::take_response(received)?),
             Self::Kafka(version) if request.records_max == 0 => {
-                decode_acknowledge(&kafka::take_answer(received)?, version)
+                decode_acknowledge(&kafka::take_response(received)?, version)
             }
-            Self::Kafka(version) => decode_fetch(&kafka::take_answer(received)?, version),
+            Self::Kafka(version) => decode_fetch(&kafka::take_response(received)?, version),
         })
     }
 }

@@ -318,14 +318,14 @@ impl World {
         let Calls { open, links, .. } = &mut self.transactions.calls;
         let Some(link) = links.get_mut(&name) else { return };
         link.received.extend_from_slice(bytes);
-        let take = if link.to.1 == KAFKA_PORT { kafka::take_answer } else { native::take_answer };
-        let Some(answer) = take(&mut link.received) else { return };
+        let take = if link.to.1 == KAFKA_PORT { kafka::take_response } else { native::take_response };
+        let Some(response) = take(&mut link.received) else { return };
         let number = link.call.take().expect("nodes answer only what they are asked");
         let Some((call, reply)) = open.get_mut(&number) else { return };
         *reply = match call.dialect {
             _ if matches!(call.ask, Ask::Encoded(_)) => Reply::Done,
-            Dialect::Native => native::reply(&call.ask, &answer),
-            dialect => kafka::reply(&call.ask, dialect, &answer),
+            Dialect::Native => native::reply(&call.ask, &response),
+            dialect => kafka::reply(&call.ask, dialect, &response),
         };
         self.after(MICROSECOND, SimEvent::Transact(Happening::Return { call: number }));
     }

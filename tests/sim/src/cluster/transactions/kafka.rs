@@ -155,7 +155,7 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
 }
 
 /// Takes the next complete response, without its size prefix.
-pub(in super::super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
+pub(in super::super) fn take_response(received: &mut BytesMut) -> Option<BytesMut> {
     let (_, length) = frame::split(received, u32::MAX).expect("nodes say what can be read")?;
     Some(received.split_to(length).split_off(frame::SIZE_BYTES))
 }

@@ -104,7 +104,7 @@ pub(super) fn request(ask: &Ask, all: &Transactions) -> Vec<Bytes> {
 }
 
 /// Takes the next complete response, skipping the response to a hello.
-pub(in super::super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
+pub(in super::super) fn take_response(received: &mut BytesMut) -> Option<BytesMut> {
     loop {
         let (frame, length) = split(received)?;
         let is_hello = frame.header.api == Api::Hello.number();

@@ -31,7 +31,7 @@ pub(super) struct Producer {
     rounds: VecDeque<Vec<Ask>>,
     round: u64,
     /// Number of this round's requests without a response, and the last failure received instead of one.
-    unanswered: usize,
+    pending: usize,
     last_heard: String,
     /// Whether a request is in flight that could apply to the next transaction.
     has_strays: bool,
@@ -54,7 +54,7 @@ impl World {
             sequences: BTreeMap::new(),
             rounds: VecDeque::new(),
             round: 0,
-            unanswered: 0,
+            pending: 0,
             last_heard: String::new(),
             has_strays: false,
             is_zombie: false,
@@ -87,7 +87,7 @@ impl World {
         let producer = &mut self.transactions.producers[index];
         let Some(asks) = producer.rounds.pop_front() else { return self.plan_transaction(index) };
         producer.round += 1;
-        producer.unanswered = asks.len();
+        producer.pending = asks.len();
         let (caller, dialect) = (Caller::Producer { index, round: producer.round }, producer.dialect);
         let pause_max =
             if self.random.chance(300) { self.transactions.habits.pause_max } else { MILLISECOND };
@@ -263,8 +263,8 @@ impl World {
             (_, reply) => return Err(broken(format!("{} is answered with {reply:?}", describe(&call)))),
         }
         let producer = &mut self.transactions.producers[index];
-        producer.unanswered -= 1;
-        if producer.unanswered == 0 {
+        producer.pending -= 1;
+        if producer.pending == 0 {
             self.continue_producer(index);
         }
         Ok(())
