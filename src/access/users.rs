@@ -271,8 +271,8 @@ mod tests {
             users.set("ann", &user, &Secret::default());
         };
         change(&mut users, &alter(Some(true), Some(credentials("one"))));
-        let asked = AlterUser::parse(alter(None, Some(credentials("two"))).request()).unwrap();
-        change(&mut users, &asked);
+        let requested = AlterUser::parse(alter(None, Some(credentials("two"))).request()).unwrap();
+        change(&mut users, &requested);
         assert!(users.get("ann").is_some_and(|ann| ann.is_super), "it stays what it was");
         assert!(users.credentials("ann", Mechanism::Sha256).accept("two"));
         change(&mut users, &alter(None, None));

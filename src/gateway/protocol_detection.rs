@@ -144,7 +144,7 @@ mod tests {
     use super::*;
     use crate::server::serve;
 
-    const ASKED: &[u8] = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
+    const REQUESTED: &[u8] = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
 
     /// Runs `client` against a server that responds with what it knows about the client.
     fn converse<F: Future<Output = ()>>(settings: &TlsSettings, client: impl FnOnce(SocketAddr) -> F) {
@@ -199,16 +199,16 @@ mod tests {
                 "curl and browsers ask for it, others do not"
             );
             for _ in 0..2 {
-                client.write_all(ASKED).await.unwrap();
+                client.write_all(REQUESTED).await.unwrap();
                 read_until(&mut client, "encrypted true, lacking false").await;
             }
             // The client half-closes its connection before it gets the response.
-            client.write_all(ASKED).await.unwrap();
+            client.write_all(REQUESTED).await.unwrap();
             client.shutdown().await.unwrap();
             read_until(&mut client, "encrypted true, lacking false").await;
             assert_eq!(client.read(&mut [0]).await.unwrap(), 0, "a clean end");
             let mut client = TcpStream::connect(address).await.unwrap();
-            client.write_all(ASKED).await.unwrap();
+            client.write_all(REQUESTED).await.unwrap();
             read_until(&mut client, "encrypted false, lacking false").await;
         });
     }
@@ -225,7 +225,7 @@ mod tests {
             }
             let mut client =
                 timeout(HANDSHAKE_TIMEOUT / 2, connect(address, desk.client(None))).await.unwrap();
-            client.write_all(ASKED).await.unwrap();
+            client.write_all(REQUESTED).await.unwrap();
             read_until(&mut client, "encrypted true, lacking false").await;
         });
     }
@@ -237,14 +237,14 @@ mod tests {
         settings.is_required = true;
         converse(&settings, async |address| {
             let mut client = TcpStream::connect(address).await.unwrap();
-            client.write_all(ASKED).await.unwrap();
+            client.write_all(REQUESTED).await.unwrap();
             let mut response = String::new();
             client.read_to_string(&mut response).await.unwrap();
             let (head, body) = response.split_once("\r\n\r\n").unwrap();
             assert!(head.starts_with("HTTP/1.1 400 ") && body.contains("https://"), "{response}");
             assert!(head.contains(&format!("content-length: {}\r\n", body.len())), "{response}");
             let mut client = connect(address, desk.client(None)).await;
-            client.write_all(ASKED).await.unwrap();
+            client.write_all(REQUESTED).await.unwrap();
             read_until(&mut client, "encrypted true, lacking false").await;
         });
     }
@@ -260,13 +260,13 @@ mod tests {
             let issued = desk.issue(&someone());
             let mut valid = connect(address, desk.client(Some(&desk.issue(&someone())))).await;
             let mut revoked = connect(address, desk.client(Some(&issued))).await;
-            revoked.write_all(ASKED).await.unwrap();
+            revoked.write_all(REQUESTED).await.unwrap();
             read_until(&mut revoked, "lacking false").await;
             desk.put("crl.pem", revocation_list(&desk.ca(), &[&issued]).as_bytes());
             tls.look(now());
             let ended = timeout(HEAD_TIMEOUT / 2, revoked.read_u8()).await.expect("it is closed");
             assert!(ended.is_err());
-            valid.write_all(ASKED).await.unwrap();
+            valid.write_all(REQUESTED).await.unwrap();
             read_until(&mut valid, "lacking false").await;
         });
     }
@@ -283,7 +283,7 @@ mod tests {
                 (Some(&issued), "lacking false", "user Some(\"CN=orders"),
             ] {
                 let mut client = connect(address, desk.client(issued)).await;
-                client.write_all(ASKED).await.unwrap();
+                client.write_all(REQUESTED).await.unwrap();
                 let response = read_until(&mut client, reported).await;
                 assert!(response.contains(user), "{response}");
             }

@@ -171,7 +171,7 @@ mod tests {
 
     use super::*;
 
-    async fn ask(address: SocketAddr, request: &[u8]) -> Vec<u8> {
+    async fn send_request(address: SocketAddr, request: &[u8]) -> Vec<u8> {
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(request).await.unwrap();
         let mut response = Vec::new();
@@ -187,7 +187,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let (_closing, is_closing) = watch::channel(false);
         let router = Router::new().route("/", axum::routing::any(async |_body: String| "alive"));
-        let asking = async {
+        let requesting = async {
             let mut stalled = Vec::new();
             let slow_body = "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n";
             for sent in ["", "GET / HT", slow_body, "GET / HTTP/1.1\r\nhost: a\r\n\r\n"] {
@@ -196,13 +196,14 @@ mod tests {
                     client.write_all(sent.as_bytes()).await.unwrap();
                     stalled.push(client);
                 }
-                let response = ask(address, b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
+                let response =
+                    send_request(address, b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
                 assert!(response.ends_with(b"alive"), "after {sent:?}: {}", response.escape_ascii());
             }
         };
         tokio::select! {
             () = serve(listener, router, is_closing, 4, Acceptor::new(WrongPorts::default(), None)) => panic!("it serves"),
-            asked = timeout(Duration::from_secs(20), asking) => asked.expect("the probe is answered"),
+            probed = timeout(Duration::from_secs(20), requesting) => probed.expect("the probe is answered"),
         }
     }
 
@@ -214,15 +215,15 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let (_closing, is_closing) = watch::channel(false);
         runtime.block_on(async {
-            let asking = async {
-                let response = ask(address, b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
+            let requesting = async {
+                let response = send_request(address, b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
                 assert!(response.starts_with(b"HTTP/1.1 404"), "{}", response.escape_ascii());
-                let response = ask(address, b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs").await;
+                let response = send_request(address, b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs").await;
                 assert!(response.is_empty(), "{}", response.escape_ascii());
             };
             tokio::select! {
                 () = serve(listener, Router::new(), is_closing, 4, Acceptor::new(WrongPorts::default(), None)) => panic!("it serves"),
-                () = asking => {}
+                () = requesting => {}
             }
         });
     }

@@ -82,16 +82,16 @@ fn controller_that_steps_down_does_not_report_its_pending_change_as_failed() {
 fn what_is_not_allowed_is_refused_before_it_reaches_the_log() {
     let catalog = Catalog::default();
     let mut controller = Controller::new(1);
-    let mut ask = |command| {
+    let mut request = |command| {
         controller.handle_command(ORIGIN, command);
         code(controller.poll(&catalog))
     };
-    assert_eq!(ask(create("", 1)), Reason::InvalidTopicName);
-    assert_eq!(ask(create("a/b", 1)), Reason::InvalidTopicName);
-    assert_eq!(ask(create(&"a".repeat(250), 1)), Reason::InvalidTopicName);
-    assert_eq!(ask(create("orders", 0)), Reason::InvalidPartitions);
+    assert_eq!(request(create("", 1)), Reason::InvalidTopicName);
+    assert_eq!(request(create("a/b", 1)), Reason::InvalidTopicName);
+    assert_eq!(request(create(&"a".repeat(250), 1)), Reason::InvalidTopicName);
+    assert_eq!(request(create("orders", 0)), Reason::InvalidPartitions);
     let unknown = DeleteTopic { name: "x".into(), id: None };
-    assert_eq!(ask(Command::Delete(unknown)), Reason::UnknownTopicOrPartition);
+    assert_eq!(request(Command::Delete(unknown)), Reason::UnknownTopicOrPartition);
 }
 
 #[test]

@@ -84,7 +84,7 @@ mod tests {
     }
 
     /// Applies the request and returns whether anything changed.
-    fn ask(catalog: &mut Catalog, request: AlterAcls) -> Result<bool, Reason> {
+    fn send_request(catalog: &mut Catalog, request: AlterAcls) -> Result<bool, Reason> {
         let (_, change) = alter(catalog, request, Level::USERS).map_err(|refusal| refusal.reason)?;
         if let Some(change) = &change {
             catalog.apply(&Record::decode(&change.encode()).unwrap());
@@ -97,11 +97,11 @@ mod tests {
         let mut catalog = Catalog::default();
         let (read, write) = (acl(Operation::Read), acl(Operation::Write));
         let add = AlterAcls { add: vec![read.clone(), read.clone()], ..AlterAcls::default() };
-        assert_eq!(ask(&mut catalog, add.clone()), Ok(true));
-        assert_eq!(ask(&mut catalog, add), Ok(false), "asked again because the answer was lost");
+        assert_eq!(send_request(&mut catalog, add.clone()), Ok(true));
+        assert_eq!(send_request(&mut catalog, add), Ok(false), "asked again because the answer was lost");
         let exchange = AlterAcls { add: vec![write], remove: vec![read], trial: None };
-        assert_eq!(ask(&mut catalog, exchange.clone()), Ok(true));
-        assert_eq!(ask(&mut catalog, exchange), Ok(false));
+        assert_eq!(send_request(&mut catalog, exchange.clone()), Ok(true));
+        assert_eq!(send_request(&mut catalog, exchange), Ok(false));
         let ann = Caller { user: Some("ann"), address: None };
         let may = |operation| catalog.permissions().judge(ann, operation, Resource::topic("orders")).0;
         assert_eq!((may(Operation::Read), may(Operation::Write)), (false, true));
@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn roles_have_no_wildcard_and_no_members_before_the_upgrade() {
-        let add = |acl| ask(&mut Catalog::default(), AlterAcls { add: vec![acl], ..AlterAcls::default() });
+        let add =
+            |acl| send_request(&mut Catalog::default(), AlterAcls { add: vec![acl], ..AlterAcls::default() });
         assert_eq!(
             add(Acl { principal: "Role:*".to_owned(), ..acl(Operation::Read) }),
             Err(Reason::InvalidRequest)
@@ -124,13 +125,16 @@ mod tests {
         let trial = |trial| AlterAcls { trial: Some(trial), ..AlterAcls::default() };
         let refusal = alter(&catalog, trial(true), Level::GROUPS).unwrap_err();
         assert_eq!(refusal.reason, Reason::Unsupported);
-        assert_eq!(ask(&mut catalog, trial(false)), Err(Reason::InvalidRequest));
-        assert_eq!(ask(&mut catalog, trial(true)), Ok(true));
+        assert_eq!(send_request(&mut catalog, trial(false)), Err(Reason::InvalidRequest));
+        assert_eq!(send_request(&mut catalog, trial(true)), Ok(true));
         let user = User { is_super: true, ..User::default() };
         catalog.apply(&Record::SetUser { name: "root".to_owned(), user, secret: Secret::default() });
-        assert_eq!((ask(&mut catalog, trial(false)), ask(&mut catalog, trial(false))), (Ok(true), Ok(false)));
+        assert_eq!(
+            (send_request(&mut catalog, trial(false)), send_request(&mut catalog, trial(false))),
+            (Ok(true), Ok(false))
+        );
         assert_eq!(catalog.permissions().trial(), Some(false));
         let many = AlterAcls { add: vec![acl(Operation::Read); CHANGED_MAX + 1], ..AlterAcls::default() };
-        assert_eq!(ask(&mut catalog, many), Err(Reason::InvalidRequest));
+        assert_eq!(send_request(&mut catalog, many), Err(Reason::InvalidRequest));
     }
 }

@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn a_user_comes_into_being_once_and_goes_once() {
         let mut catalog = Catalog::default();
-        let mut ask = |request: &AlterUser| {
+        let mut operation = |request: &AlterUser| {
             let (decided, change) =
                 alter(&catalog, request, Level::USERS).map_err(|refusal| refusal.reason)?;
             assert_eq!(decided, Decided::Valid);
@@ -119,16 +119,16 @@ mod tests {
             }
             Ok(change.is_some())
         };
-        assert_eq!(ask(&ann(true, login("one"))), Ok(true));
-        assert_eq!(ask(&ann(true, login("one"))), Ok(false), "asked again because the answer was lost");
-        assert_eq!(ask(&ann(true, login("two"))), Err(Reason::UserExists));
-        assert_eq!(ask(&ann(false, login("two"))), Ok(true));
+        assert_eq!(operation(&ann(true, login("one"))), Ok(true));
+        assert_eq!(operation(&ann(true, login("one"))), Ok(false), "asked again because the answer was lost");
+        assert_eq!(operation(&ann(true, login("two"))), Err(Reason::UserExists));
+        assert_eq!(operation(&ann(false, login("two"))), Ok(true));
         let gone = vec![(Mechanism::Sha256, None)];
-        assert_eq!(ask(&ann(false, vec![(Mechanism::Sha512, None)])), Err(Reason::UnknownUser));
-        assert_eq!(ask(&ann(false, gone.clone())), Ok(true));
-        assert_eq!(ask(&ann(false, gone.clone())), Err(Reason::UnknownUser));
+        assert_eq!(operation(&ann(false, vec![(Mechanism::Sha512, None)])), Err(Reason::UnknownUser));
+        assert_eq!(operation(&ann(false, gone.clone())), Ok(true));
+        assert_eq!(operation(&ann(false, gone.clone())), Err(Reason::UnknownUser));
         let once_more = AlterUser { must_exist: false, ..ann(false, gone) };
-        assert_eq!(ask(&once_more), Ok(false), "for who may ask twice");
+        assert_eq!(operation(&once_more), Ok(false), "for who may ask twice");
         assert_eq!(catalog.users().count(), 0);
         assert_eq!(catalog.level(), Level::USERS);
     }

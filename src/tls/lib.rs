@@ -156,15 +156,15 @@ impl Tls {
             config.resumption = rustls::client::Resumption::disabled();
             Arc::new(config)
         };
-        let asked =
+        let requested =
             |is_demanded| settings.client_authorities.as_ref().map(|_| PeerKind::Client { is_demanded });
-        let mut http = server(asked(false), tickets.as_ref());
+        let mut http = server(requested(false), tickets.as_ref());
         http.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Self {
             settings: settings.clone(),
             node,
-            clients: Arc::new(server(asked(true), tickets.as_ref())),
-            clients_or_logins: Arc::new(server(asked(false), tickets.as_ref())),
+            clients: Arc::new(server(requested(true), tickets.as_ref())),
+            clients_or_logins: Arc::new(server(requested(false), tickets.as_ref())),
             http: Arc::new(http),
             nodes: settings.node_authorities.as_ref().map(|_| NodeTls {
                 server: Arc::new(server(Some(PeerKind::Node), None)),

@@ -89,12 +89,12 @@ impl Connection {
             version_max: PROTOCOL_VERSION,
             ..HelloRequest::default()
         };
-        connection.ask(&request(Api::Hello, &hello, &[]));
+        connection.send_request(&request(Api::Hello, &hello, &[]));
         connection
     }
 
     /// Sends a complete request, waits for the complete response, and returns its body.
-    fn ask(&mut self, request: &[u8]) -> &[u8] {
+    fn send_request(&mut self, request: &[u8]) -> &[u8] {
         self.socket.write_all(request).unwrap();
         let (head, rest) = self.response.split_at_mut(HEADER_BYTES);
         self.socket.read_exact(head).unwrap();
@@ -135,7 +135,7 @@ struct Taken {
 fn thousand(connection: &mut Connection, request: &[u8]) -> Taken {
     let before = (ALLOCATIONS.load(Ordering::Relaxed), ALLOCATED_BYTES.load(Ordering::Relaxed));
     for _ in 0..REQUESTS {
-        connection.ask(request);
+        connection.send_request(request);
     }
     Taken {
         allocations: ALLOCATIONS.load(Ordering::Relaxed) - before.0,
@@ -174,10 +174,10 @@ fn enters(log: &Path, request_of: impl Fn(TopicId) -> Vec<u8>, requests: u64) ->
     let node = start(directory.path());
     let topic = create_topic(&node);
     let mut connection = Connection::greet(node.native());
-    connection.ask(&produce(topic, PartitionIndex(0), SMALL_BYTES));
+    connection.send_request(&produce(topic, PartitionIndex(0), SMALL_BYTES));
     let request = request_of(topic);
     for _ in 0..requests {
-        connection.ask(&request);
+        connection.send_request(&request);
     }
     drop(connection);
     node.stop().unwrap();
@@ -216,12 +216,13 @@ fn requests_cost_no_more_than_their_ceilings() {
     let [small, large] = [(0, SMALL_BYTES), (1, LARGE_BYTES)]
         .map(|(partition, bytes)| produce(topic, PartitionIndex(partition), bytes));
     for request in [&small, &large] {
-        let body = connection.ask(request);
+        let body = connection.send_request(request);
         assert_eq!(frame::decode::<ProduceResponse>(body).unwrap().parts[0].error, 0);
     }
     let fetches = [0, 1].map(|partition| fetch(topic, PartitionIndex(partition)));
     let lengths = [0, 1].map(|partition: usize| {
-        frame::decode::<FetchResponse>(connection.ask(&fetches[partition])).unwrap().parts[0].length as usize
+        frame::decode::<FetchResponse>(connection.send_request(&fetches[partition])).unwrap().parts[0].length
+            as usize
     });
     assert!(lengths[0] > SMALL_BYTES && lengths[1] >= lengths[0] + DIFFERENCE_BYTES, "{lengths:?}");
     let fetched = fetches.map(|request| least(&mut connection, &request));

@@ -23,7 +23,7 @@ pub enum LoopError {
         pending: usize,
     },
     /// A response matched no request in flight.
-    Unasked {
+    Unsolicited {
         /// The connection on which the response arrived.
         connection: usize,
     },
@@ -45,7 +45,7 @@ impl fmt::Display for LoopError {
             Self::Closed { connection, pending } => {
                 write!(out, "the target closed connection {connection} with {pending} requests unanswered")
             }
-            Self::Unasked { connection } => {
+            Self::Unsolicited { connection } => {
                 write!(out, "the target answered on connection {connection} without a request")
             }
             Self::Protocol(error) => error.fmt(out),
@@ -62,7 +62,7 @@ impl std::error::Error for LoopError {
         match self {
             Self::Io { error, .. } => Some(error),
             Self::Protocol(error) => Some(error),
-            Self::Closed { .. } | Self::Unasked { .. } | Self::Foreign { .. } => None,
+            Self::Closed { .. } | Self::Unsolicited { .. } | Self::Foreign { .. } => None,
         }
     }
 }

@@ -441,7 +441,7 @@ impl<'a> Client<'a> {
             let found = protocol.parse(bytes, out)?;
             if let Some(response) = found.response {
                 let sent = take_responded(waiting, response.request);
-                let sent = sent.ok_or(LoopError::Unasked { connection: index })?;
+                let sent = sent.ok_or(LoopError::Unsolicited { connection: index })?;
                 ledger.handle_responded(&sent, now, response.refused);
                 traffic.handle_responded(sent.producer);
                 responded = Some(sent.producer);

@@ -13,7 +13,7 @@ use super::{Client, LoopError};
 use crate::target::{Leaders, Partition, Socket};
 
 /// The delay before the first leader lookup after a loss, and between lookups. Connections that are lost together share a lookup.
-const ASKED_EVERY: Duration = Duration::from_millis(10);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A lost connection and its partitions.
 type Lost = (usize, Vec<Partition>);
@@ -67,7 +67,7 @@ fn search(mut leaders: Box<dyn Leaders>, lost: &Receiver<Lost>, found: &Sender<(
         let next = if waiting.is_empty() {
             lost.recv().map_err(RecvTimeoutError::from)
         } else {
-            lost.recv_timeout(ASKED_EVERY)
+            lost.recv_timeout(REQUEST_INTERVAL)
         };
         match next {
             Ok(connection) => waiting.push(connection),

@@ -222,7 +222,7 @@ fn lost_connection_is_reestablished_and_resends_pending_requests() {
 fn unsolicited_response_ends_the_run() {
     let (client, thread) = server(|_| vec![1; 32]);
     let ended = run_to_end(client, &open(20.0, 200.0), 16).map(|_| ());
-    assert!(matches!(ended, Err(LoopError::Unasked { connection: 0 })), "{ended:?}");
+    assert!(matches!(ended, Err(LoopError::Unsolicited { connection: 0 })), "{ended:?}");
     thread.join().unwrap();
 }
 
@@ -230,10 +230,10 @@ fn unsolicited_response_ends_the_run() {
 #[expect(clippy::disallowed_methods, reason = "the stop comes behind the end of the window")]
 fn stopped_run_does_not_keep_waiting_for_responses() {
     let stop = Stop::default();
-    let asked = stop.clone();
+    let requested = stop.clone();
     let (client, _server) = server(move |_| {
         std::thread::sleep(Duration::from_millis(100));
-        asked.request();
+        requested.request();
         // Half a response.
         vec![1; 8]
     });

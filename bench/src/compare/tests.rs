@@ -193,8 +193,8 @@ fn responds_once() -> String {
     std::thread::spawn(move || {
         let (mut socket, _) = listener.accept().unwrap();
         drop(listener);
-        let asked = socket.read(&mut [0; 1024]).unwrap();
-        assert!(asked > 0);
+        let requested = socket.read(&mut [0; 1024]).unwrap();
+        assert!(requested > 0);
         socket.write_all(b"$0\r\n\r\n").unwrap();
     });
     format!("redis://{address}")

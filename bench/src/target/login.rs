@@ -36,19 +36,19 @@ impl Login {
         Ok(Some(Self { user, password: password.to_owned() }))
     }
 
-    /// Logs in: `ask` carries a message to the broker, and gives its answer.
+    /// Logs in: `request` carries a message to the broker, and gives its answer.
     pub(super) fn carry_out(
         &self,
-        mut ask: impl FnMut(Vec<u8>) -> Result<Vec<u8>, TargetError>,
+        mut request: impl FnMut(Vec<u8>) -> Result<Vec<u8>, TargetError>,
     ) -> Result<(), TargetError> {
         let refused = |error: ScramError| TargetError::Refused {
             request: format!("the login of {}", self.user),
             message: error.to_string(),
         };
         let state = AwaitsChallenge::new(MECHANISM, &self.user, self.password.as_bytes(), nonce()?);
-        let challenge = ask(state.message().into_bytes())?;
+        let challenge = request(state.message().into_bytes())?;
         let (state, proof) = state.handle_challenge(&challenge).map_err(refused)?;
-        state.handle_outcome(&ask(proof.into_bytes())?).map_err(refused)
+        state.handle_outcome(&request(proof.into_bytes())?).map_err(refused)
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct ResponseFrame {
 #[derive(Debug)]
 pub(crate) enum Inbound {
     /// The handshake needs another round trip; the next message has been queued.
-    Asked,
+    Requested,
     /// The handshake is complete: requests may be sent.
     HandshakeDone(HelloResponse),
     Response(ResponseFrame),
@@ -277,7 +277,7 @@ impl Connection {
                     }
                 };
                 self.phase = Phase::LoggingIn(LoggingIn { deadline, hello, step });
-                Ok(Some(Inbound::Asked))
+                Ok(Some(Inbound::Requested))
             }
             Phase::LoggingIn(login) => {
                 login.check_response(&header, &body)?;
@@ -295,7 +295,7 @@ impl Connection {
                         self.phase =
                             Phase::LoggingIn(LoggingIn { deadline, hello, step: LoginStep::Outcome(login) });
                         self.send_login_message(proof);
-                        Ok(Some(Inbound::Asked))
+                        Ok(Some(Inbound::Requested))
                     }
                     LoginStep::Outcome(login) => {
                         let LoginResponse { message } = frame::decode(&body)?;

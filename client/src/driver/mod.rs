@@ -198,14 +198,14 @@ impl Client {
 
     async fn request_with(
         &self,
-        ask: impl FnOnce(&mut ClientCore, Duration) -> RequestId,
+        request: impl FnOnce(&mut ClientCore, Duration) -> RequestId,
     ) -> Result<Answer, ClientError> {
         let (sender, receiver) = oneshot::channel();
         let id = self.shared().command(|state, now| {
             if matches!(state.phase, Phase::Closed) {
                 return Err(ClientError::Closed);
             }
-            let id = ask(&mut state.core, now);
+            let id = request(&mut state.core, now);
             state.responses.insert(id, sender);
             Ok(id)
         })?;

@@ -145,10 +145,10 @@ mod tests {
         };
         // Ensures that no write to the disk is pending.
         following.proven = Position::default();
-        let Body::Append(asked) = append(at(20), Vec::new(), [0, 0]) else { unreachable!() };
-        let asked = Body::Append(Append { round: 1, ..asked });
+        let Body::Append(requested) = append(at(20), Vec::new(), [0, 0]) else { unreachable!() };
+        let requested = Body::Append(Append { round: 1, ..requested });
         let has = Body::Appended { round: 1, response: AppendResult::Durable(Position::default()) };
-        assert_eq!([(); 2].map(|()| hear(&mut replica, (2, 1), asked.clone())), [Some(has), None]);
+        assert_eq!([(); 2].map(|()| hear(&mut replica, (2, 1), requested.clone())), [Some(has), None]);
     }
 
     #[test]

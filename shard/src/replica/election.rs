@@ -91,7 +91,7 @@ impl Replicas {
     }
 
     /// Handles a vote or pre-vote request from another replica.
-    pub(super) fn handle_asked(
+    pub(super) fn handle_request(
         &mut self,
         now: Mono,
         peer: Peer,

@@ -65,7 +65,7 @@ pub(super) struct Follower {
     pub(super) replaces: bool,
     /// Responses from earlier rounds describe a log that it no longer has.
     pub(super) counts_from: u32,
-    pub(super) asked: ProbeState,
+    pub(super) requested: ProbeState,
     pub(super) confirmations: Confirmations,
 }
 
@@ -122,7 +122,7 @@ impl Follower {
             lags: None,
             replaces: false,
             counts_from: 0,
-            asked: ProbeState::No,
+            requested: ProbeState::No,
             confirmations: Confirmations::default(),
         }
     }
@@ -139,7 +139,7 @@ impl Follower {
         self.unacked_bytes = 0;
         (self.is_new, self.was_sent_all) = (true, false);
         self.lags = self.replaces.then_some(Lag::Restart);
-        self.asked = ProbeState::No;
+        self.requested = ProbeState::No;
     }
 
     pub(super) fn start_over(&mut self) {
@@ -151,7 +151,7 @@ impl Follower {
         if self.replaces {
             self.go_back(self.sent_before());
         } else {
-            self.asked = ProbeState::Soon;
+            self.requested = ProbeState::Soon;
         }
     }
 
@@ -218,8 +218,8 @@ impl Follower {
             (self.is_new, self.sent_high_watermark) = (false, partition.high_watermark());
             return Some(self.append(partition, self.next, Vec::new()));
         }
-        if news.is_none() && self.asked == ProbeState::Soon {
-            self.asked = ProbeState::Yes;
+        if news.is_none() && self.requested == ProbeState::Soon {
+            self.requested = ProbeState::Yes;
             return Some(self.append(partition, self.next, Vec::new()));
         }
         news
@@ -314,15 +314,15 @@ impl Follower {
         while let Some(sent) = self.pending.pop_front_if(|sent| sent.end <= position) {
             self.unacked_bytes -= sent.bytes;
         }
-        if self.pending.is_empty() && self.asked == ProbeState::Yes {
-            self.asked = ProbeState::No;
+        if self.pending.is_empty() && self.requested == ProbeState::Yes {
+            self.requested = ProbeState::No;
         }
     }
 
     /// Returns whether a follower that lacks the entries after `next` received them but had no capacity. After a probe, it simply does not
     /// have them.
     pub(super) fn has_no_room(&self, next: Position) -> bool {
-        !self.pending.is_empty() && self.asked != ProbeState::Yes && next == self.sent_before()
+        !self.pending.is_empty() && self.requested != ProbeState::Yes && next == self.sent_before()
     }
 
     /// Returns whether to resend immediately, since a follower reports missing entries once it has capacity. This happens only once per

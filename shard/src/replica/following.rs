@@ -105,8 +105,9 @@ impl Replicas {
         if !shape.holds(append.previous) {
             // The log start may be inside a batch, where nothing could be appended. This replica has that whole batch and more, so report
             // its end.
-            let asked = if append.previous < shape.start { shape.end_position() } else { append.previous };
-            return Some(AppendResult::Lacks(shape.at_most(asked)));
+            let requested =
+                if append.previous < shape.start { shape.end_position() } else { append.previous };
+            return Some(AppendResult::Lacks(shape.at_most(requested)));
         }
         let hears = self.receives_all_tombstones(id, epoch, append.forgotten_upto, store);
         (!hears).then_some(AppendResult::Damaged)

@@ -58,7 +58,7 @@ impl Follower {
         {
             self.round = self.round.wrapping_add(1);
             self.confirmations.outstanding = Some((newest, self.round));
-            self.asked = ProbeState::Soon;
+            self.requested = ProbeState::Soon;
         }
     }
 }
@@ -114,8 +114,9 @@ impl Replicas {
             (&mut replica.role, response)
             && let Some(Follower { confirmations, .. }) =
                 leading.followers.iter_mut().find(|it| it.id == from)
-            && let Some((number, _)) =
-                confirmations.outstanding.take_if(|(_, asked)| round.wrapping_sub(*asked) <= u32::MAX / 2)
+            && let Some((number, _)) = confirmations
+                .outstanding
+                .take_if(|(_, requested)| round.wrapping_sub(*requested) <= u32::MAX / 2)
         {
             confirmations.responded = number;
             self.due.insert(id);
@@ -152,13 +153,13 @@ mod tests {
             replica.role = Role::Leader(LeaderState::new([2, 3].map(replica_on).into_iter(), end, Mono(1)));
             replicas.handle_peer_activity(Mono(1), Peer { node: NodeId(2), shard: ShardId(0) });
             let mut leader = Self(store, replicas);
-            let round = leader.asks(Mono(1)).unwrap();
+            let round = leader.requests(Mono(1)).unwrap();
             leader.hear(EPOCH, round, AppendResult::Durable(end));
             leader
         }
 
         /// Returns the round of the last append that the leader sends at `now`.
-        fn asks(&mut self, now: Mono) -> Option<u32> {
+        fn requests(&mut self, now: Mono) -> Option<u32> {
             let Self(store, replicas) = self;
             replicas.send_to_followers::<()>(now, store, &mut Vec::new());
             let sent = core::iter::from_fn(|| replicas.poll_message(store));
@@ -190,9 +191,9 @@ mod tests {
     fn only_a_response_to_a_later_request_confirms_leadership() {
         let mut leader = Leader::new();
         let first = leader.1.start_leadership_check(ID).unwrap();
-        let round = leader.asks(Mono(1)).unwrap();
+        let round = leader.requests(Mono(1)).unwrap();
         let second = leader.1.start_leadership_check(ID).unwrap();
-        assert_eq!(leader.asks(Mono(1)), None, "one at a time");
+        assert_eq!(leader.requests(Mono(1)), None, "one at a time");
         leader.hear(EPOCH, round - 1, leader.has_all());
         leader.hear(LeaderEpoch(1), round, leader.has_all());
         assert_eq!(leader.confirmation_status(first), Attendance::Open);
@@ -202,7 +203,7 @@ mod tests {
             [first, second].map(|request_confirmation| leader.confirmation_status(request_confirmation)),
             [Attendance::Leads, Attendance::Open]
         );
-        let round = leader.asks(Mono(1)).unwrap();
+        let round = leader.requests(Mono(1)).unwrap();
         leader.hear(LeaderEpoch(3), round, AppendResult::Outdated);
         assert_eq!(leader.confirmation_status(second), Attendance::EpochEnded);
         assert!(leader.1.start_leadership_check(ID).is_none());
@@ -212,10 +213,10 @@ mod tests {
     fn lost_leadership_confirmation_is_repeated() {
         let mut leader = Leader::new();
         let request_confirmation = leader.1.start_leadership_check(ID).unwrap();
-        leader.asks(Mono(1)).unwrap();
+        leader.requests(Mono(1)).unwrap();
         let later = Mono(1) + 2 * RESPONSE_TIMEOUT;
         leader.1.check_overdue_responses(later, &leader.0);
-        let round = leader.asks(later).unwrap();
+        let round = leader.requests(later).unwrap();
         leader.hear(EPOCH, round, leader.has_all());
         assert_eq!(leader.confirmation_status(request_confirmation), Attendance::Leads);
     }

@@ -27,7 +27,7 @@ fn full_follower_gets_a_resend_only_after_a_new_probe() {
     let at = |offset| Position { epoch: LeaderEpoch(1), offset: Offset(offset) };
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     follower.handle_sent(Mono(0), at(1), 1);
-    follower.asked = ProbeState::Yes;
+    follower.requested = ProbeState::Yes;
     assert!(!follower.has_no_room(at(0)));
     follower.handle_durable(Mono(0), LeaderEpoch(1), at(1), Offset(2));
     follower.handle_sent(Mono(0), at(2), 1);
@@ -69,14 +69,14 @@ fn follower_missing_sent_data_gets_an_immediate_resend_and_an_early_probe() {
     replica.role = Role::Leader(leading);
     replicas.local_replicas.insert(id, replica);
     let lacks = AppendResult::Lacks(Position::default());
-    for (round, asked) in [(0, ProbeState::No), (1, ProbeState::Soon)] {
+    for (round, requested) in [(0, ProbeState::No), (1, ProbeState::Soon)] {
         replicas.handle_response(Mono(1), (id, epoch, other), round, lacks, &mut store);
         replicas.check_overdue_responses(Mono(1) + 2 * CAPACITY_PROBE_DELAY, &store);
         let Role::Leader(leading) = &mut replicas.local_replicas.get_mut(&id).unwrap().role else {
             panic!("it leads")
         };
         let follower = &mut leading.followers[0];
-        assert_eq!((follower.round, follower.asked), (1, asked));
+        assert_eq!((follower.round, follower.requested), (1, requested));
         follower.handle_sent(Mono(1), Position { epoch, offset: Offset::ZERO }, 1);
     }
 }

@@ -9,7 +9,7 @@
 //!
 //! | rule | enforced by |
 //! |---|---|
-//! | A replica votes once per epoch, never for a log behind its own, and responds once that is durable. | `handle_asked`, `grant_vote`, `stand` |
+//! | A replica votes once per epoch, never for a log behind its own, and responds once that is durable. | `handle_request`, `grant_vote`, `stand` |
 //! | It follows no leader of an older epoch, and steps down when it learns of a newer one. | `handle_append`, `handle_restart`, `observe` |
 //! | Only a conflict truncates its log, after the last position (epoch and offset) that both logs have. | `take` |
 //! | It acknowledges only what is durable and proven to match its leader's log. | `acknowledge` |
@@ -352,7 +352,7 @@ impl Replicas {
             }
             Body::RequestVote { position, is_real } => {
                 self.note_ahead(id, from, position, store);
-                self.handle_asked(now, peer, (id, epoch, from), position, is_real, store);
+                self.handle_request(now, peer, (id, epoch, from), position, is_real, store);
             }
             Body::Voted { granted, is_real } => {
                 self.handle_vote_response(now, (id, epoch, from), granted, is_real, store);

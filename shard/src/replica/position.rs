@@ -55,16 +55,16 @@ impl LogShape<'_> {
         position > self.start && !self.holds(position)
     }
 
-    /// Returns the highest position not beyond `asked`, or the log start if there is none. A follower uses it to respond to a mismatched
+    /// Returns the highest position not beyond `requested`, or the log start if there is none. A follower uses it to respond to a mismatched
     /// append, and the leader to interpret that response.
-    pub fn at_most(&self, asked: Position) -> Position {
+    pub fn at_most(&self, requested: Position) -> Position {
         for row in (0..self.rows().count()).rev() {
             let Some((epoch, start)) = self.rows().nth(row) else { continue };
-            if epoch < asked.epoch {
+            if epoch < requested.epoch {
                 return Position { epoch, offset: self.end_of(row) };
             }
-            if epoch == asked.epoch && start <= asked.offset {
-                return Position { epoch, offset: self.end_of(row).min(asked.offset) };
+            if epoch == requested.epoch && start <= requested.offset {
+                return Position { epoch, offset: self.end_of(row).min(requested.offset) };
             }
         }
         self.start
@@ -168,15 +168,15 @@ mod tests {
             let dropped = dropped.index(log.len() + 1);
             let table = Table::of(&log, dropped);
             prop_assert_eq!(table.shape().end_position(), position(&log));
-            let asked = Position { epoch: LeaderEpoch(epoch), offset: Offset(offset) };
-            let held = find(&log, asked).is_some_and(|length| length >= dropped);
-            prop_assert_eq!(table.shape().holds(asked), held);
-            let largest = (dropped..=log.len()).map(|length| position(&log[..length])).rfind(|&own| own <= asked);
+            let requested = Position { epoch: LeaderEpoch(epoch), offset: Offset(offset) };
+            let held = find(&log, requested).is_some_and(|length| length >= dropped);
+            prop_assert_eq!(table.shape().holds(requested), held);
+            let largest = (dropped..=log.len()).map(|length| position(&log[..length])).rfind(|&own| own <= requested);
             let expected = largest.unwrap_or(position(&log[..dropped]));
-            let response = table.shape().at_most(asked);
+            let response = table.shape().at_most(requested);
             // Records of an epoch that lie after the requested offset are still not beyond the requested epoch.
             prop_assert!(response >= expected && table.shape().holds(response), "{response:?} for {expected:?}");
-            prop_assert!(response <= asked || response == table.start);
+            prop_assert!(response <= requested || response == table.start);
         }
 
         #[test]
@@ -193,14 +193,14 @@ mod tests {
             let shared = leader.iter().zip(&follower).take_while(|(one, two)| one == two).count();
             let (of_leader, of_follower) = (Table::of(&leader, 0), Table::of(&follower, 0));
             let (leads, follows) = (of_leader.shape(), of_follower.shape());
-            let mut asked = leads.end_position();
+            let mut requested = leads.end_position();
             let mut rounds = 0;
-            while !follows.holds(asked) {
-                asked = leads.at_most(follows.at_most(asked));
+            while !follows.holds(requested) {
+                requested = leads.at_most(follows.at_most(requested));
                 rounds += 1;
                 prop_assert!(rounds <= 10, "never ends");
             }
-            prop_assert_eq!(asked, position(&leader[..shared]));
+            prop_assert_eq!(requested, position(&leader[..shared]));
         }
     }
 }

@@ -87,11 +87,11 @@ impl LeaderState {
         let others = self.followers.iter_mut();
         let others = others.filter(|other| other.id != damaged && voters.contains(&other.id));
         // Start a new round, so that responses already in flight do not count.
-        let asked = others.map(|other| {
+        let requested = others.map(|other| {
             other.go_back(other.sent_before());
             other.id
         });
-        self.unheard.insert(damaged, asked.collect());
+        self.unheard.insert(damaged, requested.collect());
         true
     }
 }

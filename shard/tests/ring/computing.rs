@@ -15,12 +15,12 @@ use crate::harness::{Reacting, Running, TIMEOUT};
 pub(crate) fn clients_are_served_while_something_is_computed() {
     let (end, ends) = mpsc::channel::<u8>();
     let mut ends = Some(ends);
-    let mut asked: Option<ConnectionId> = None;
+    let mut requested: Option<ConnectionId> = None;
     let host = Reacting::with(move |event: Event<'_, ()>, effects: &mut Effects<()>| match event {
         Event::Accepted { connection, .. } => effects.push(Effect::Receive { connection, into: None }),
         Event::Received { connection, data: Received::Lent(b"?") } => {
             let ends = ends.take().expect("asked once");
-            asked = Some(connection);
+            requested = Some(connection);
             let computation = Computation::new(move || ends.recv_timeout(TIMEOUT).expect("the other client"));
             effects.push(Effect::Compute { token: ComputationToken::Other(5), computation });
         }
@@ -28,7 +28,7 @@ pub(crate) fn clients_are_served_while_something_is_computed() {
         Event::Computed { token, result } => {
             assert_eq!(token, ComputationToken::Other(5));
             let response: Box<u8> = result.expect("no bug").downcast().expect("what the closure gave");
-            let connection = asked.expect("before");
+            let connection = requested.expect("before");
             effects.push(Effect::Send { connection, segments: vec![Bytes::from(vec![*response])] });
         }
         Event::Received { .. } | Event::Sent { .. } | Event::Closed { .. } => {}

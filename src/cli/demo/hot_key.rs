@@ -61,10 +61,10 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
             && !core::mem::replace(&mut is_requested, true)
         {
             let reach = BrokerArguments::own(address.clone());
-            let ask = move || {
+            let request = move || {
                 with_client(&reach, async |client| Ok(client.hot_partitions(HotRequest::default()).await?))
             };
-            query_thread.set(Some(thread::spawn(ask)));
+            query_thread.set(Some(thread::spawn(request)));
         }
     };
     let mut after = |_| {

@@ -41,7 +41,7 @@ pub struct RecoverArguments {
 
 /// Clients for all running nodes. The loss is accepted for the whole cluster, and each node knows only its own replicas.
 struct Nodes {
-    asked: Client,
+    requested: Client,
     others: Vec<Client>,
 }
 
@@ -72,12 +72,12 @@ impl Nodes {
             }
             others.extend(connected);
         }
-        Ok(Self { asked: primary, others })
+        Ok(Self { requested: primary, others })
     }
 
     /// Returns the combined loss report of all nodes.
     async fn loss(&self) -> Result<RecoverResponse, Failure> {
-        let mut loss = self.asked.recover(None).await?;
+        let mut loss = self.requested.recover(None).await?;
         for other in &self.others {
             let response = other.recover(None).await?;
             if !response.is_empty && response.cluster_id == loss.cluster_id {
@@ -123,7 +123,7 @@ pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Fa
             )?,
             (Format::Text, Err(_)) => {}
         }
-        if outcome? { rewind_groups(&nodes.asked, &loss, format).await } else { Ok(()) }
+        if outcome? { rewind_groups(&nodes.requested, &loss, format).await } else { Ok(()) }
     })
 }
 
@@ -153,7 +153,7 @@ async fn recover(
         );
         return Err(failure.hint(format!("to accept the loss, add --cluster {name}")));
     }
-    nodes.asked.recover(Some(loss.cluster_id)).await?;
+    nodes.requested.recover(Some(loss.cluster_id)).await?;
     let (mut left, until) = (nodes.loss().await?, instant() + arguments.wait);
     while !is_intact(&left) && instant() < until {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -245,8 +245,8 @@ mod tests {
     fn replication_is_not_counted_as_producer_traffic() {
         let topics = BTreeMap::from([(ORDERS, topic(3, Some(60.0)))]);
         let node = watched(1000, &[(ORDERS, 0, 1000)]);
-        for asked in [3, 2] {
-            let traffic = Traffic::of(&vec![node.clone(); asked], &topics, 3, DAY);
+        for requested in [3, 2] {
+            let traffic = Traffic::of(&vec![node.clone(); requested], &topics, 3, DAY);
             assert_eq!((traffic.sent, traffic.replication_factor), (100.0, Some(3.0)));
             assert_eq!(traffic.retention_seconds, Some(60.0));
         }

@@ -241,7 +241,7 @@ macro_rules! convert_mail {
 impl Mail {
     pub(super) fn of(mail: internal::Mail) -> Self {
         convert_mail! { mail, internal::Mail => Mail;
-            internal::Mail::AskStats { request, question } => {
+            internal::Mail::StatsRequest { request, question } => {
                 Self::AskStats { request, question: convert_question!(question, internal::Question => Question) }
             }
             internal::Mail::Stats { request, report } => {
@@ -261,7 +261,7 @@ impl Mail {
     pub(super) fn into_internal(self) -> internal::Mail {
         convert_mail! { self, Mail => internal::Mail;
             Self::AskStats { request, question } => {
-                internal::Mail::AskStats { request, question: convert_question!(question, Question => internal::Question) }
+                internal::Mail::StatsRequest { request, question: convert_question!(question, Question => internal::Question) }
             }
             Self::Stats { request, report } => {
                 internal::Mail::Stats { request, report: convert_report!(report, ShardReport => internal::ShardReport) }

@@ -58,7 +58,7 @@ impl World {
     fn ongoing() -> (Self, Incarnation) {
         let mut world = Self::new();
         let holder = world.holder(INIT);
-        assert!(matches!(world.ask(enrol(holder, 0, false)), Some(TransactionReply::Enrolled(_))));
+        assert!(matches!(world.send_request(enrol(holder, 0, false)), Some(TransactionReply::Enrolled(_))));
         (world, holder)
     }
 
@@ -108,21 +108,21 @@ impl World {
     }
 
     /// Sends a request and returns the response, if it is immediate.
-    fn ask(&mut self, action: Action) -> Option<TransactionReply> {
+    fn send_request(&mut self, action: Action) -> Option<TransactionReply> {
         self.coordinator.handle(self.now, 0, ID, action);
         self.pass(Duration::ZERO);
         self.responses.pop()
     }
 
     fn holder(&mut self, action: Action) -> Incarnation {
-        match self.ask(action) {
+        match self.send_request(action) {
             Some(TransactionReply::Holder(holder)) => holder,
             other => panic!("{other:?}"),
         }
     }
 
     fn refusal(&mut self, action: Action) -> Code {
-        match self.ask(action) {
+        match self.send_request(action) {
             Some(TransactionReply::Refused(code, _)) => code,
             other => panic!("{other:?}"),
         }
@@ -188,7 +188,7 @@ fn repeated_end_gets_the_same_response_and_cannot_change_the_outcome() {
 fn a_late_end_does_not_end_the_next_transaction_in_the_newer_protocol() {
     let (mut world, holder) = World::ongoing();
     let then = world.holder(end(holder, false, true));
-    world.ask(enrol(then, 0, false));
+    world.send_request(enrol(then, 0, false));
     assert_eq!(world.refusal(end(holder, false, true)), Code::Fenced);
     assert_eq!(world.refusal(enrol(holder, 0, false)), Code::Fenced);
     assert_eq!(world.refusal(enrol(then, 1, true)), Code::NotEnrolled);
@@ -200,14 +200,16 @@ fn the_next_transaction_waits_for_the_markers_which_a_successor_sends_again() {
     let (mut world, holder) = World::ongoing();
     world.takes_markers = false;
     let then = world.holder(end(holder, true, true));
-    assert_eq!(world.ask(enrol(then, 1, false)), None);
+    assert_eq!(world.send_request(enrol(then, 1, false)), None);
     let refused = world.pending.remove(0);
     world.coordinator.handle_delivered(world.now.mono, refused, false);
     world.pass(Duration::from_secs(4));
     assert_eq!((world.responses.pop(), world.markers.len()), (Some(Code::Busy.into()), 2));
     world.takes_markers = true;
     world.replace();
-    let Some(TransactionReply::Enrolled(enrolled)) = world.ask(enrol(then, 1, false)) else { panic!() };
+    let Some(TransactionReply::Enrolled(enrolled)) = world.send_request(enrol(then, 1, false)) else {
+        panic!()
+    };
     let [first, .., last] = &world.markers[..] else { panic!() };
     assert!(last.commits && first.position() < last.position() && last.position() < Some(enrolled));
 }
@@ -216,7 +218,7 @@ fn the_next_transaction_waits_for_the_markers_which_a_successor_sends_again() {
 fn a_time_out_counts_from_the_logged_start_and_its_producer_can_abort_and_go_on() {
     let (mut world, holder) = World::ongoing();
     world.pass(TIMEOUT / 2);
-    world.ask(enrol(holder, 1, false));
+    world.send_request(enrol(holder, 1, false));
     world.replace();
     world.pass(TIMEOUT / 2 - Duration::from_millis(1));
     assert!(world.markers.is_empty());
@@ -248,7 +250,7 @@ fn taking_over_an_id_aborts_and_fences_the_previous_producer() {
 fn nothing_else_is_decided_while_the_log_may_have_an_outcome() {
     let (mut world, holder) = World::ongoing();
     world.is_in_doubt = true;
-    assert_eq!(world.ask(end(holder, true, true)), None);
+    assert_eq!(world.send_request(end(holder, true, true)), None);
     world.pass(2 * TIMEOUT);
     assert_eq!((world.responses.pop(), world.markers.len()), (Some(Code::Unavailable.into()), 0));
     world.is_in_doubt = false;
@@ -299,7 +301,7 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
         record::append(&mut builder, started, ID, Some(&known));
         world.store(&builder.finish().unwrap());
         world.replace();
-        world.ask(enrol(last, 0, false));
+        world.send_request(enrol(last, 0, false));
         let holder = world.holder(if ends { end(last, true, true) } else { INIT });
         assert_eq!(holder, Incarnation { producer: ProducerId(1), epoch: ProducerEpoch(0) });
         assert_eq!((world.markers[0].producer, world.markers[0].epoch), (last.producer, next(last).epoch));
@@ -333,7 +335,7 @@ fn a_repeated_abort_succeeds_again_and_spares_the_next_producer() {
     world.replace();
     assert_eq!(world.holder(abort.clone()), next(holder));
     let successor = world.holder(INIT);
-    assert!(matches!(world.ask(enrol(successor, 0, false)), Some(TransactionReply::Enrolled(_))));
+    assert!(matches!(world.send_request(enrol(successor, 0, false)), Some(TransactionReply::Enrolled(_))));
     assert_eq!(world.refusal(abort), Code::InvalidState);
     assert_eq!(world.holder(end(successor, true, false)), successor);
 }
@@ -345,7 +347,7 @@ fn a_late_abort_spares_the_next_transaction_of_the_same_producer() {
         let abort = abort_of_open(&world);
         let holder = world.holder(end(holder, true, raises_epoch));
         world.pass(Duration::from_millis(1));
-        assert!(matches!(world.ask(enrol(holder, 0, false)), Some(TransactionReply::Enrolled(_))));
+        assert!(matches!(world.send_request(enrol(holder, 0, false)), Some(TransactionReply::Enrolled(_))));
         assert_eq!(world.refusal(abort), Code::InvalidState);
         assert_eq!(world.state().as_deref(), Some("Ongoing"));
     }

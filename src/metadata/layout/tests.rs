@@ -40,7 +40,7 @@ fn cluster(count: u32) -> Catalog {
 }
 
 /// Decides and applies a layout change. Returns whether anything was logged, or the reason for refusing it.
-fn ask(catalog: &mut Catalog, action: LayoutChange) -> Result<bool, String> {
+fn send_request(catalog: &mut Catalog, action: LayoutChange) -> Result<bool, String> {
     let (_, change) = decide(catalog, action, &[]).map_err(|refusal| refusal.message)?;
     Ok(change.map(|change| catalog.apply(&Record::decode(&change.encode()).unwrap())).is_some())
 }
@@ -52,7 +52,7 @@ fn admission(disk: u64) -> LayoutChange {
 
 fn send(catalog: &mut Catalog, to: Option<&[u32]>) -> Result<bool, String> {
     let moves = vec![Move { partition: FIRST, nodes: to.map(nodes) }];
-    ask(catalog, LayoutChange::Move { moves, throttle: None, is_planned: false })
+    send_request(catalog, LayoutChange::Move { moves, throttle: None, is_planned: false })
 }
 
 fn step(catalog: &Catalog, partition: PartitionId, epoch: i32) -> Step {
@@ -60,15 +60,15 @@ fn step(catalog: &Catalog, partition: PartitionId, epoch: i32) -> Step {
 }
 
 fn permit(catalog: &mut Catalog, step: Step) -> bool {
-    ask(catalog, LayoutChange::Advance { permitted: vec![step], done: Vec::new() }).unwrap()
+    send_request(catalog, LayoutChange::Advance { permitted: vec![step], done: Vec::new() }).unwrap()
 }
 
 fn finish(catalog: &mut Catalog, step: Step) -> bool {
-    ask(catalog, LayoutChange::Advance { permitted: Vec::new(), done: vec![step] }).unwrap()
+    send_request(catalog, LayoutChange::Advance { permitted: Vec::new(), done: vec![step] }).unwrap()
 }
 
 fn leave(catalog: &mut Catalog, node: u32) -> Result<bool, String> {
-    ask(catalog, LayoutChange::Leave { node: NodeId(node), is_leaving: true, throttle: None })
+    send_request(catalog, LayoutChange::Leave { node: NodeId(node), is_leaving: true, throttle: None })
 }
 
 /// Carries out all changes that the cluster initiates automatically.
@@ -80,7 +80,7 @@ fn settle(catalog: &mut Catalog) {
         }
         let moves = plan(catalog, |_| true, 4);
         assert!(moves.len() <= 4);
-        if !ask(catalog, LayoutChange::Move { moves, throttle: None, is_planned: true }).unwrap() {
+        if !send_request(catalog, LayoutChange::Move { moves, throttle: None, is_planned: true }).unwrap() {
             return;
         }
     }
@@ -143,16 +143,16 @@ fn standalone_topics_get_three_replicas_with_the_third_node_and_all_nodes_lead()
     let mut catalog = Catalog::default();
     create(&mut catalog, ORDERS, 9, 1);
     found(&mut catalog, 1);
-    ask(&mut catalog, admission(20)).unwrap();
+    send_request(&mut catalog, admission(20)).unwrap();
     assert_eq!((unplanned(&catalog).count(), catalog.voters().count()), (0, 1), "two would need each other");
     let moves =
         vec![Move { partition: PartitionId::new(ORDERS, PartitionIndex(8)), nodes: Some(nodes(&[2])) }];
-    ask(&mut catalog, LayoutChange::Move { moves, throttle: None, is_planned: false }).unwrap();
+    send_request(&mut catalog, LayoutChange::Move { moves, throttle: None, is_planned: false }).unwrap();
     assert!(catalog.by_id(ORDERS).unwrap().wants_replicas, "another node is not another number of copies");
     let by_choice = TopicId([2; 16]);
     create(&mut catalog, by_choice, 1, 1);
-    ask(&mut catalog, admission(30)).unwrap();
-    assert_eq!(ask(&mut catalog, admission(30)), Ok(false), "asked twice");
+    send_request(&mut catalog, admission(30)).unwrap();
+    assert_eq!(send_request(&mut catalog, admission(30)), Ok(false), "asked twice");
     assert_eq!((unplanned(&catalog).count(), catalog.voters().count()), (9, 3));
     settle(&mut catalog);
     let topic = catalog.by_id(ORDERS).unwrap();
@@ -167,17 +167,17 @@ fn node_leaves_only_if_all_its_replicas_can_move_and_its_id_is_not_reused() {
     let mut catalog = cluster(3);
     let refusal = leave(&mut catalog, 1).unwrap_err();
     assert!(refusal.contains("too few for the replicas of topic-1/0"), "{refusal}");
-    ask(&mut catalog, admission(40)).unwrap();
+    send_request(&mut catalog, admission(40)).unwrap();
     assert_eq!(leave(&mut catalog, 1), Ok(true));
-    assert_eq!(ask(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(false), "it still has a copy");
+    assert_eq!(send_request(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(false), "it still has a copy");
     assert!(plan(&catalog, |node| node != NodeId(4), 9).is_empty(), "nothing goes to a node that is away");
     create(&mut catalog, TopicId([2; 16]), 4, 3);
     assert_eq!(unplanned(&catalog).count(), 1, "nothing new goes there");
     settle(&mut catalog);
-    assert_eq!(ask(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
+    assert_eq!(send_request(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
     assert_eq!(catalog.voters().map(|voter| voter.node).collect::<Vec<_>>(), nodes(&[2, 3, 4]));
-    assert!(ask(&mut catalog, admission(1 << 32)).unwrap_err().contains("was decommissioned"));
-    ask(&mut catalog, admission(50)).unwrap();
+    assert!(send_request(&mut catalog, admission(1 << 32)).unwrap_err().contains("was decommissioned"));
+    send_request(&mut catalog, admission(50)).unwrap();
     assert_eq!(catalog.staying().collect::<Vec<_>>(), nodes(&[2, 3, 4, 5]));
 }
 
@@ -188,7 +188,7 @@ fn replicas_of_a_leaving_node_wait_for_the_other_node_of_its_rack() {
         (NodeId(node), Site { host: format!("host-{node}"), port: 1, rack: Some(rack.to_owned()) })
     };
     let sites = (1..).zip(["a", "b", "c", "a", "b", "c"]).map(site).collect();
-    ask(&mut catalog, LayoutChange::Describe(sites)).unwrap();
+    send_request(&mut catalog, LayoutChange::Describe(sites)).unwrap();
     assert_eq!(leave(&mut catalog, 1), Ok(true));
     assert_eq!(plan(&catalog, |node| node != NodeId(4), 9), []);
     let target = |catalog: &Catalog| {
@@ -206,18 +206,18 @@ fn replicas_of_a_leaving_node_wait_for_the_other_node_of_its_rack() {
 fn moves_to_a_leaving_node_are_redirected_even_if_they_exceed_one_decision() {
     let (mut catalog, many) = (cluster(3), TopicId([2; 16]));
     create(&mut catalog, many, deciding::MOVES_MAX as u32 + 5, 3);
-    ask(&mut catalog, admission(40)).unwrap();
+    send_request(&mut catalog, admission(40)).unwrap();
     let all: Vec<PartitionId> = catalog.by_id(many).unwrap().partition_ids().collect();
     for some in all.chunks(2_000) {
         let moves = some.iter().map(|&partition| Move { partition, nodes: Some(nodes(&[1, 2, 4])) });
         let action = LayoutChange::Move { moves: moves.collect(), throttle: None, is_planned: false };
-        assert_eq!(ask(&mut catalog, action), Ok(true));
+        assert_eq!(send_request(&mut catalog, action), Ok(true));
     }
     assert_eq!(leave(&mut catalog, 4), Ok(true));
     for _ in 0..2 {
         let moves = plan(&catalog, |_| true, 0);
         assert_eq!(
-            ask(&mut catalog, LayoutChange::Move { moves, throttle: None, is_planned: true }),
+            send_request(&mut catalog, LayoutChange::Move { moves, throttle: None, is_planned: true }),
             Ok(true)
         );
     }
@@ -238,9 +238,12 @@ fn nothing_unreadable_to_a_node_is_written_unless_that_node_is_leaving() {
 fn a_throttle_lasts_until_nothing_moves_and_the_lowest_ceiling_counts() {
     let mut catalog = cluster(4);
     let moves = vec![Move { partition: FIRST, nodes: Some(nodes(&[1, 2, 4])) }];
-    ask(&mut catalog, LayoutChange::Move { moves, throttle: Some(900), is_planned: false }).unwrap();
-    ask(&mut catalog, LayoutChange::Rates { node: Some(NodeId(4)), rates: vec![(Rate::Received, Some(70))] })
-        .unwrap();
+    send_request(&mut catalog, LayoutChange::Move { moves, throttle: Some(900), is_planned: false }).unwrap();
+    send_request(
+        &mut catalog,
+        LayoutChange::Rates { node: Some(NodeId(4)), rates: vec![(Rate::Received, Some(70))] },
+    )
+    .unwrap();
     let ceilings =
         |catalog: &Catalog| [Rate::Sent, Rate::Received].map(|rate| catalog.layout.ceiling(NodeId(4), rate));
     assert_eq!(ceilings(&catalog), [Some(900), Some(70)]);
@@ -251,7 +254,7 @@ fn a_throttle_lasts_until_nothing_moves_and_the_lowest_ceiling_counts() {
 #[test]
 fn small_topics_and_added_partitions_take_the_nodes_in_turns() {
     let mut catalog = cluster(3);
-    ask(&mut catalog, admission(40)).unwrap();
+    send_request(&mut catalog, admission(40)).unwrap();
     let id = TopicId([2; 16]);
     create(&mut catalog, id, 1, 3);
     catalog.apply(&Record::AddPartitions { id, partitions: 3 });
@@ -281,7 +284,7 @@ fn protocol_versions_are_recorded_compatibly_and_removed_with_their_nodes() {
     let recorded = |catalog: &Catalog| [1, 2, 4].map(|node| catalog.recorded_protocol(NodeId(node)));
     assert_eq!((recorded(&catalog), catalog.level()), ([12, 0, 13], Level::FIRST));
     leave(&mut catalog, 4).unwrap();
-    ask(&mut catalog, LayoutChange::Forget(NodeId(4))).unwrap();
+    send_request(&mut catalog, LayoutChange::Forget(NodeId(4))).unwrap();
     assert_eq!(recorded(&catalog), [12, 0, 0]);
 }
 
@@ -290,10 +293,10 @@ fn last_member_needs_no_other_node_to_locate_the_cluster() {
     let mut catalog = Catalog::default();
     found(&mut catalog, 1);
     let second = ReplicaId { node: NodeId(2), copy: 7 };
-    assert_eq!(ask(&mut catalog, admission(second.copy)), Ok(true));
+    assert_eq!(send_request(&mut catalog, admission(second.copy)), Ok(true));
     assert!(!catalog.shows_the_way(second), "nothing says where the founder is");
     assert_eq!(leave(&mut catalog, 1), Ok(true));
-    assert_eq!(ask(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
+    assert_eq!(send_request(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
     assert!(catalog.shows_the_way(second));
     assert!(!catalog.shows_the_way(ReplicaId { copy: 8, ..second }), "a new disk has only read history");
 }

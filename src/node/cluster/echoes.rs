@@ -8,7 +8,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TopicId};
-use ringmain_wire::peer::AskReplicas;
+use ringmain_wire::peer::ReplicasRequest;
 
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
@@ -66,8 +66,8 @@ impl ShardHost {
                 && let Some(links) =
                     self.state.links.as_mut().filter(|links| links.room(peer) >= QUEUE_BYTES_MAX / 2)
             {
-                let echo = AskReplicas { request: cluster.remote.next_number(), topic: NO_TOPIC };
-                if links.send(peer, encode(Kind::AskReplicas, &echo, [])).is_ok() {
+                let echo = ReplicasRequest { request: cluster.remote.next_number(), topic: NO_TOPIC };
+                if links.send(peer, encode(Kind::ReplicasRequest, &echo, [])).is_ok() {
                     cluster.echoes.sent_at.insert(peer, now);
                 }
             }

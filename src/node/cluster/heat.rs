@@ -7,7 +7,7 @@ use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::hot::ShardHeat;
-use ringmain_wire::peer::{AskHeat, HEAT_VERSION, HeatResponse};
+use ringmain_wire::peer::{HEAT_VERSION, HeatRequest, HeatResponse};
 
 use super::relay::Relayed;
 use super::remote::RemoteRequest;
@@ -28,13 +28,13 @@ impl ShardHost {
         };
         let supporting = links.others().filter(|&node| links.version(node) >= HEAT_VERSION);
         let peers = supporting.flat_map(shards_of).collect();
-        let encode_query = |request| encode(Kind::AskHeat, &AskHeat { request }, []);
+        let encode_query = |request| encode(Kind::HeatRequest, &HeatRequest { request }, []);
         self.query_peers(peers, QUERY_TIMEOUT, encode_query, || RemoteRequest::Heat(number))
     }
 
     /// Handles another node's query.
     pub(super) fn handle_heat_query(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(AskHeat { request }) = frame::decode(frame.body) else { return };
+        let Ok(HeatRequest { request }) = frame::decode(frame.body) else { return };
         let body = HeatResponse { request, heat: local_heat(self) };
         if let Some(links) = &mut self.state.links {
             // If the link is down, the other node has abandoned the request.

@@ -256,7 +256,7 @@ mod tests {
         [Peer { node: NodeId(2), shard: ShardId(0) }, Peer { node: NodeId(3), shard: ShardId(0) }];
 
     /// Creates two requests to each of two nodes, alternating. Later requests have earlier deadlines.
-    fn asked() -> RemoteRequests {
+    fn requested() -> RemoteRequests {
         let mut requests = RemoteRequests::new(0, ShardId(0));
         for (to, due) in PEERS.into_iter().cycle().zip([40, 30, 20, 10]) {
             let number = requests.next_number();
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn response_completes_only_a_request_of_its_kind() {
-        let mut requests = asked();
+        let mut requests = requested();
         let first = 1 << SHARD_BITS;
         assert!(requests.respond(first, |request| matches!(request, RemoteRequest::Find(..))).is_none());
         assert!(requests.respond(first, |_| true).is_some() && requests.respond(first, |_| true).is_none());
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn requests_end_on_timeout_or_when_their_node_is_lost() {
-        let mut requests = asked();
+        let mut requests = requested();
         let late = requests.take_expired(Mono(20));
         assert_eq!(late.iter().map(|(number, _)| *number >> SHARD_BITS).collect::<Vec<_>>(), [4, 3]);
         assert_eq!(requests.take(|to, _| to == PEERS[0]).len(), 1);

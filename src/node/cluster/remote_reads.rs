@@ -99,7 +99,7 @@ impl RemoteReads {
         !self.reads.get(&place).is_some_and(is_settled)
     }
 
-    fn ask(&mut self, place: Place, request: u64, until: Mono) {
+    fn send_request(&mut self, place: Place, request: u64, until: Mono) {
         self.expect(until);
         let reading = self.reads.entry(place).or_insert_with(|| RemoteRead::new(until));
         (reading.in_flight, reading.until) = (Some(request), until);
@@ -230,7 +230,7 @@ impl ShardHost {
             };
             let sent = peer.filter(|&peer| links.send(peer, encode(Kind::Read, &body, [])).is_ok());
             let due = now + wait + TIMEOUT;
-            cluster.remote_read_cache.ask(place, request, due);
+            cluster.remote_read_cache.send_request(place, request, due);
             if let Some(peer) = sent {
                 cluster.remote.insert(request, peer, due, RemoteRequest::Read(place));
             } else {
@@ -259,7 +259,7 @@ impl ShardHost {
         let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
         let wait = Duration::from_millis(u64::from(wait_ms)).min(WAIT_MAX);
         let here = LocalFetch {
-            asker: RequestSender::Peer(from, request),
+            requester: RequestSender::Peer(from, request),
             parts: vec![(0, part)],
             bytes_min: 1,
             bytes_max: bytes_max as usize,
@@ -331,7 +331,7 @@ impl ShardState {
 
     /// Whether a sub-fetch reads a partition remotely. Only local clients' fetches do; other nodes request only what should be here.
     pub(crate) fn is_remote_part(&self, here: &LocalFetch, id: PartitionId) -> bool {
-        matches!(here.asker, RequestSender::Shard(..)) && self.is_read_remotely(id)
+        matches!(here.requester, RequestSender::Shard(..)) && self.is_read_remotely(id)
     }
 
     /// Returns the cached bytes of a remote partition.
@@ -442,7 +442,7 @@ mod tests {
     fn records_that_do_not_fit_are_kept_for_the_next_read() {
         let mut remote_read_cache = RemoteReads::default();
         assert!(remote_read_cache.lacks(place(3)));
-        remote_read_cache.ask(place(3), 1, LATER);
+        remote_read_cache.send_request(place(3), 1, LATER);
         remote_read_cache.wait(place(3), 70);
         assert!(!remote_read_cache.lacks(place(3)), "it is asked once");
         let three = batches(3, 3);
@@ -460,7 +460,7 @@ mod tests {
     #[test]
     fn all_waiters_for_the_same_records_get_them() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.ask(place(0), 1, LATER);
+        remote_read_cache.send_request(place(0), 1, LATER);
         remote_read_cache.wait(place(0), 70);
         remote_read_cache.wait(place(0), 71);
         let one = batches(0, 1);
@@ -473,7 +473,7 @@ mod tests {
     #[test]
     fn errors_are_reported_once() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.ask(place(3), 1, LATER);
+        remote_read_cache.send_request(place(3), 1, LATER);
         remote_read_cache.wait(place(3), 70);
         assert!(
             remote_read_cache.respond((2, place(3)), reported(), Bytes::new(), LATER).is_empty(),
@@ -488,7 +488,7 @@ mod tests {
     #[test]
     fn empty_response_is_requested_again_and_its_watermarks_are_kept() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.ask(place(7), 1, LATER);
+        remote_read_cache.send_request(place(7), 1, LATER);
         remote_read_cache.respond((1, place(7)), reported(), Bytes::new(), LATER);
         assert!(remote_read_cache.lacks(place(7)));
         assert_eq!(remote_read_cache.take(place(7), 9, true).0.high_watermark, Offset(7));

@@ -9,7 +9,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{NO_NODE, PartitionReplicas, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{AskReplicas, Replicas};
+use ringmain_wire::peer::{Replicas, ReplicasRequest};
 
 use super::relay::Relayed;
 use super::remote::RemoteRequest;
@@ -30,7 +30,7 @@ impl ShardHost {
             (0..shards).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
         let peers = links.others().flat_map(shards_of).collect();
-        let encode_query = |request| encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
+        let encode_query = |request| encode(Kind::ReplicasRequest, &ReplicasRequest { request, topic }, []);
         self.query_peers(peers, QUERY_TIMEOUT, encode_query, || RemoteRequest::Replicas(number))
     }
 
@@ -85,7 +85,7 @@ impl ShardState {
 
     /// Handles another node's query.
     pub(super) fn handle_replicas_query(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(AskReplicas { request, topic }) = frame::decode(frame.body) else { return };
+        let Ok(ReplicasRequest { request, topic }) = frame::decode(frame.body) else { return };
         let body = Replicas { request, partitions: self.led_partition_replicas(topic) };
         if let Some(links) = &mut self.links {
             // If the link is down, the other node has abandoned the request.

@@ -101,13 +101,14 @@ impl ShardHost {
         let own = sub_fetches.remove(&self.state.identity.shard);
         for (shard, parts) in sub_fetches {
             self.peers.handle_request_sent(shard, RequestKind::Fetch);
-            let ask = FetchMail::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
-            self.peers.fetch_outbox.push(shard, ask);
+            let operation =
+                FetchMail::Request { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
+            self.peers.fetch_outbox.push(shard, operation);
         }
         // Run the local sub-fetch last: if served immediately it may cancel the others, and a cancellation must not overtake its request.
         if let Some(parts) = own {
             let here = LocalFetch {
-                asker: RequestSender::Shard(self.state.identity.shard, number),
+                requester: RequestSender::Shard(self.state.identity.shard, number),
                 parts,
                 bytes_min,
                 bytes_max,
@@ -174,7 +175,7 @@ impl ShardHost {
     /// Reports that a waiting sub-fetch has `bytes` available, since other sub-fetches may have the rest of the client's minimum.
     fn report_available_bytes(&mut self, number: RequestNumber, bytes: usize, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
-        let RequestSender::Shard(shard, request) = here.asker else { return };
+        let RequestSender::Shard(shard, request) = here.requester else { return };
         if !here.reporter.as_mut().is_some_and(|reporter| reporter.is_due(bytes)) {
             return;
         }
@@ -401,7 +402,7 @@ impl ShardHost {
         here.bytes_max = here.bytes_max.min(bytes);
         // Another node that requests no bytes only wants the high watermark.
         let wants_bytes =
-            |part: &FetchPart| part.bytes_max > 0 || matches!(here.asker, RequestSender::Shard(..));
+            |part: &FetchPart| part.bytes_max > 0 || matches!(here.requester, RequestSender::Shard(..));
         let mut in_segments: Vec<usize> = (0..here.parts.len())
             .filter(|&place| {
                 wants_bytes(&here.parts[place].1) && self.state.is_only_in_segment(&here.parts[place].1)
@@ -490,10 +491,10 @@ impl ShardHost {
                 }
             };
             self.trace_fetched(part, &batches);
-            if let RequestSender::Queue(number) = here.asker {
+            if let RequestSender::Queue(number) = here.requester {
                 return crate::queues::handle_read(self, number, &fetched_part, &batches);
             }
-            if let RequestSender::Peer(peer, request) = here.asker {
+            if let RequestSender::Peer(peer, request) = here.requester {
                 // Data for another node is queued on its connection, which has its own limit.
                 self.state.respond_to_remote_read(peer, request, &fetched_part, batches);
                 continue;
@@ -501,7 +502,7 @@ impl ShardHost {
             self.data.lending.acquire(batches.iter().map(Bytes::len).sum());
             fetched.push((*place, fetched_part, batches));
         }
-        match here.asker {
+        match here.requester {
             RequestSender::Shard(shard, request) if shard == self.state.identity.shard => {
                 self.handle_fetched(shard, request, fetched, effects);
             }

@@ -16,7 +16,7 @@ use crate::host::requests::{LocalFetch, RequestSender};
 #[derive(Debug)]
 pub enum FetchMail {
     /// Requests a sub-fetch from the receiver's partitions. The response is `Response`.
-    Ask {
+    Request {
         /// The sender's request.
         request: RequestNumber,
         /// The partitions to read, each with its index in the request.
@@ -49,7 +49,7 @@ pub enum FetchMail {
         /// The request.
         request: RequestNumber,
     },
-    /// The response to `Ask`. The memory belongs to the sender and is returned with `Release`.
+    /// The response to `Request`. The memory belongs to the sender and is returned with `Release`.
     Response {
         /// The request.
         request: RequestNumber,
@@ -74,11 +74,10 @@ impl ShardHost {
     ) {
         for message in self.peers.fetch_outbox.open(from, envelope) {
             match message {
-                FetchMail::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
+                FetchMail::Request { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
                     let requester = RequestSender::Shard(from, request);
                     let reporter = step_bytes.map(ProgressReporter::with_step);
-                    let here =
-                        LocalFetch { asker: requester, parts, bytes_min, bytes_max, reporter, deadline };
+                    let here = LocalFetch { requester, parts, bytes_min, bytes_max, reporter, deadline };
                     self.start_sub_fetch(now, here, effects);
                 }
                 FetchMail::Bytes { request, bytes } => {

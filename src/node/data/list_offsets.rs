@@ -49,7 +49,7 @@ pub(crate) struct ListOffsetsGather {
 #[derive(Debug)]
 pub(crate) struct LocalListOffsets {
     /// The shard that gathers the results.
-    pub(crate) asker: RequestSender,
+    pub(crate) requester: RequestSender,
     /// Results so far, each with its index in the request.
     parts: Vec<(u32, Listed)>,
     missing: usize,
@@ -58,7 +58,7 @@ pub(crate) struct LocalListOffsets {
 /// A sub-request with partitions that have yet to be looked up.
 #[derive(Debug)]
 struct PendingLookup {
-    asker: RequestSender,
+    requester: RequestSender,
     share: RequestNumber,
     /// The remaining lookups, each with its index in the sub-request.
     left: Enumerate<vec::IntoIter<OffsetLookup>>,
@@ -143,10 +143,10 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let parts = wanted.iter().map(|&(place, _)| (place, Err(Reason::TimedOut))).collect();
-        let listing = LocalListOffsets { asker: requester, parts, missing: wanted.len() };
+        let listing = LocalListOffsets { requester, parts, missing: wanted.len() };
         let share = self.requests.insert(Waiting::LocalListOffsets(listing));
         let wanted: Vec<OffsetLookup> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
-        let mut lookup = PendingLookup { asker: requester, share, left: wanted.into_iter().enumerate() };
+        let mut lookup = PendingLookup { requester, share, left: wanted.into_iter().enumerate() };
         let mut left = self.clients.turns.left();
         if !self.continue_lookups(&mut lookup, &mut left, effects) {
             self.data.offset_lookups.0.push_back(lookup);
@@ -173,7 +173,7 @@ impl ShardHost {
         left: &mut Allowance,
         effects: &mut Effects<Mail>,
     ) -> bool {
-        let PendingLookup { asker: requester, share, left: wanted } = lookup;
+        let PendingLookup { requester, share, left: wanted } = lookup;
         while left.is_left() {
             let Some((place, wanted)) = wanted.next() else { return true };
             // A search by timestamp may have to decompress a batch.
@@ -344,7 +344,7 @@ impl ShardHost {
         if listing.missing == 0
             && let Some(Waiting::LocalListOffsets(listing)) = self.requests.remove(number)
         {
-            let LocalListOffsets { asker: requester, parts, .. } = listing;
+            let LocalListOffsets { requester, parts, .. } = listing;
             match requester {
                 RequestSender::Shard(shard, request) if shard == self.state.identity.shard => {
                     self.handle_listed_offsets(request, parts);
@@ -508,7 +508,7 @@ mod tests {
         host.state.store.create_replica(partition);
         host.note_leaders(&[LeaderChange { partition, epoch: LeaderEpoch(2), leader: Some(NodeId(1)) }]);
         assert_eq!(host.state.remote_leader(partition), Ok(None), "that is what was known before");
-        let mut ask = |position| {
+        let mut request = |position| {
             let wanted = OffsetLookup {
                 partition,
                 leader_epoch: LeaderEpoch(-1),
@@ -517,10 +517,10 @@ mod tests {
             };
             host.list_local_offset(RequestSender::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new())
         };
-        assert_eq!(ask(Position::End), Some(Err(Reason::NotLeader)));
-        assert!(matches!(ask(Position::Start), Some(Ok(_))));
+        assert_eq!(request(Position::End), Some(Err(Reason::NotLeader)));
+        assert!(matches!(request(Position::Start), Some(Ok(_))));
         assert!(
-            matches!(ask(Position::KnownEnd), Some(Ok(_))),
+            matches!(request(Position::KnownEnd), Some(Ok(_))),
             "who asks for that knows that there may be more"
         );
     }

@@ -283,12 +283,12 @@ mod tests {
         headers.map(|header| (header.base_offset.get(), header.next_offset().get(), header.records)).collect()
     }
 
-    fn ask_kafka(node: &mut TestNode, fetch_offset: i64) -> ConnectionId {
-        ask_kafka_for(node, 0, &[(0, fetch_offset)])
+    fn call_kafka(node: &mut TestNode, fetch_offset: i64) -> ConnectionId {
+        call_kafka_for(node, 0, &[(0, fetch_offset)])
     }
 
     /// Sends a shard a Kafka fetch for the given partitions and offsets.
-    fn ask_kafka_for(node: &mut TestNode, shard: usize, wanted: &[(i32, i64)]) -> ConnectionId {
+    fn call_kafka_for(node: &mut TestNode, shard: usize, wanted: &[(i32, i64)]) -> ConnectionId {
         let connection = node.connect(shard, Listener::Kafka);
         let part = |&(partition, fetch_offset): &(i32, i64)| FetchPartition {
             partition,
@@ -315,7 +315,7 @@ mod tests {
         Some(response.responses[0].partitions.iter().flat_map(report_of).collect())
     }
 
-    fn ask_native(node: &mut TestNode, offset: i64) -> Vec<(i64, i64, u32)> {
+    fn call_native(node: &mut TestNode, offset: i64) -> Vec<(i64, i64, u32)> {
         let connection = node.greet(0);
         node.take_sent(connection);
         let part = NativePart {
@@ -350,17 +350,17 @@ mod tests {
             (14, vec![(15, 16, 1)]),
             (16, vec![(20, 21, 1)]),
         ] {
-            let connection = ask_kafka(&mut node, offset);
+            let connection = call_kafka(&mut node, offset);
             assert_eq!(kafka_response(&mut node, connection), Some(expected.clone()), "Kafka from {offset}");
-            assert_eq!(ask_native(&mut node, offset), expected, "from {offset}");
+            assert_eq!(call_native(&mut node, offset), expected, "from {offset}");
         }
     }
 
     #[test]
     fn in_a_gap_at_the_end_a_fetch_waits_for_the_next_record() {
         let mut node = node(&[&[record(0), gap(1, 5)], &[gap(5, 8)]]);
-        assert_eq!(ask_native(&mut node, 1), [(5, 8, 0)], "this client counts on from there");
-        let connection = ask_kafka(&mut node, 1);
+        assert_eq!(call_native(&mut node, 1), [(5, 8, 0)], "this client counts on from there");
+        let connection = call_kafka(&mut node, 1);
         node.pass(Duration::from_millis(499));
         assert_eq!(kafka_response(&mut node, connection), None);
         node.pass(Duration::from_millis(1));
@@ -379,7 +379,7 @@ mod tests {
                 ProduceRequest { acks: 1, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() };
             let producer = node.connect(0, Listener::Kafka);
             node.send(producer, &produce.encode(7, "test", 11).into_bytes());
-            let connection = ask_kafka_for(&mut node, shard, &[(0, 1), (index, 0)]);
+            let connection = call_kafka_for(&mut node, shard, &[(0, 1), (index, 0)]);
             assert_eq!(kafka_response(&mut node, connection), Some(vec![(0, 1, 1)]), "asked shard {shard}");
         }
     }

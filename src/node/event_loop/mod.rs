@@ -214,7 +214,7 @@ impl ShardHost {
                 self.peers.handle_request_completed(from, RequestKind::Request);
                 self.handle_tasks_done(request, parts);
             }
-            Mail::AskStats { request, question } => {
+            Mail::StatsRequest { request, question } => {
                 let mail = Mail::Stats { request, report: self.report(question) };
                 effects.push(Effect::Mail { to: from, mail });
             }

@@ -11,7 +11,7 @@ use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::native::frame::{self, Api, NativeHeader};
-use ringmain_wire::peer::{AskGroup, PeerGroupResponse};
+use ringmain_wire::peer::{PeerGroupRequest, PeerGroupResponse};
 
 use super::RequestSender;
 use super::list::Recipient;
@@ -109,11 +109,15 @@ impl ShardHost {
             return false;
         };
         let OriginalRequest { header, body } = original;
-        let ask = AskGroup { request: remote_number, api: header.api, correlation: header.correlation };
+        let operation =
+            PeerGroupRequest { request: remote_number, api: header.api, correlation: header.correlation };
         let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
         let due = now.mono + if waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { RESPONSE_TIMEOUT };
-        let is_sent =
-            self.send_to_any(peer, Some((remote_number, due)), encode(Kind::AskGroup, &ask, [body.clone()]));
+        let is_sent = self.send_to_any(
+            peer,
+            Some((remote_number, due)),
+            encode(Kind::PeerGroupRequest, &operation, [body.clone()]),
+        );
         let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_sent) else { return false };
         let fallback = request.refuse(GroupError::NotCoordinator);
         let waiting = ForwardedGroupRequest { request: number, place, fallback_response: fallback };
@@ -129,25 +133,27 @@ impl ShardHost {
         frame: &PeerFrame<'_>,
         effects: &mut Effects<Mail>,
     ) {
-        let Ok(AskGroup { request, api, correlation }) = frame::decode(frame.body) else { return };
-        let ask = Api::from_number(api).and_then(|api| native::decode_request(api, frame.payload).ok()?);
-        let Some(ask) = ask else {
+        let Ok(PeerGroupRequest { request, api, correlation }) = frame::decode(frame.body) else { return };
+        let operation =
+            Api::from_number(api).and_then(|api| native::decode_request(api, frame.payload).ok()?);
+        let Some(operation) = operation else {
             // The request is from a later version.
             return self.state.respond_to_node(from, request, Bytes::new());
         };
         let header = NativeHeader { api, correlation };
         let sender = RequestSender::Node { peer: from, request, header };
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
-        match (ask, partitions) {
+        match (operation, partitions) {
             (Request::List(ListGroups { prefix, .. }), _) => {
                 self.begin_list(now, Recipient::Node { peer: from, request, header }, prefix, None);
             }
-            (ask, Some(partitions)) => {
-                let partition = ask.group().map(|group| PartitionIndex(partition_of(group, partitions)));
-                self.send_to_coordinator(now, sender, partition, ask, effects);
+            (operation, Some(partitions)) => {
+                let partition =
+                    operation.group().map(|group| PartitionIndex(partition_of(group, partitions)));
+                self.send_to_coordinator(now, sender, partition, operation, effects);
             }
             // The offsets topic is new, and this node does not know it yet.
-            (ask, None) => self.respond_to_sender(sender, ask.refuse(GroupError::NotCoordinator)),
+            (operation, None) => self.respond_to_sender(sender, operation.refuse(GroupError::NotCoordinator)),
         }
     }
 
@@ -160,8 +166,9 @@ impl ShardHost {
     /// Handles another node's response to a request of this shard.
     pub(crate) fn complete_forwarded_group_request(&mut self, request: u64, response: Bytes) {
         let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
-        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_group));
-        let Some(RemoteRequest::Group(waiting)) = asked else { return };
+        let requested =
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_group));
+        let Some(RemoteRequest::Group(waiting)) = requested else { return };
         if matches!(frame::split(&response, u32::MAX), Ok(Some(_))) {
             self.handle_remote_group_frame(waiting.request, waiting.place, response);
         } else {

@@ -93,7 +93,7 @@ struct Source {
 enum State {
     /// The next page has to be requested, starting after this group.
     NeedsPage(Option<Name>),
-    Asked,
+    Requested,
     Done,
 }
 
@@ -123,7 +123,7 @@ impl GroupList {
 
     /// Adds a shard of another node as a source. Returns the position of its response.
     pub(super) fn add_remote_source(&mut self) -> u32 {
-        self.sources.push(Source { shard: None, state: State::Asked, groups: VecDeque::new() });
+        self.sources.push(Source { shard: None, state: State::Requested, groups: VecDeque::new() });
         self.sources.len() as u32 - 1
     }
 
@@ -208,7 +208,7 @@ impl GroupList {
         for (position, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
             if let (Some(shard), State::NeedsPage(after)) = (source.shard, &mut source.state) {
                 let list = ListGroups { prefix: self.prefix.clone(), after: after.take() };
-                source.state = State::Asked;
+                source.state = State::Requested;
                 requests.push((position, shard, Request::List(list)));
             }
         }
@@ -231,7 +231,7 @@ impl GroupList {
     /// Returns whether the listing has completed or failed, and no response is outstanding.
     pub(super) fn is_over(&self) -> bool {
         let is_over = |source: &Source| match source.state {
-            State::Asked => false,
+            State::Requested => false,
             State::NeedsPage(_) => self.error.is_some(),
             State::Done => source.groups.is_empty(),
         };

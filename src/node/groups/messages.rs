@@ -54,9 +54,9 @@ impl ShardHost {
     ) {
         for message in self.groups.group_outbox.open(from, envelope) {
             match message {
-                GroupPost::Ask { request, place, partition, ask } => {
+                GroupPost::Ask { request, place, partition, ask: operation } => {
                     let sender = RequestSender::Shard { shard: from, request, place };
-                    self.send_to_coordinator(now, sender, partition, ask, effects);
+                    self.send_to_coordinator(now, sender, partition, operation, effects);
                 }
                 GroupPost::Answer { request, place, answer: response } => {
                     self.handle_group_response(request, place, response);

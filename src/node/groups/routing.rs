@@ -119,8 +119,8 @@ impl ShardHost {
         marker: &Marker,
         effects: &mut Effects<Mail>,
     ) {
-        let ask = Request::EndTransaction(*marker);
-        self.send_to_coordinator(now, RequestSender::Marker(number), Some(partition), ask, effects);
+        let request = Request::EndTransaction(*marker);
+        self.send_to_coordinator(now, RequestSender::Marker(number), Some(partition), request, effects);
     }
 
     /// Starts a multi-group request for a client of this shard. `context` specifies the groups.
@@ -188,14 +188,16 @@ impl ShardHost {
         shard: ShardId,
         (request, place): (RequestNumber, u32),
         partition: Option<PartitionIndex>,
-        ask: Request,
+        operation: Request,
         effects: &mut Effects<Mail>,
     ) {
         if shard == self.state.identity.shard {
             let sender = RequestSender::Shard { shard, request, place };
-            self.send_to_coordinator(now, sender, partition, ask, effects);
+            self.send_to_coordinator(now, sender, partition, operation, effects);
         } else {
-            self.groups.group_outbox.push(shard, GroupPost::Ask { request, place, partition, ask });
+            self.groups
+                .group_outbox
+                .push(shard, GroupPost::Ask { request, place, partition, ask: operation });
         }
     }
 
@@ -205,15 +207,15 @@ impl ShardHost {
         now: Now,
         sender: RequestSender,
         partition: Option<PartitionIndex>,
-        ask: Request,
+        request: Request,
         effects: &mut Effects<Mail>,
     ) {
         if self.groups.is_closing {
-            self.respond_to_sender(sender, ask.refuse(GroupError::Unavailable));
+            self.respond_to_sender(sender, request.refuse(GroupError::Unavailable));
             return;
         }
         let Some(partition) = partition else {
-            let Request::List(list) = ask else { unreachable!("only lists are of all coordinators") };
+            let Request::List(list) = request else { unreachable!("only lists are of all coordinators") };
             self.respond_to_sender(sender, GroupReply::List(self.list_local_groups(&list)));
             return;
         };
@@ -224,33 +226,33 @@ impl ShardHost {
         }
         let may_lack_topics = self.state.may_lack_topics();
         let topics = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
-        if let Request::Commit(commit) | Request::CommitInTransaction(_, commit) = &ask
+        if let Request::Commit(commit) | Request::CommitInTransaction(_, commit) = &request
             && may_lack_topics
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
         {
             // Consumers fail permanently if they are told that the partition does not exist.
-            self.respond_to_sender(sender, ask.refuse(GroupError::Loading));
+            self.respond_to_sender(sender, request.refuse(GroupError::Loading));
             return;
         }
         let held: usize = self.groups.slots.open.values().map(Slot::held_bytes).sum();
         let Some(slot) = self.groups.slots.open.get_mut(&partition) else {
-            self.respond_to_sender(sender, ask.refuse(GroupError::NotCoordinator));
+            self.respond_to_sender(sender, request.refuse(GroupError::NotCoordinator));
             return;
         };
         if let Err(error) = slot.serving() {
-            if let Request::EndTransaction(marker) = &ask {
+            if let Request::EndTransaction(marker) = &request {
                 self.groups.note_missed_marker(partition, marker);
             }
-            self.respond_to_sender(sender, ask.refuse(error));
+            self.respond_to_sender(sender, request.refuse(error));
             return;
         }
         let Some(coordinator) = slot.coordinator() else { return };
         self.groups.tickets += 1;
         let ticket = Ticket(self.groups.tickets);
-        self.groups.request_senders.insert(ticket, (sender, ask.wants_stable()));
+        self.groups.request_senders.insert(ticket, (sender, request.wants_stable()));
         coordinator.set_room(GROUPS_BYTES_MAX.saturating_sub(held));
         coordinator.set_may_lack_topics(may_lack_topics);
-        coordinator.handle(now, ticket, ask, &topics);
+        coordinator.handle(now, ticket, request, &topics);
         self.groups.touched.insert(partition);
     }
 

@@ -92,15 +92,15 @@ impl ShardHost {
         now: Now,
         sender: RequestSender,
         partition: Option<PartitionIndex>,
-        ask: Request,
+        request: Request,
         effects: &mut Effects<Mail>,
     ) {
         let scheduler = &mut self.groups.scheduler;
         if self.groups.is_closing || scheduler.queued_requests.is_empty() && scheduler.left.is_left() {
-            scheduler.left.spend(ask.steps());
-            self.dispatch_locally(now, sender, partition, ask, effects);
+            scheduler.left.spend(request.steps());
+            self.dispatch_locally(now, sender, partition, request, effects);
         } else {
-            scheduler.queued_requests.push_back((sender, partition, ask));
+            scheduler.queued_requests.push_back((sender, partition, request));
         }
     }
 
@@ -109,10 +109,10 @@ impl ShardHost {
         self.groups.scheduler.renew(self.clients.turns.steps());
         // During shutdown, all requests are rejected immediately.
         while (self.groups.scheduler.left.is_left() || self.groups.is_closing)
-            && let Some((sender, partition, ask)) = self.groups.scheduler.queued_requests.pop_front()
+            && let Some((sender, partition, request)) = self.groups.scheduler.queued_requests.pop_front()
         {
-            self.groups.scheduler.left.spend(ask.steps());
-            self.dispatch_locally(now, sender, partition, ask, effects);
+            self.groups.scheduler.left.spend(request.steps());
+            self.dispatch_locally(now, sender, partition, request, effects);
         }
     }
 

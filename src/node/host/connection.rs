@@ -425,7 +425,7 @@ impl Connection {
             None => None,
             Some(frame_bytes) => {
                 (self.has_requested_budget, self.has_next_frame) = (true, false);
-                if !budget.ask(self.client.connection, frame_bytes, now) {
+                if !budget.send_request(self.client.connection, frame_bytes, now) {
                     return;
                 }
                 let mut into = self.take_received();
@@ -540,7 +540,7 @@ mod tests {
         let mut connection = connection(0);
         let mut given = Vec::new();
         let (at_once, slowly) = (Duration::from_millis(1), Duration::from_secs(10));
-        for (owner, taken_after, asks_on) in [
+        for (owner, taken_after, continues) in [
             (None, at_once, true),
             (Some(ShardId(0)), at_once, false),
             (None, at_once, false),
@@ -558,7 +558,7 @@ mod tests {
             );
             poll(&mut connection, &mut budget);
             connection.handle_sent(Mono(0) + taken_after);
-            if asks_on {
+            if continues {
                 connection.handle_received(Mono(0));
             }
         }

@@ -235,7 +235,7 @@ mod tests {
         node.accept_at(shard, listener, Ends { local: "10.0.0.1:7092".parse().unwrap(), remote }, None)
     }
 
-    fn ask<T: Body>(
+    fn send_request<T: Body>(
         node: &mut TestNode,
         from: ConnectionId,
         api: Api,
@@ -263,7 +263,7 @@ mod tests {
             client_name: name.to_owned(),
             ..HelloRequest::default()
         };
-        ask(node, connection, Api::Hello, &hello).map(|()| connection)
+        send_request(node, connection, Api::Hello, &hello).map(|()| connection)
     }
 
     /// Returns the numbers of opened, closed and refused connections.
@@ -334,12 +334,12 @@ mod tests {
         let mut node = node(1, 1);
         let impersonate = ImpersonateRequest { secret: Hidden(SECRET.to_vec()), caller: None };
         let early = greet(&mut node, 0, HERE, GATEWAY_NAME).unwrap();
-        ask(&mut node, early, Api::Impersonate, &impersonate).unwrap();
+        send_request(&mut node, early, Api::Impersonate, &impersonate).unwrap();
         greet(&mut node, 0, HERE, "").unwrap();
         let late = greet(&mut node, 1, HERE, GATEWAY_NAME).unwrap();
-        ask(&mut node, late, Api::Impersonate, &impersonate).unwrap();
+        send_request(&mut node, late, Api::Impersonate, &impersonate).unwrap();
         node.pass(OVER_LIMIT_GRACE);
-        ask(&mut node, late, Api::ListTopics, &ListTopicsRequest { internal: false }).unwrap();
+        send_request(&mut node, late, Api::ListTopics, &ListTopicsRequest { internal: false }).unwrap();
         assert!(!node.is_closed(late));
         assert_eq!(counts(&node, 1), [1, 0, 0]);
     }
@@ -351,7 +351,8 @@ mod tests {
         assert!(greet(&mut node, 0, "10.0.0.2", GATEWAY_NAME).is_err());
         let named = greet(&mut node, 0, HERE, GATEWAY_NAME).unwrap();
         let (code, _) =
-            ask(&mut node, named, Api::ListTopics, &ListTopicsRequest { internal: false }).unwrap_err();
+            send_request(&mut node, named, Api::ListTopics, &ListTopicsRequest { internal: false })
+                .unwrap_err();
         assert_eq!(code, ErrorCode::OverBudget.number());
         let silent = connect(&mut node, 0, Listener::Native, HERE);
         assert!(node.is_closed(named) && !node.is_closed(silent));

@@ -181,13 +181,13 @@ pub enum Mail {
         parts: Vec<(u32, TaskResult)>,
     },
     /// Queries the receiver's state, such as statistics or latencies. The response is `Stats`.
-    AskStats {
+    StatsRequest {
         /// The sender's request.
         request: RequestNumber,
         /// What to report.
         question: Question,
     },
-    /// The response to `AskStats`.
+    /// The response to `StatsRequest`.
     Stats {
         /// The request.
         request: RequestNumber,

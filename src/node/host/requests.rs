@@ -123,7 +123,7 @@ impl Waiting {
         let (Self::LocalFetch(here) | Self::FetchReading(FetchReading { here, .. })) = self else {
             return None;
         };
-        if let RequestSender::Shard(shard, request) = here.asker { Some((shard, request)) } else { None }
+        if let RequestSender::Shard(shard, request) = here.requester { Some((shard, request)) } else { None }
     }
 }
 
@@ -161,7 +161,7 @@ pub(crate) enum RequestSender {
 #[derive(Debug)]
 pub(crate) struct LocalFetch {
     /// The shard that gathers the results.
-    pub(crate) asker: RequestSender,
+    pub(crate) requester: RequestSender,
     /// The partitions to read, each with its index in the request.
     pub(crate) parts: Vec<(u32, FetchPart)>,
     /// The number of bytes to wait for.
@@ -224,7 +224,7 @@ impl Requests {
     pub(crate) fn are_for_other_nodes(&self) -> bool {
         let is_theirs = |waiting: &Waiting| match waiting {
             Waiting::PeerProduce { .. } | Waiting::PeerDecision { .. } | Waiting::Change => true,
-            Waiting::LocalListOffsets(listing) => matches!(listing.asker, RequestSender::Peer(..)),
+            Waiting::LocalListOffsets(listing) => matches!(listing.requester, RequestSender::Peer(..)),
             _ => false,
         };
         self.waiting.values().all(is_theirs)
@@ -343,7 +343,7 @@ mod tests {
         let (one, other) = (ShardId(1), ShardId(2));
         let requester = RequestSender::Shard(one, 7);
         let here = LocalFetch {
-            asker: requester,
+            requester,
             parts: Vec::new(),
             bytes_min: 1,
             bytes_max: 1,

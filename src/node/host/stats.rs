@@ -127,7 +127,7 @@ impl ShardHost {
             self.peers.handle_request_sent(shard, RequestKind::Request);
             effects.push(Effect::Mail {
                 to: shard,
-                mail: Mail::AskStats { request: number, question: request },
+                mail: Mail::StatsRequest { request: number, question: request },
             });
         }
         if others.len() < wanted.len() {

@@ -125,9 +125,9 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
                 from_leader: false,
                 isolation,
             };
-            let asker = RequestSender::Queue(host.requests.insert(Waiting::QueueRead(handle, from)));
+            let requester = RequestSender::Queue(host.requests.insert(Waiting::QueueRead(handle, from)));
             let fetch = LocalFetch {
-                asker,
+                requester,
                 parts: vec![(0, part)],
                 bytes_min: 1,
                 bytes_max,

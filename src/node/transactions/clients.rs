@@ -158,16 +158,16 @@ impl ShardHost {
             let change = PendingChange::begin(self, from, || describe_commit(&offsets.commit));
             Box::new((offsets, change))
         };
-        let asking = RequestKind {
+        let requesting = RequestKind {
             reply,
             responses: vec![Code::Unavailable.into(); missing],
             changes: addressed_requests.iter().map(change).collect(),
             missing,
             then: then.map(with_change),
         };
-        let number = self.requests.insert(Waiting::Transactions(asking));
+        let number = self.requests.insert(Waiting::Transactions(requesting));
         let tasks = addressed_requests.into_iter().enumerate().map(|(position, request)| match request {
-            Ok(leader_request) => Task::Ask(Origin::Client(number, position), leader_request),
+            Ok(leader_request) => Task::Request(Origin::Client(number, position), leader_request),
             Err(response) => Task::Response(Origin::Client(number, position), response),
         });
         self.transactions.tasks.extend(tasks);
@@ -182,13 +182,15 @@ impl ShardHost {
         response: TransactionReply,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(Waiting::Transactions(asking)) = self.requests.get_mut(number) else {
+        let Some(Waiting::Transactions(requesting)) = self.requests.get_mut(number) else {
             unreachable!("a question about a transaction was answered twice");
         };
-        self.access.audit.finish(core::mem::take(&mut asking.changes[position]), audit::outcome(&response));
-        asking.responses[position] = response;
-        asking.missing -= 1;
-        if asking.missing == 0
+        self.access
+            .audit
+            .finish(core::mem::take(&mut requesting.changes[position]), audit::outcome(&response));
+        requesting.responses[position] = response;
+        requesting.missing -= 1;
+        if requesting.missing == 0
             && let Some(Waiting::Transactions(RequestKind { reply, responses, then, .. })) =
                 self.requests.remove(number)
         {

@@ -114,7 +114,7 @@ impl ShardHost {
                 Origin::Gate((partition, holder)),
             );
             let task = match self.address(ForwardScope::Cluster, &sender.id, action) {
-                Ok(leader_request) => Task::Ask(origin, leader_request),
+                Ok(leader_request) => Task::Request(origin, leader_request),
                 Err(response) => Task::Response(origin, response),
             };
             self.transactions.tasks.push_back(task);

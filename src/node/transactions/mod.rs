@@ -95,7 +95,7 @@ pub(crate) enum StoreOperation {
 /// A queued event.
 #[derive(Debug)]
 enum Task {
-    Ask(Origin, LeaderRequest),
+    Request(Origin, LeaderRequest),
     Response(Origin, TransactionReply),
     /// A marker is committed and has to be passed to the groups stored in its partition.
     NotifyGroups(Origin, PartitionIndex, Marker),
@@ -179,8 +179,14 @@ impl Transactions {
         self.respond(origin, response);
     }
 
-    fn ask(&mut self, origin: Origin, partition: PartitionId, reach: ForwardScope, request: Question) {
-        self.tasks.push_back(Task::Ask(
+    fn send_request(
+        &mut self,
+        origin: Origin,
+        partition: PartitionId,
+        reach: ForwardScope,
+        request: Question,
+    ) {
+        self.tasks.push_back(Task::Request(
             origin,
             LeaderRequest { partition, reach, question: request, batch: Bytes::new() },
         ));
@@ -217,7 +223,7 @@ impl ShardHost {
     fn run_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {
         while let Some(task) = self.transactions.tasks.pop_front() {
             match task {
-                Task::Ask(origin, leader_request) => {
+                Task::Request(origin, leader_request) => {
                     self.route_leader_request(now, origin, leader_request, effects);
                 }
                 Task::Response(origin, respond) => self.route_response(now, origin, respond, effects),

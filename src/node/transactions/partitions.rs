@@ -30,7 +30,12 @@ impl ShardHost {
         let Delivery { partition, marker, since, .. } = delivery;
         let origin = Origin::Coordinator(slot, Box::new(delivery));
         if self.state.catalog.topic_of(partition).is_some() {
-            return self.transactions.ask(origin, partition, ForwardScope::Cluster, Question::Mark(marker));
+            return self.transactions.send_request(
+                origin,
+                partition,
+                ForwardScope::Cluster,
+                Question::Mark(marker),
+            );
         }
         let is_gone = self.state.cluster.is_none()
             || self.state.catalog.was_deleted(partition.topic)

@@ -11,7 +11,7 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    AskTransaction, PeerTransactionResponse, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION,
+    PeerTransactionRequest, PeerTransactionResponse, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION,
     TransactionOperation as Question, TransactionReply, TransactionalIdAction as Action,
 };
 
@@ -90,7 +90,11 @@ impl ShardHost {
                 .transactions
                 .respond(origin, TransactionReply::Refused(Code::InvalidRequest, Some(problem.to_owned())));
         }
-        let frame = encode(Kind::AskTransaction, &AskTransaction { request, partition, question }, [batch]);
+        let frame = encode(
+            Kind::PeerTransactionRequest,
+            &PeerTransactionRequest { request, partition, question },
+            [batch],
+        );
         if links.version(peer.node) >= TRANSACTIONS_VERSION && links.send(peer, frame).is_ok() {
             cluster.remote.insert(
                 request,
@@ -153,7 +157,9 @@ impl ShardHost {
         for message in self.transactions.shard_outbox.open(from, envelope) {
             match message {
                 TransactionPost::Ask(number, leader_request) => {
-                    self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), leader_request));
+                    self.transactions
+                        .tasks
+                        .push_back(Task::Request(Origin::Shard(from, number), leader_request));
                 }
                 TransactionPost::Answer(number, response) => {
                     self.transactions.respond_by_number(number, response);
@@ -164,14 +170,16 @@ impl ShardHost {
 
     /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
     pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(AskTransaction { request, partition, question }) = frame::decode(frame.body) else { return };
+        let Ok(PeerTransactionRequest { request, partition, question }) = frame::decode(frame.body) else {
+            return;
+        };
         let leader_request = LeaderRequest {
             partition,
             reach: ForwardScope::Node,
             question,
             batch: frame.keep(frame.payload),
         };
-        self.transactions.tasks.push_back(Task::Ask(Origin::Peer(from, request), leader_request));
+        self.transactions.tasks.push_back(Task::Request(Origin::Peer(from, request), leader_request));
     }
 
     /// Handles the response of another node.

@@ -62,10 +62,10 @@ pub(super) struct Deleting(Vec<Result<Vec<Acl>, Refused>>);
 
 pub(super) fn kafka_describe_acls(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeAclsRequest<'_> = asked.decode()?;
+    let request: DescribeAclsRequest<'_> = incoming.decode()?;
     let filter = DeleteAclsFilter {
         resource_type_filter: request.resource_type_filter,
         resource_name_filter: request.resource_name_filter,
@@ -81,12 +81,12 @@ pub(super) fn kafka_describe_acls(
         read_filter(&filter)
     };
     Ok(match filter {
-        Ok(filter) => respond_with_list(host, asked, AclListBuilder::new(filter)),
+        Ok(filter) => respond_with_list(host, incoming, AclListBuilder::new(filter)),
         Err(Refused { code, message }) => {
             let error_message = Some(message.into());
             respond(
                 &mut host.clients,
-                asked,
+                incoming,
                 &DescribeAclsResponse { error_code: code, error_message, ..Default::default() },
             )
         }
@@ -95,10 +95,10 @@ pub(super) fn kafka_describe_acls(
 
 pub(super) fn kafka_create_acls(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: CreateAclsRequest<'_> = asked.decode()?;
+    let request: CreateAclsRequest<'_> = incoming.decode()?;
     let is_off = host.authorizer().evaluator().is_authentication_off();
     let read = |creation| if is_off { Err(security_disabled()) } else { read_creation(creation) };
     let (mut creating, mut add) = (Vec::new(), Vec::new());
@@ -114,16 +114,16 @@ pub(super) fn kafka_create_acls(
     let commands = add.chunks(CHANGED_MAX);
     let commands = commands.map(|add| AlterAcls { add: add.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
-    let context = asked.keep(SavedRequest::CreateAcls(Creating(creating)));
-    Ok(host.submit_to_controller(asked.from, context, commands, effects))
+    let context = incoming.keep(SavedRequest::CreateAcls(Creating(creating)));
+    Ok(host.submit_to_controller(incoming.from, context, commands, effects))
 }
 
 pub(super) fn kafka_delete_acls(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DeleteAclsRequest<'_> = asked.decode()?;
+    let request: DeleteAclsRequest<'_> = incoming.decode()?;
     let is_off = host.authorizer().evaluator().is_authentication_off();
     let scan_cost = host.state.catalog.permissions().count();
     let mut left = FilterBudget { comparisons: COMPARISONS_MAX, scan_cost, deletions: DELETED_MAX };
@@ -135,8 +135,8 @@ pub(super) fn kafka_delete_acls(
     let commands = remove.chunks(CHANGED_MAX);
     let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
-    let context = asked.keep(SavedRequest::DeleteAcls(deleting));
-    Ok(host.submit_to_controller(asked.from, context, commands, effects))
+    let context = incoming.keep(SavedRequest::DeleteAcls(deleting));
+    Ok(host.submit_to_controller(incoming.from, context, commands, effects))
 }
 
 fn acls_to_delete(
@@ -174,28 +174,34 @@ fn security_disabled() -> Refused {
 }
 
 /// Responds to an unauthorized CreateAcls request with an error for each ACL.
-pub(super) fn refuse_creations(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
-    let request: CreateAclsRequest<'_> = asked.decode()?;
+pub(super) fn refuse_creations(
+    clients: &mut Clients,
+    incoming: &IncomingRequest<'_>,
+) -> Result<Flow, Closing> {
+    let request: CreateAclsRequest<'_> = incoming.decode()?;
     let refused = request.creations.iter().map(|_| Some(Refused::denied(Kind::Cluster)));
     let creating = Creating(refused.collect());
-    Ok(respond(clients, asked, &creating.response(&[])))
+    Ok(respond(clients, incoming, &creating.response(&[])))
 }
 
 /// Responds to an unauthorized DeleteAcls request with an error for each filter.
-pub(super) fn refuse_deletions(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
-    let request: DeleteAclsRequest<'_> = asked.decode()?;
+pub(super) fn refuse_deletions(
+    clients: &mut Clients,
+    incoming: &IncomingRequest<'_>,
+) -> Result<Flow, Closing> {
+    let request: DeleteAclsRequest<'_> = incoming.decode()?;
     let refused = request.filters.iter().map(|_| Err(Refused::denied(Kind::Cluster)));
     let deleting = Deleting(refused.collect());
-    Ok(respond(clients, asked, &deleting.response(&[])))
+    Ok(respond(clients, incoming, &deleting.response(&[])))
 }
 
 impl Creating {
     pub(super) fn response(&self, decisions: &[Decision]) -> CreateAclsResponse<'_> {
-        let mut asked = 0;
+        let mut requested = 0;
         let result = |refused: &Option<Refused>| {
             let refused = refused.clone().or_else(|| {
-                let decision = &decisions[asked / CHANGED_MAX];
-                asked += 1;
+                let decision = &decisions[requested / CHANGED_MAX];
+                requested += 1;
                 refusal(decision)
             });
             let (error_code, message) = refused.map(|refused| (refused.code, refused.message)).unzip();

@@ -18,20 +18,20 @@ use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_add_offsets_to_txn(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let AddOffsetsToTxnRequest { transactional_id: id, producer_id, producer_epoch, group_id } =
-        asked.decode()?;
-    let denied = if is_transactional_id_authorized(host.authorizer(), asked, id) {
-        refuse_group(host.authorizer(), asked, group_id).map(|_| KafkaError::GroupAuthorizationFailed)
+        incoming.decode()?;
+    let denied = if is_transactional_id_authorized(host.authorizer(), incoming, id) {
+        refuse_group(host.authorizer(), incoming, group_id).map(|_| KafkaError::GroupAuthorizationFailed)
     } else {
         Some(ID_DENIED)
     };
     if let Some(error_code) = denied {
         return Ok(respond(
             &mut host.clients,
-            asked,
+            incoming,
             &AddOffsetsToTxnResponse { error_code, ..Default::default() },
         ));
     }
@@ -41,5 +41,5 @@ pub(super) fn kafka_add_offsets_to_txn(
         group_id,
         false,
     );
-    Ok(kafka_forward_to_transaction(host, asked, SavedRequest::AddOffsets, request))
+    Ok(kafka_forward_to_transaction(host, incoming, SavedRequest::AddOffsets, request))
 }

@@ -24,17 +24,17 @@ use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_add_partitions_to_txn(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: AddPartitionsToTxnRequest<'_> = asked.decode()?;
+    let request: AddPartitionsToTxnRequest<'_> = incoming.decode()?;
     let (id, named) = (request.v3_and_below_transactional_id, request.v3_and_below_topics.into_iter());
-    if !is_transactional_id_authorized(host.authorizer(), asked, id) {
+    if !is_transactional_id_authorized(host.authorizer(), incoming, id) {
         let topics = Topics::new(named.map(|topic| Topic::unknown(topic.name, topic.partitions)));
-        return Ok(respond(&mut host.clients, asked, &topics.added(ID_DENIED)));
+        return Ok(respond(&mut host.clients, incoming, &topics.added(ID_DENIED)));
     }
     let mut topics = Topics::new(
-        named.map(|topic| requested_topic(host.authorizer(), asked, topic.name, topic.partitions)),
+        named.map(|topic| requested_topic(host.authorizer(), incoming, topic.name, topic.partitions)),
     );
     let all: Vec<_> = topics
         .iter()
@@ -48,7 +48,7 @@ pub(super) fn kafka_add_partitions_to_txn(
         }
     }
     if all.is_empty() || (0..all.len()).any(|position| topics.is_refused(position)) {
-        return Ok(respond(&mut host.clients, asked, &topics.added(KafkaError::OperationNotAttempted)));
+        return Ok(respond(&mut host.clients, incoming, &topics.added(KafkaError::OperationNotAttempted)));
     }
     let enrolled = |topic: &Topic| TransactionTopic {
         name: topic.name.clone(),
@@ -61,7 +61,7 @@ pub(super) fn kafka_add_partitions_to_txn(
         only_checks: false,
     };
     let question = host.address(ForwardScope::Node, id, action);
-    Ok(kafka_forward_to_transaction(host, asked, SavedRequest::AddPartitions(topics), question))
+    Ok(kafka_forward_to_transaction(host, incoming, SavedRequest::AddPartitions(topics), question))
 }
 
 impl Topics {

@@ -26,18 +26,18 @@ use super::{Closing, IncomingRequest};
 pub(super) struct Changing(Vec<(Vec<AlteredEntity<'static>>, Option<Refused>)>);
 
 /// Responds to an unauthorized request with an error for each entity.
-pub(super) fn refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
-    let request: AlterClientQuotasRequest<'_> = asked.decode()?;
+pub(super) fn refuse(clients: &mut Clients, incoming: &IncomingRequest<'_>) -> Result<Flow, Closing> {
+    let request: AlterClientQuotasRequest<'_> = incoming.decode()?;
     let refused = request.entries.iter().map(|entry| (named(entry), Some(Refused::denied(Kind::Cluster))));
-    Ok(respond(clients, asked, &Changing(refused.collect()).response(Vec::new())))
+    Ok(respond(clients, incoming, &Changing(refused.collect()).response(Vec::new())))
 }
 
 pub(super) fn kafka_alter_quotas(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: AlterClientQuotasRequest<'_> = asked.decode()?;
+    let request: AlterClientQuotasRequest<'_> = incoming.decode()?;
     let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), SortedSet::new());
     for entry in &request.entries {
         let refused = match parse_change(entry) {
@@ -54,8 +54,8 @@ pub(super) fn kafka_alter_quotas(
         changing
             .push((named(entry), refused.map(|problem| Refused::new(KafkaError::InvalidRequest, problem))));
     }
-    let context = asked.keep(SavedRequest::AlterQuotas(Changing(changing)));
-    Ok(host.submit_to_controller(asked.from, context, commands, effects))
+    let context = incoming.keep(SavedRequest::AlterQuotas(Changing(changing)));
+    Ok(host.submit_to_controller(incoming.from, context, commands, effects))
 }
 
 impl Changing {

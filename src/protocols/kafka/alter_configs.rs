@@ -16,17 +16,17 @@ use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_alter_configs(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: AlterConfigsRequest<'_> = asked.decode()?;
+    let request: AlterConfigsRequest<'_> = incoming.decode()?;
     let requested_changes = request.resources.iter().map(requested_changes);
-    let may = |resource: Resource<'_>| is_permitted(host.authorizer(), asked, resource);
+    let may = |resource: Resource<'_>| is_permitted(host.authorizer(), incoming, resource);
     let changing = Changing::of(&host.state.catalog, requested_changes, may, request.validate_only)
         .map_errors(|refused| map_unknown_topic(&host.state, refused));
     let commands = changing.commands();
-    let context = asked.keep(SavedRequest::AlterConfigs(changing));
-    Ok(host.submit_to_controller(asked.from, context, commands, effects))
+    let context = incoming.keep(SavedRequest::AlterConfigs(changing));
+    Ok(host.submit_to_controller(incoming.from, context, commands, effects))
 }
 
 fn requested_changes<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {
@@ -63,7 +63,7 @@ mod tests {
             let configs = vec![AlterableConfig { name, value: Some(value) }];
             let resources =
                 vec![AlterConfigsResource { resource_type: TOPIC, resource_name: "orders", configs }];
-            let reply = client.ask(&AlterConfigsRequest { resources, validate_only: false });
+            let reply = client.send_request(&AlterConfigsRequest { resources, validate_only: false });
             let response: AlterConfigsResponse<'_> = reply.read();
             assert_eq!(response.responses[0].error_code, KafkaError::None);
             let topic = client.node.shard(1).catalog().by_name("orders").unwrap();

@@ -34,15 +34,15 @@ type ValidatedMove = (i32, Option<Refused>);
 
 pub(super) fn kafka_alter_partition_reassignments(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: AlterPartitionReassignmentsRequest<'_> = asked.decode()?;
+    let request: AlterPartitionReassignmentsRequest<'_> = incoming.decode()?;
     if host.state.may_lack_topics() {
         let error_code = KafkaError::NotController;
         return Ok(respond(
             &mut host.clients,
-            asked,
+            incoming,
             &AlterPartitionReassignmentsResponse { error_code, ..Default::default() },
         ));
     }
@@ -59,8 +59,8 @@ pub(super) fn kafka_alter_partition_reassignments(
         Command::Layout(LayoutChange::Move { moves: moves.to_vec(), throttle: None, is_planned: false })
     };
     let commands = moves.chunks(MOVES_MAX).map(command).collect();
-    let context = asked.keep(SavedRequest::Reassign(Reassignments { allows_factor_change, topics }));
-    Ok(host.submit_to_controller(asked.from, context, commands, effects))
+    let context = incoming.keep(SavedRequest::Reassign(Reassignments { allows_factor_change, topics }));
+    Ok(host.submit_to_controller(incoming.from, context, commands, effects))
 }
 
 fn requested_move(

@@ -14,16 +14,16 @@ use super::respond;
 use super::{Closing, IncomingRequest};
 
 /// Responds to an unauthorized request with an error for each partition.
-pub(super) fn refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
-    let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
-    Ok(respond(clients, asked, &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed)))
+pub(super) fn refuse(clients: &mut Clients, incoming: &IncomingRequest<'_>) -> Result<Flow, Closing> {
+    let request: AlterReplicaLogDirsRequest<'_> = incoming.decode()?;
+    Ok(respond(clients, incoming, &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed)))
 }
 
 pub(super) fn kafka_alter_replica_log_dirs(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
-    let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
+    let request: AlterReplicaLogDirsRequest<'_> = incoming.decode()?;
     let response = response(&request, |path, topic, index| {
         let id = context
             .state
@@ -43,7 +43,7 @@ pub(super) fn kafka_alter_replica_log_dirs(
             KafkaError::ReplicaNotAvailable
         }
     });
-    Ok(respond(context.clients, asked, &response))
+    Ok(respond(context.clients, incoming, &response))
 }
 
 fn response<'a>(

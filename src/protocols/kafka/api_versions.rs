@@ -47,14 +47,14 @@ const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
 
 pub(super) fn kafka_api_versions(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
-    let request: ApiVersionsRequest<'_> = asked.decode()?;
-    let error_code = check_client(context.state, asked.header.version, &request);
+    let request: ApiVersionsRequest<'_> = incoming.decode()?;
+    let error_code = check_client(context.state, incoming.header.version, &request);
     if error_code != ErrorCode::None {
         return Ok(respond(
             context.clients,
-            asked,
+            incoming,
             &ApiVersionsResponse { error_code, ..Default::default() },
         ));
     }
@@ -74,7 +74,7 @@ pub(super) fn kafka_api_versions(
         max_version,
     });
     // Older clients fail on a feature whose minimum version is 0.
-    let from_0 = from_0.into_iter().filter(|_| asked.header.version >= VERSION_OF_FEATURES_FROM_0);
+    let from_0 = from_0.into_iter().filter(|_| incoming.header.version >= VERSION_OF_FEATURES_FROM_0);
     let finalized = |name: &'static str, level| FinalizedFeatureKey {
         name: name.into(),
         max_version_level: level,
@@ -89,7 +89,7 @@ pub(super) fn kafka_api_versions(
     context
         .clients
         .connections
-        .entry(asked.from.connection)
+        .entry(incoming.from.connection)
         .and_modify(|it| it.has_older_versions = !supports_transactions);
     let reported = |row: &ApiEntry| {
         let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !supports_transactions);
@@ -113,21 +113,21 @@ pub(super) fn kafka_api_versions(
         finalized_features: always.into_iter().chain(queues).chain(transactions).collect(),
         ..Default::default()
     };
-    Ok(respond(context.clients, asked, &response))
+    Ok(respond(context.clients, incoming, &response))
 }
 
 /// Handles an unsupported request version. Only ApiVersions gets a response, in the oldest format, which every client can read.
 pub(super) fn refuse_version(
     clients: &mut Clients,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     row: &ApiEntry,
 ) -> Result<Flow, Closing> {
     if row.api != Api::ApiVersions {
         return Err(Closing::Unsupported);
     }
     let response = ApiVersionsResponse::unsupported(&row.versions);
-    let bytes = response.encode(asked.header.correlation_id, 0).into_bytes();
-    clients.respond_immediately(asked.from.connection, bytes);
+    let bytes = response.encode(incoming.header.correlation_id, 0).into_bytes();
+    clients.respond_immediately(incoming.from.connection, bytes);
     Ok(Flow::Next)
 }
 
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn every_version_returns_the_supported_apis() {
         for version in 0..=5 {
-            let reply = Client::new(1).ask_shard(0, version, &CLIENT);
+            let reply = Client::new(1).query_shard(0, version, &CLIENT);
             let response: ApiVersionsResponse<'_> = reply.read();
             assert_eq!(
                 (response.error_code, response.api_keys.len()),
@@ -201,7 +201,7 @@ mod tests {
         let cluster_id = kafka_cluster_id(&client.node.shard(0).state);
         let mut code = |cluster_id, node_id, client_software_name| {
             let request = ApiVersionsRequest { cluster_id, node_id, client_software_name, ..CLIENT };
-            client.ask_shard(0, 5, &request).read::<ApiVersionsResponse<'_>>().error_code
+            client.query_shard(0, 5, &request).read::<ApiVersionsResponse<'_>>().error_code
         };
         assert_eq!(code(Some(&cluster_id), 1, "a"), ErrorCode::None);
         assert_eq!(code(Some("another"), 1, "a"), ErrorCode::RebootstrapRequired);

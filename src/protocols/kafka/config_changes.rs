@@ -283,7 +283,7 @@ mod tests {
 
     /// Returns the final settings of a topic that starts with `configs`, when two clients each request changes before the controller has
     /// decided on the other's.
-    fn both_at_once(configs: &[(&str, &str)], asked: [(&str, Change<'_>, bool); 2]) -> String {
+    fn both_at_once(configs: &[(&str, &str)], requested: [(&str, Change<'_>, bool); 2]) -> String {
         let entry =
             |&(key, value): &(&str, &str)| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
         let mut catalog = Catalog::default();
@@ -296,7 +296,7 @@ mod tests {
             configs: configs.iter().map(entry).collect(),
         });
         let mut controller = Controller::new(1);
-        for (key, change, replaces_all) in asked {
+        for (key, change, replaces_all) in requested {
             let wanted = Wanted { kind: TOPIC, name: "orders", changes: vec![(key, change)], replaces_all };
             let changing = Changing::of(&catalog, core::iter::once(wanted), |_| true, false);
             for command in changing.commands::<Vec<Command>>() {
@@ -348,7 +348,8 @@ mod tests {
     #[test]
     fn setting_from_another_version_may_be_named_and_is_kept() {
         let configs = [("moon.phase", "full")];
-        let asked = [("moon.phase", Change::Set("full"), true), ("retention.ms", Change::Set("5"), false)];
-        assert_eq!(both_at_once(&configs, asked), "moon.phase=full retention.ms=5");
+        let requested =
+            [("moon.phase", Change::Set("full"), true), ("retention.ms", Change::Set("5"), false)];
+        assert_eq!(both_at_once(&configs, requested), "moon.phase=full retention.ms=5");
     }
 }

@@ -21,13 +21,13 @@ use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_consumer_group_describe(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: ConsumerGroupDescribeRequest<'_> = asked.decode()?;
+    let request: ConsumerGroupDescribeRequest<'_> = incoming.decode()?;
     let groups = request.group_ids.iter().map(|&group| group.to_owned());
     let operations = request.include_authorized_operations;
-    kafka_query_groups(host, asked, GroupOperation::DescribeConsumers, operations, groups, effects)
+    kafka_query_groups(host, incoming, GroupOperation::DescribeConsumers, operations, groups, effects)
 }
 
 /// Returns a group's description unless its members read a topic that is hidden from the client.

@@ -26,20 +26,23 @@ const VERSION_OF_CLIENT_MEMBER_IDS: i16 = 1;
 
 pub(super) fn kafka_consumer_group_heartbeat(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: ConsumerGroupHeartbeatRequest<'_> = asked.decode()?;
-    let refusal = refuse_group(host.authorizer(), asked, request.group_id).or_else(|| {
+    let request: ConsumerGroupHeartbeatRequest<'_> = incoming.decode()?;
+    let refusal = refuse_group(host.authorizer(), incoming, request.group_id).or_else(|| {
         let mut topics = request.subscribed_topic_names.iter().flatten();
         topics
-            .any(|topic| !is_topic_permitted(host.authorizer(), asked, topic))
+            .any(|topic| !is_topic_permitted(host.authorizer(), incoming, topic))
             .then_some(GroupError::HiddenTopic)
     });
     let owned = |text: Option<&str>| text.map(str::to_owned);
     let mut member = request.member_id.to_owned();
-    if asked.header.version < VERSION_OF_CLIENT_MEMBER_IDS && member.is_empty() && request.member_epoch == 0 {
-        member = host.generate_member_id(asked.header.client_id.as_ref());
+    if incoming.header.version < VERSION_OF_CLIENT_MEMBER_IDS
+        && member.is_empty()
+        && request.member_epoch == 0
+    {
+        member = host.generate_member_id(incoming.header.client_id.as_ref());
     }
     let partitions = request.topic_partitions.map(|topics| {
         let partition =
@@ -56,9 +59,9 @@ pub(super) fn kafka_consumer_group_heartbeat(
         epoch: request.member_epoch,
         instance: owned(request.instance_id),
         rack: owned(request.rack_id),
-        client_id: asked.header.client_id.to_string(),
-        client_host: client_host(asked.from),
-        user: asked.from.user_and_roles(),
+        client_id: incoming.header.client_id.to_string(),
+        client_host: client_host(incoming.from),
+        user: incoming.from.user_and_roles(),
         rebalance_timeout: u64::try_from(request.rebalance_timeout_ms).ok().map(Duration::from_millis),
         topics: topics.map(|topics| topics.into_iter().map(str::to_owned).collect()),
         pattern: owned(request.subscribed_topic_regex),
@@ -69,7 +72,7 @@ pub(super) fn kafka_consumer_group_heartbeat(
     kafka_forward_unless_refused(
         host,
         refusal,
-        asked,
+        incoming,
         SavedRequest::Member,
         Request::ConsumerHeartbeat(beat),
         effects,
@@ -132,7 +135,7 @@ mod tests {
     fn a_member_gets_all_partitions_and_is_described_with_them() {
         let mut client = Client::new(2);
         client.create("orders", 3);
-        let reply = client.ask(&join());
+        let reply = client.send_request(&join());
         let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
         assert_eq!((response.error_code, response.member_epoch), (KafkaError::None, 1), "{response:?}");
         let topics = response.assignment.expect("who joins is told").topic_partitions;
@@ -140,23 +143,24 @@ mod tests {
 
         let beat =
             ConsumerGroupHeartbeatRequest { group_id: "billing", member_id: "m-1", ..Default::default() };
-        let reply = client.ask(&ConsumerGroupHeartbeatRequest { member_epoch: 1, ..beat.clone() });
+        let reply = client.send_request(&ConsumerGroupHeartbeatRequest { member_epoch: 1, ..beat.clone() });
         let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
         assert_eq!((response.error_code, response.assignment), (KafkaError::None, None));
-        let reply = client.ask(&ConsumerGroupHeartbeatRequest { member_epoch: 2, ..beat });
+        let reply = client.send_request(&ConsumerGroupHeartbeatRequest { member_epoch: 2, ..beat });
         let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
         assert_eq!(response.error_code, KafkaError::FencedMemberEpoch);
 
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec!["billing", "none"], ..Default::default() };
-        let reply = client.ask(&request);
+        let reply = client.send_request(&request);
         let response: ConsumerGroupDescribeResponse<'_> = reply.read();
         let [billing, none] = &response.groups[..] else { panic!("{response:?}") };
         assert_eq!((&*billing.group_state, &*billing.assignor_name), ("Stable", "uniform"));
         assert_eq!(billing.members[0].assignment.topic_partitions[0].topic_name, "orders");
         assert_eq!(none.error_code, KafkaError::GroupIdNotFound);
 
-        let reply = client.ask(&ListGroupsRequest { types_filter: vec!["Consumer"], ..Default::default() });
+        let reply =
+            client.send_request(&ListGroupsRequest { types_filter: vec!["Consumer"], ..Default::default() });
         let response: ListGroupsResponse<'_> = reply.read();
         assert_eq!(response.groups[0].group_type, "consumer");
     }
@@ -172,7 +176,7 @@ mod tests {
         let named = |client: &Client, name: &str| client.node.shard(0).catalog().by_name(name).unwrap().id;
         let ids = ["orders", "secrets"].map(|name| named(&client, name));
         let beat = |client: &mut Client, request: &ConsumerGroupHeartbeatRequest<'_>| {
-            let reply = client.ask(request);
+            let reply = client.send_request(request);
             let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
             assert_eq!(response.error_code, KafkaError::None);
             let topics = response.assignment.map(|reported| reported.topic_partitions).unwrap_or_default();
@@ -205,12 +209,12 @@ mod tests {
         let mut client = Client::permitted(2, &[(Operation::Describe, group)]);
         client.permit(&[], Some(true));
         client.create("orders", 1);
-        client.ask(&join());
+        client.send_request(&join());
         client.permit(&[], Some(false));
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec!["billing"], include_authorized_operations: true };
         let reported = |client: &mut Client| {
-            let reply = client.ask(&request);
+            let reply = client.send_request(&request);
             let response: ConsumerGroupDescribeResponse<'_> = reply.read();
             let group = response.groups.iter().next().unwrap();
             (group.error_code, group.members.len(), group.authorized_operations)
@@ -241,7 +245,7 @@ mod tests {
             ),
             (ConsumerGroupHeartbeatRequest { member_epoch: 4, ..join() }, KafkaError::GroupIdNotFound),
         ] {
-            let reply = client.ask(&request);
+            let reply = client.send_request(&request);
             let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
             assert_eq!(response.error_code, code, "{request:?}");
             assert!(response.error_message.is_some_and(|message| !message.is_empty()));

@@ -38,15 +38,15 @@ pub(super) struct PartitionIncreases {
 
 pub(super) fn kafka_create_partitions(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: CreatePartitionsRequest<'_> = asked.decode()?;
+    let request: CreatePartitionsRequest<'_> = incoming.decode()?;
     let twice = duplicates(request.topics.iter().map(|topic| topic.name));
     let wanted = |topic: &CreatePartitionsTopic<'_>| {
         let wanted = if twice.contains(topic.name) {
             Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
-        } else if !is_topic_permitted(host.authorizer(), asked, topic.name) {
+        } else if !is_topic_permitted(host.authorizer(), incoming, topic.name) {
             Err(Refused::denied(Kind::Topic))
         } else {
             requested_partitions(&host.state, topic)
@@ -58,13 +58,14 @@ pub(super) fn kafka_create_partitions(
     let mut seen = SortedSet::new();
     let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
     let mut raising = PartitionIncreases { topics: topics.map(wanted).collect(), validate_only };
-    let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+    let mut mutations =
+        host.mutations(incoming.now.mono, incoming.from, incoming.header.version >= VERSION_OF_QUOTAS);
     let command = |(_, wanted): &mut (String, Result<AddPartitions, _>)| {
         admit_topic(&host.state, &mut mutations, wanted, Command::AddPartitions)
     };
     let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
-    let context = asked.keep(SavedRequest::CreatePartitions(raising));
-    Ok(host.submit_mutations(asked.from, context, commands, &mutations, effects))
+    let context = incoming.keep(SavedRequest::CreatePartitions(raising));
+    Ok(host.submit_mutations(incoming.from, context, commands, &mutations, effects))
 }
 
 fn requested_partitions(
@@ -132,19 +133,20 @@ mod tests {
     fn partitions_are_only_added() {
         let mut client = Client::new(2);
         client.create("a", 2);
-        let mut ask = |name, count, validate_only| {
+        let mut request = |name, count, validate_only| {
             let topics = vec![CreatePartitionsTopic { name, count, assignments: None }];
-            let reply = client.ask(&CreatePartitionsRequest { topics, validate_only, ..Default::default() });
+            let reply =
+                client.send_request(&CreatePartitionsRequest { topics, validate_only, ..Default::default() });
             let response: CreatePartitionsResponse<'_> = reply.read();
             let partitions = client.node.shard(1).catalog().by_name("a").unwrap().partitions;
             (response.results[0].error_code, partitions)
         };
-        assert_eq!(ask("a", 5, true), (KafkaError::None, 2));
-        assert_eq!(ask("a", 5, false), (KafkaError::None, 5));
+        assert_eq!(request("a", 5, true), (KafkaError::None, 2));
+        assert_eq!(request("a", 5, false), (KafkaError::None, 5));
         for count in [5, 4, -1, i32::MAX] {
-            assert_eq!(ask("a", count, false), (KafkaError::InvalidPartitions, 5), "{count}");
+            assert_eq!(request("a", count, false), (KafkaError::InvalidPartitions, 5), "{count}");
         }
-        assert_eq!(ask("b", 5, false), (KafkaError::UnknownTopicOrPartition, 5));
+        assert_eq!(request("b", 5, false), (KafkaError::UnknownTopicOrPartition, 5));
     }
 
     #[test]
@@ -154,7 +156,7 @@ mod tests {
         client.create("b", 2);
         let topic = |name, count| CreatePartitionsTopic { name, count, assignments: None };
         let topics = vec![topic("a", 3), topic("b", 3), topic("a", 4)];
-        let reply = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&CreatePartitionsRequest { topics, ..Default::default() });
         let response: CreatePartitionsResponse<'_> = reply.read();
         let reported = response.results.iter().map(|result| (&*result.name, result.error_code));
         assert!(reported.eq([("a", KafkaError::InvalidRequest), ("b", KafkaError::None)]));

@@ -54,10 +54,10 @@ pub(super) struct Creating {
 
 pub(super) fn kafka_create_topics(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: CreateTopicsRequest<'_> = asked.decode()?;
+    let request: CreateTopicsRequest<'_> = incoming.decode()?;
     let names = || request.topics.iter().map(|topic| topic.name);
     let twice = duplicates(names());
     let is_too_much = names().collect::<SortedSet<_>>().len() > TOPICS_MAX;
@@ -67,7 +67,7 @@ pub(super) fn kafka_create_topics(
             Err(Refused::new(KafkaError::PolicyViolation, message))
         } else if twice.contains(topic.name) {
             Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
-        } else if !is_topic_permitted(host.authorizer(), asked, topic.name) {
+        } else if !is_topic_permitted(host.authorizer(), incoming, topic.name) {
             Err(Refused::new(KafkaError::TopicAuthorizationFailed, "Authorization failed."))
         } else {
             requested_topic(&host.state, &host.kafka, topic, request.validate_only)
@@ -77,14 +77,15 @@ pub(super) fn kafka_create_topics(
     // A topic that is listed twice gets one response entry.
     let mut seen = SortedSet::new();
     let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
-    let mut creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
-    let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+    let mut creating = Creating { from: incoming.from.clone(), topics: topics.map(wanted).collect() };
+    let mut mutations =
+        host.mutations(incoming.now.mono, incoming.from, incoming.header.version >= VERSION_OF_QUOTAS);
     let wanted = creating.topics.iter_mut().map(|(_, wanted)| wanted);
     let commands = wanted
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Create))
         .collect();
-    let context = asked.keep(SavedRequest::CreateTopics(creating));
-    Ok(host.submit_mutations(asked.from, context, commands, &mutations, effects))
+    let context = incoming.keep(SavedRequest::CreateTopics(creating));
+    Ok(host.submit_mutations(incoming.from, context, commands, &mutations, effects))
 }
 
 fn requested_topic(
@@ -289,12 +290,12 @@ mod tests {
     use super::*;
     use crate::kafka::testing::Client;
 
-    fn ask(
+    fn send_request(
         client: &mut Client,
         topics: Vec<CreatableTopic<'_>>,
         validate_only: bool,
     ) -> Vec<(KafkaError, i32)> {
-        let reply = client.ask(&CreateTopicsRequest { topics, validate_only, ..Default::default() });
+        let reply = client.send_request(&CreateTopicsRequest { topics, validate_only, ..Default::default() });
         let response: CreateTopicsResponse<'_> = reply.read();
         response.topics.iter().map(|topic| (topic.error_code, topic.num_partitions)).collect()
     }
@@ -306,7 +307,7 @@ mod tests {
     #[test]
     fn each_topic_has_an_outcome_of_its_own() {
         let mut client = Client::new(2);
-        assert_eq!(ask(&mut client, vec![topic("a", 3, -1)], true), [(KafkaError::None, 3)]);
+        assert_eq!(send_request(&mut client, vec![topic("a", 3, -1)], true), [(KafkaError::None, 3)]);
         assert_eq!(
             client.node.shard(1).catalog().topics().count(),
             0,
@@ -335,8 +336,11 @@ mod tests {
             (KafkaError::InvalidConfig, -1),
             (KafkaError::InvalidTopic, -1),
         ];
-        assert_eq!(ask(&mut client, topics, false), expected);
-        assert_eq!(ask(&mut client, vec![topic("a", 1, 1)], false), [(KafkaError::TopicAlreadyExists, -1)]);
+        assert_eq!(send_request(&mut client, topics, false), expected);
+        assert_eq!(
+            send_request(&mut client, vec![topic("a", 1, 1)], false),
+            [(KafkaError::TopicAlreadyExists, -1)]
+        );
         assert_eq!(client.node.shard(1).catalog().topics().count(), 2, "every shard knows");
     }
 
@@ -353,7 +357,7 @@ mod tests {
             let first = CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1] };
             let assignments = vec![first, CreatableReplicaAssignment { partition_index, broker_ids }];
             let topics = vec![CreatableTopic { assignments, ..topic("a", -1, -1) }];
-            let reply = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+            let reply = client.send_request(&CreateTopicsRequest { topics, ..Default::default() });
             let response: CreateTopicsResponse<'_> = reply.read();
             let result = response.topics.iter().next().unwrap();
             assert_eq!(result.error_code, KafkaError::InvalidReplicaAssignment);
@@ -372,7 +376,7 @@ mod tests {
             topic(&long, 1, 1),
             CreatableTopic { configs, ..topic("c", 1, 1) },
         ];
-        let reply = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&CreateTopicsRequest { topics, ..Default::default() });
         let response: CreateTopicsResponse<'_> = reply.read();
         let reported: Vec<&str> =
             response.topics.iter().filter_map(|topic| topic.error_message.as_deref()).collect();
@@ -393,7 +397,7 @@ mod tests {
         let mut client = Client::new(1);
         let configs = vec![CreatableTopicConfig { name: "retention.ms", value: Some("-1") }];
         let topics = vec![CreatableTopic { configs, ..topic("a", 1, 1) }];
-        let reply = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&CreateTopicsRequest { topics, ..Default::default() });
         let response: CreateTopicsResponse<'_> = reply.read();
         let configs = response.topics[0].configs.as_ref().unwrap();
         let set: Vec<_> = configs.iter().filter(|config| config.config_source == 1).collect();

@@ -24,7 +24,7 @@ fn produce(client: &mut Client, indexes: &[i32], batch: &[u8]) -> [usize; 3] {
     let part = |&index: &i32| PartitionProduceData { index, records: Records::Within(batch) };
     let partition_data = indexes.iter().map(part).collect();
     let topic_data = vec![TopicProduceData { name: TOPIC, partition_data, ..Default::default() }];
-    let reply = client.ask_shard(0, 11, &ProduceRequest { acks: -1, topic_data, ..Default::default() });
+    let reply = client.query_shard(0, 11, &ProduceRequest { acks: -1, topic_data, ..Default::default() });
     let response: ProduceResponse<'_> = reply.read();
     assert!(response.responses[0].partition_responses.iter().all(|part| part.error_code == ErrorCode::None));
     taken(client)
@@ -38,7 +38,7 @@ fn fetch(client: &mut Client, indexes: &[i32]) -> [usize; 3] {
         partitions: indexes.iter().map(part).collect(),
         ..Default::default()
     }];
-    let reply = client.ask_shard(0, 12, &FetchRequest { topics, ..Default::default() });
+    let reply = client.query_shard(0, 12, &FetchRequest { topics, ..Default::default() });
     let response: FetchResponse<'_> = reply.read();
     assert!(response.responses[0].partitions.iter().all(|part| part.high_watermark > 0));
     taken(client)

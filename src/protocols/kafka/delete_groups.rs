@@ -14,12 +14,12 @@ use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_delete_groups(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DeleteGroupsRequest<'_> = asked.decode()?;
+    let request: DeleteGroupsRequest<'_> = incoming.decode()?;
     let groups = request.groups_names.iter().map(|&name| name.to_owned());
-    kafka_query_groups(host, asked, GroupOperation::Delete, false, groups, effects)
+    kafka_query_groups(host, incoming, GroupOperation::Delete, false, groups, effects)
 }
 
 /// Builds the result for a group.

@@ -26,20 +26,20 @@ const HIGH_WATERMARK: i64 = -1;
 
 pub(super) fn kafka_delete_records(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DeleteRecordsRequest<'_> = asked.decode()?;
+    let request: DeleteRecordsRequest<'_> = incoming.decode()?;
     let of = |topic: &DeleteRecordsTopic<'_>| {
         requested_topic(
             host.authorizer(),
-            asked,
+            incoming,
             topic.name,
             topic.partitions.iter().map(|part| part.partition_index).collect(),
         )
     };
     let mut topics = Topics::new(request.topics.iter().map(of));
-    refuse_led_elsewhere(&host.state, &host.kafka, asked.from, &mut topics);
+    refuse_led_elsewhere(&host.state, &host.kafka, incoming.from, &mut topics);
     let wanted = request.topics.iter().flat_map(|wanted| {
         let topic = host.state.catalog.by_name(wanted.name);
         wanted.partitions.iter().map(move |part| (topic, part))
@@ -65,10 +65,10 @@ pub(super) fn kafka_delete_records(
     });
     let tasks = topics.accepted(tasks);
     if tasks.is_empty() {
-        return Ok(respond(&mut host.clients, asked, &topics.deleted(Vec::new())));
+        return Ok(respond(&mut host.clients, incoming, &topics.deleted(Vec::new())));
     }
-    let context = asked.keep(SavedRequest::DeleteRecords(topics));
-    Ok(host.run_partition_tasks(asked.from, context, tasks, effects))
+    let context = incoming.keep(SavedRequest::DeleteRecords(topics));
+    Ok(host.run_partition_tasks(incoming.from, context, tasks, effects))
 }
 
 impl Topics {
@@ -103,7 +103,7 @@ mod tests {
     fn delete(client: &mut Client, name: &str, partition_index: i32, offset: i64) -> (KafkaError, i64) {
         let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
         let topics = vec![DeleteRecordsTopic { name, partitions }];
-        let reply = client.ask(&DeleteRecordsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&DeleteRecordsRequest { topics, ..Default::default() });
         let response: DeleteRecordsResponse<'_> = reply.read();
         let part = &response.topics[0].partitions[0];
         (part.error_code, part.low_watermark)
@@ -135,7 +135,7 @@ mod tests {
             ..Default::default()
         };
         let topics = vec![topic("table", "compact"), topic("both", "compact,delete")];
-        let response = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+        let response = client.send_request(&CreateTopicsRequest { topics, ..Default::default() });
         let created: CreateTopicsResponse<'_> = response.read();
         assert!(created.topics.iter().all(|topic| topic.error_code == KafkaError::None), "{created:?}");
         assert_eq!(delete(&mut client, "table", 0, HIGH_WATERMARK), (KafkaError::PolicyViolation, -1));

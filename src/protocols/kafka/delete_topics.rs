@@ -42,10 +42,10 @@ struct Named {
 
 pub(super) fn kafka_delete_topics(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DeleteTopicsRequest<'_> = asked.decode()?;
+    let request: DeleteTopicsRequest<'_> = incoming.decode()?;
     let names = request.topic_names.iter().map(|&name| (Some(name), NO_TOPIC));
     let states = request.topics.iter().map(|topic| (topic.name, topic.topic_id));
     let topics: Vec<_> = names.chain(states).collect();
@@ -53,20 +53,22 @@ pub(super) fn kafka_delete_topics(
     // A topic that is listed twice gets one response entry.
     let mut seen = SortedSet::new();
     let topics = topics.iter().filter(|topic| !has_name_xor_id(topic) || seen.insert(*topic));
-    let wanted = topics.map(|topic| topic_to_delete(host.authorizer(), asked, topic, twice.contains(topic)));
+    let wanted =
+        topics.map(|topic| topic_to_delete(host.authorizer(), incoming, topic, twice.contains(topic)));
     let mut deleting = Deleting(wanted.collect());
-    let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+    let mut mutations =
+        host.mutations(incoming.now.mono, incoming.from, incoming.header.version >= VERSION_OF_QUOTAS);
     let wanted = deleting.0.iter_mut().map(|topic| &mut topic.wanted);
     let commands = wanted
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Delete))
         .collect();
-    let context = asked.keep(SavedRequest::DeleteTopics(deleting));
-    Ok(host.submit_mutations(asked.from, context, commands, &mutations, effects))
+    let context = incoming.keep(SavedRequest::DeleteTopics(deleting));
+    Ok(host.submit_mutations(incoming.from, context, commands, &mutations, effects))
 }
 
 fn topic_to_delete(
     authorizer: Authorizer<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     &(name, id): &(Option<&str>, TopicId),
     is_twice: bool,
 ) -> Named {
@@ -90,9 +92,9 @@ fn topic_to_delete(
         None => (authorizer.state.catalog.visible(id), KafkaError::UnknownTopicId),
     };
     if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
-        let may_delete = is_topic_permitted(authorizer, asked, known);
-        let is_seen = authorizer.evaluator().allows(asked.from, Operation::Delete, Resource::CLUSTER)
-            || client_authorizer(authorizer, asked.from).is_topic_visible(known);
+        let may_delete = is_topic_permitted(authorizer, incoming, known);
+        let is_seen = authorizer.evaluator().allows(incoming.from, Operation::Delete, Resource::CLUSTER)
+            || client_authorizer(authorizer, incoming.from).is_topic_visible(known);
         if !is_seen || topic.is_some() && !may_delete {
             let name = name.or_else(|| is_seen.then_some(known)).map(str::to_owned);
             return Named { name, id, wanted: Err(Refused::denied(Kind::Topic)) };
@@ -167,7 +169,7 @@ mod tests {
             by(Some("c"), id),
         ];
         let mut codes = |version, request: &DeleteTopicsRequest<'_>| -> Vec<KafkaError> {
-            let reply = client.ask_shard(1, version, request);
+            let reply = client.query_shard(1, version, request);
             let response: DeleteTopicsResponse<'_> = reply.read();
             response.responses.iter().map(|topic| topic.error_code).collect()
         };
@@ -192,7 +194,7 @@ mod tests {
         let by = |name, topic_id| DeleteTopicState { name, topic_id };
         let named = [by(Some("a"), NO_TOPIC), by(None, id), by(Some("c"), NO_TOPIC)];
         let topics = named.iter().chain(&named[..2]).cloned().collect();
-        let reply = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&DeleteTopicsRequest { topics, ..Default::default() });
         let response: DeleteTopicsResponse<'_> = reply.read();
         let refused = KafkaError::InvalidRequest;
         let reported = response.responses.iter().map(|topic| topic.error_code);

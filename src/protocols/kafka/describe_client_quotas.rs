@@ -39,21 +39,21 @@ struct QuotaListBuilder {
 
 pub(super) fn kafka_describe_quotas(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    Ok(match Filter::of(&asked.decode()?) {
+    Ok(match Filter::of(&incoming.decode()?) {
         Ok(filter) => {
-            let context = asked.context(super::response_context::SavedRequest::Nothing);
+            let context = incoming.context(super::response_context::SavedRequest::Nothing);
             host.respond_incrementally(
-                asked.from,
+                incoming.from,
                 QuotaListBuilder { context, filter, last: None, entries: Vec::new() },
             )
         }
         Err(Refused { code, message }) => {
             let (error_code, error_message) = (code, Some(message.into()));
             let response = DescribeClientQuotasResponse { error_code, error_message, ..Default::default() };
-            respond(&mut host.clients, asked, &response)
+            respond(&mut host.clients, incoming, &response)
         }
     })
 }

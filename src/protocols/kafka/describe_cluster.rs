@@ -20,9 +20,9 @@ const BROKERS: i8 = 1;
 
 pub(super) fn kafka_describe_cluster(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeClusterRequest = asked.decode()?;
+    let request: DescribeClusterRequest = incoming.decode()?;
     if request.endpoint_type != BROKERS {
         let message = "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
         let response = DescribeClusterResponse {
@@ -31,9 +31,9 @@ pub(super) fn kafka_describe_cluster(
             endpoint_type: BROKERS,
             ..Default::default()
         };
-        return Ok(respond(context.clients, asked, &response));
+        return Ok(respond(context.clients, incoming, &response));
     }
-    let brokers = brokers(context.state, context.kafka, asked.from);
+    let brokers = brokers(context.state, context.kafka, incoming.from);
     let broker = |broker: &Broker| DescribeClusterBroker {
         broker_id: broker.id,
         host: broker.host.clone(),
@@ -43,7 +43,7 @@ pub(super) fn kafka_describe_cluster(
     };
     let is_requested = request.include_cluster_authorized_operations;
     let operations =
-        is_requested.then(|| client_authorizer(context.authorizer(), asked.from).cluster_operations());
+        is_requested.then(|| client_authorizer(context.authorizer(), incoming.from).cluster_operations());
     let response = DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: kafka_cluster_id(context.state).into(),
@@ -52,5 +52,5 @@ pub(super) fn kafka_describe_cluster(
         cluster_authorized_operations: operations.unwrap_or(i32::MIN),
         ..Default::default()
     };
-    Ok(respond(context.clients, asked, &response))
+    Ok(respond(context.clients, incoming, &response))
 }

@@ -123,20 +123,20 @@ impl LongList for PartialResponse {
 
 pub(super) fn kafka_describe_configs(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeConfigsRequest<'_> = asked.decode()?;
+    let request: DescribeConfigsRequest<'_> = incoming.decode()?;
     let resources: Vec<Resource> = request.resources.iter().map(Resource::of).collect();
     let reported = PartialResponse {
-        from: asked.from.clone(),
-        needs: asked.needs,
+        from: incoming.from.clone(),
+        needs: incoming.needs,
         left: resources.into_iter(),
         responded: SortedSet::new(),
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
-    Ok(respond_with_list(host, asked, reported))
+    Ok(respond_with_list(host, incoming, reported))
 }
 
 fn visible_settings<'a>(
@@ -238,7 +238,7 @@ mod tests {
     fn the_largest_request_is_reported_as_it_is() {
         let mut client = Client::new(1);
         let resources = vec![resource(BROKER, "1", Some(vec!["socket.request.max.bytes"]))];
-        let reply = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let reply = client.send_request(&DescribeConfigsRequest { resources, ..Default::default() });
         let response: DescribeConfigsResponse<'_> = reply.read();
         assert_eq!(response.results[0].configs[0].value.as_deref(), Some("104857600"));
     }
@@ -272,7 +272,7 @@ mod tests {
             resource(77, "", None),
             resource(GROUP, "billing", None),
         ];
-        let reply = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let reply = client.send_request(&DescribeConfigsRequest { resources, ..Default::default() });
         let response: DescribeConfigsResponse<'_> = reply.read();
         let reported = response.results.iter().map(|result| (result.error_code, result.configs.len().min(2)));
         let expected = [

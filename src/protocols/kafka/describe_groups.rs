@@ -18,14 +18,14 @@ const VERSION_OF_GROUP_NOT_FOUND: i16 = 6;
 
 pub(super) fn kafka_describe_groups(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeGroupsRequest<'_> = asked.decode()?;
+    let request: DescribeGroupsRequest<'_> = incoming.decode()?;
     let groups = request.groups.iter().map(|&group| group.to_owned());
     kafka_query_groups(
         host,
-        asked,
+        incoming,
         GroupOperation::Describe,
         request.include_authorized_operations,
         groups,

@@ -137,7 +137,7 @@ mod tests {
         let settings = KafkaSettings::default();
         let mut client = Client::with(2, &settings);
         let mut reported = || {
-            let reply = client.ask(&DescribeLogDirsRequest { topics: None });
+            let reply = client.send_request(&DescribeLogDirsRequest { topics: None });
             let response: DescribeLogDirsResponse<'_> = reply.read();
             (response.results[0].total_bytes, response.results[0].usable_bytes)
         };
@@ -154,8 +154,8 @@ mod tests {
         let sent = batch(5, &["a", "b"]);
         client.produce("a", 2, &sent);
         client.produce("a", 2, &sent);
-        let mut ask = |topics| {
-            let reply = client.ask(&DescribeLogDirsRequest { topics });
+        let mut request = |topics| {
+            let reply = client.send_request(&DescribeLogDirsRequest { topics });
             let response: DescribeLogDirsResponse<'_> = reply.read();
             let reported = response.results[0].topics.iter().map(|topic| {
                 let sizes = topic.partitions.iter().map(|partition| partition.partition_size);
@@ -164,8 +164,8 @@ mod tests {
             reported.collect::<Vec<_>>()
         };
         let size = 2 * sent.len() as i64;
-        assert_eq!(ask(None), [("a".to_owned(), vec![0, 0, size]), ("b".to_owned(), vec![0])]);
+        assert_eq!(request(None), [("a".to_owned(), vec![0, 0, size]), ("b".to_owned(), vec![0])]);
         let one = DescribableLogDirTopic { topic: "a", partitions: vec![2, 7] };
-        assert_eq!(ask(Some(vec![one])), [("a".to_owned(), vec![size])]);
+        assert_eq!(request(Some(vec![one])), [("a".to_owned(), vec![size])]);
     }
 }

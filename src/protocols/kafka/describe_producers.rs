@@ -95,7 +95,7 @@ mod tests {
         client.produce("orders", 1, &sent);
         client.produce("orders", 1, &batch(5, &["of nobody"]));
         let topics = vec![TopicRequest { name: "orders", partition_indexes: vec![0, 1, 2, 1] }];
-        let reply = client.ask(&DescribeProducersRequest { topics });
+        let reply = client.send_request(&DescribeProducersRequest { topics });
         let response: DescribeProducersResponse<'_> = reply.read();
         let producer_info = response.topics[0].partitions.iter().map(|part| {
             let producers = part.active_producers.iter();

@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn a_node_alone_is_its_own_quorum_and_there_is_no_other_one() {
         let mut client = Client::new(2);
-        let reply = client.ask_shard(1, 2, &request(METADATA_TOPIC, 0));
+        let reply = client.query_shard(1, 2, &request(METADATA_TOPIC, 0));
         let response: DescribeQuorumResponse<'_> = reply.read();
         let partition = &response.topics[0].partitions[0];
         assert_eq!((response.error_code, partition.leader_id), (KafkaError::None, 1));
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(ends, [(1, partition.high_watermark)]);
         assert_eq!(response.nodes[0].node_id, 1);
         for other in [request("orders", 0), request(METADATA_TOPIC, 1)] {
-            let reply = client.ask_shard(0, 2, &other);
+            let reply = client.query_shard(0, 2, &other);
             assert_eq!(reply.read::<DescribeQuorumResponse<'_>>().error_code, KafkaError::InvalidRequest);
         }
     }

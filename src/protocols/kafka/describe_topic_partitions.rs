@@ -203,7 +203,7 @@ mod tests {
                 response_partition_limit: 4,
                 cursor: from,
             };
-            let reply = client.ask(&request);
+            let reply = client.send_request(&request);
             let response: DescribeTopicPartitionsResponse<'_> = reply.read();
             let page = response.topics.iter().map(|topic| {
                 let indexes = topic.partitions.iter().map(|partition| partition.partition_index.to_string());
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(pages, [vec!["a012", "b0"], vec!["b1", "c012"], vec!["c3"]]);
         let wanted =
             DescribeTopicPartitionsRequest { topics: vec![TopicRequest { name: "x" }], ..Default::default() };
-        let reply = client.ask(&wanted);
+        let reply = client.send_request(&wanted);
         let response: DescribeTopicPartitionsResponse<'_> = reply.read();
         assert_eq!(response.topics[0].error_code, KafkaError::UnknownTopicOrPartition);
     }

@@ -51,8 +51,8 @@ fn awaited(outcomes: &Outcomes) -> impl Iterator<Item = PartitionId> {
 }
 
 /// Rejects an unauthorized request with an error for each partition, because version 0 has no top-level error code.
-pub(super) fn refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
-    let request: ElectLeadersRequest<'_> = asked.decode()?;
+pub(super) fn refuse(clients: &mut Clients, incoming: &IncomingRequest<'_>) -> Result<Flow, Closing> {
+    let request: ElectLeadersRequest<'_> = incoming.decode()?;
     let Refused { code, message } = Refused::denied(Kind::Cluster);
     let refused = |&partition_id: &i32| PartitionResult {
         partition_id,
@@ -66,22 +66,22 @@ pub(super) fn refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Resu
     });
     let replica_election_results = results.collect();
     let response = ElectLeadersResponse { error_code: code, replica_election_results, ..Default::default() };
-    Ok(respond(clients, asked, &response))
+    Ok(respond(clients, incoming, &response))
 }
 
 pub(super) fn kafka_elect_leaders(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: ElectLeadersRequest<'_> = asked.decode()?;
+    let request: ElectLeadersRequest<'_> = incoming.decode()?;
     let election = |topic: &str, index| (index, election(&host.state, topic, index, request.election_type));
     let mut outcomes = Outcomes::new();
     match &request.topic_partitions {
         Some(topics) => {
             for topic in topics {
-                let asked = topic.partitions.iter().map(|&index| election(topic.topic, index));
-                outcomes.entry(topic.topic.to_owned()).or_default().extend(asked);
+                let incoming = topic.partitions.iter().map(|&index| election(topic.topic, index));
+                outcomes.entry(topic.topic.to_owned()).or_default().extend(incoming);
             }
         }
         // If the request covers all partitions, report only those that needed an election.
@@ -100,14 +100,14 @@ pub(super) fn kafka_elect_leaders(
     }
     let partitions: Vec<PartitionId> = awaited(&outcomes).collect();
     if partitions.is_empty() {
-        return Ok(respond(&mut host.clients, asked, &elect_leaders_response(&host.state, outcomes)));
+        return Ok(respond(&mut host.clients, incoming, &elect_leaders_response(&host.state, outcomes)));
     }
-    let Some(connection) = host.clients.connections.get_mut(&asked.from.connection) else {
+    let Some(connection) = host.clients.connections.get_mut(&incoming.from.connection) else {
         return Ok(Flow::Next);
     };
-    let (key, context) = (connection.reserve_response(), asked.context(SavedRequest::Nothing));
+    let (key, context) = (connection.reserve_response(), incoming.context(SavedRequest::Nothing));
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let change = PendingChange::begin(host, asked.from, || {
+    let change = PendingChange::begin(host, incoming.from, || {
         let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
         Some(Description::list("preferred leaders elected".to_owned(), names))
     });
@@ -116,7 +116,7 @@ pub(super) fn kafka_elect_leaders(
         context,
         outcomes,
         change,
-        until: asked.now.mono + timeout.min(ELECTION_TIMEOUT),
+        until: incoming.now.mono + timeout.min(ELECTION_TIMEOUT),
     }));
     host.request_preferred_leaders(&partitions);
     Ok(Flow::Next)
@@ -200,16 +200,16 @@ mod tests {
     fn a_broker_alone_leads_everything_already() {
         let mut client = Client::new(2);
         client.create("orders", 2);
-        let mut ask = |topic_partitions| {
-            let reply = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
+        let mut request = |topic_partitions| {
+            let reply = client.send_request(&ElectLeadersRequest { topic_partitions, ..Default::default() });
             let response: ElectLeadersResponse<'_> = reply.read();
             let results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
             results.map(|part| (part.partition_id, part.error_code)).collect::<Vec<_>>()
         };
         let wanted = vec![TopicPartitions { topic: "orders", partitions: vec![1, 2] }];
         let expected = [(1, KafkaError::ElectionNotNeeded), (2, KafkaError::UnknownTopicOrPartition)];
-        assert_eq!(ask(Some(wanted)), expected);
-        assert_eq!(ask(None), []);
+        assert_eq!(request(Some(wanted)), expected);
+        assert_eq!(request(None), []);
     }
 
     #[test]
@@ -218,7 +218,7 @@ mod tests {
         let name = "a".repeat(30_000);
         let topic = TopicPartitions { topic: &name, partitions: vec![0; 100] };
         let request = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
-        let reply = client.ask(&request);
+        let reply = client.send_request(&request);
         let response: ElectLeadersResponse<'_> = reply.read();
         let results = response.replica_election_results[0].partition_result.iter();
         let reported = results.filter_map(|part| part.error_message.as_deref());

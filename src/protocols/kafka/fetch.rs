@@ -220,7 +220,7 @@ mod tests {
         let id = client.node.shard(0).catalog().by_name("orders").unwrap().id;
         for version in 4..=18 {
             let (name, id) = if version < VERSION_WITH_IDS { ("orders", NO_TOPIC) } else { ("", id) };
-            let response = client.ask_shard(1, version, &request(name, id, &[(2, 3), (0, 0), (1, 4)]));
+            let response = client.query_shard(1, version, &request(name, id, &[(2, 3), (0, 0), (1, 4)]));
             let expected = [
                 (KafkaError::None, 6, vec![2, 4]),
                 (KafkaError::None, 2, vec![0]),
@@ -279,7 +279,7 @@ mod tests {
         let parts: Vec<(i32, i64)> = (0..8).map(|index| (index, 0)).collect();
         let mut batches = |max_bytes| {
             let wanted = KafkaRequest { max_bytes, ..request("orders", NO_TOPIC, &parts) };
-            let response = client.ask_shard(0, 12, &wanted);
+            let response = client.query_shard(0, 12, &wanted);
             fetched(&response.read()).iter().map(|(.., bases)| bases.len()).collect::<Vec<_>>()
         };
         assert_eq!(batches(4_000), [1, 1, 1, 0, 0, 0, 0, 0]);
@@ -298,7 +298,7 @@ mod tests {
         wanted.max_bytes = 2_000_000;
         wanted.topics[0].partitions.iter_mut().for_each(|part| part.partition_max_bytes = i32::MAX);
         // A new connection starts with small responses.
-        let responses = (0..6).map(|_| fetched(&client.ask_shard(0, 12, &wanted).read())[3].2.len());
+        let responses = (0..6).map(|_| fetched(&client.query_shard(0, 12, &wanted).read())[3].2.len());
         let batches: Vec<usize> = responses.collect();
         assert_eq!(batches.last(), Some(&19), "{batches:?}");
     }
@@ -330,7 +330,7 @@ mod tests {
         client.create("orders", partitions);
         client.produce("orders", partitions - 1, &batch(5, &["a"]));
         let parts: Vec<(i32, i64)> = (0..partitions).map(|index| (index, 0)).collect();
-        let response = client.ask_shard(0, 12, &request("orders", NO_TOPIC, &parts));
+        let response = client.query_shard(0, 12, &request("orders", NO_TOPIC, &parts));
         let reported = fetched(&response.read());
         assert_eq!(reported.len(), parts.len());
         assert_eq!(reported.last(), Some(&(KafkaError::None, 1, vec![0])));
@@ -355,14 +355,14 @@ mod tests {
         client.create("orders", 1);
         let id = client.node.shard(0).catalog().by_name("orders").unwrap().id;
         let mut code = |version, name, id, part| {
-            fetched(&client.ask_shard(0, version, &request(name, id, &[part])).read())[0].0
+            fetched(&client.query_shard(0, version, &request(name, id, &[part])).read())[0].0
         };
         assert_eq!(code(12, "none", NO_TOPIC, (0, 0)), KafkaError::UnknownTopicOrPartition);
         assert_eq!(code(13, "", TopicId([9; 16]), (0, 0)), KafkaError::UnknownTopicId);
         assert_eq!(code(13, "", id, (7, 0)), KafkaError::UnknownTopicOrPartition);
         assert_eq!(code(13, "", id, (0, 1)), KafkaError::OffsetOutOfRange);
         let session = KafkaRequest { session_id: 5, session_epoch: 1, ..request("", id, &[(0, 0)]) };
-        let response = client.ask(&session);
+        let response = client.send_request(&session);
         assert_eq!(response.read::<FetchResponse<'_>>().error_code, KafkaError::FetchSessionIdNotFound);
     }
 }

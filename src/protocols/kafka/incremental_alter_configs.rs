@@ -80,7 +80,7 @@ mod tests {
             let config = |&(name, config_operation, value)| AlterableConfig { name, config_operation, value };
             let configs = changes.iter().map(config).collect();
             let resources = vec![AlterConfigsResource { resource_type: kind, resource_name: name, configs }];
-            let reply = client.ask(&IncrementalAlterConfigsRequest { resources, validate_only });
+            let reply = client.send_request(&IncrementalAlterConfigsRequest { resources, validate_only });
             let response: IncrementalAlterConfigsResponse<'_> = reply.read();
             let topic = client.node.shard(1).catalog().by_name("orders").unwrap();
             let set = topic.configs.iter().map(|(key, value)| format!("{key}={value}"));
@@ -134,7 +134,7 @@ mod tests {
         let configs =
             set.map(|(name, value)| AlterableConfig { name, config_operation: 0, value: Some(value) }).into();
         let resources = vec![AlterConfigsResource { resource_type: TOPIC, resource_name: "orders", configs }];
-        let reply = client.ask(&IncrementalAlterConfigsRequest { resources, validate_only: false });
+        let reply = client.send_request(&IncrementalAlterConfigsRequest { resources, validate_only: false });
         assert_eq!(
             reply.read::<IncrementalAlterConfigsResponse<'_>>().responses[0].error_code,
             KafkaError::None
@@ -144,7 +144,7 @@ mod tests {
             resource_name: "orders",
             configuration_keys: None,
         }];
-        let reply = client.ask(&DescribeConfigsRequest {
+        let reply = client.send_request(&DescribeConfigsRequest {
             resources,
             include_documentation: true,
             ..Default::default()
@@ -164,7 +164,7 @@ mod tests {
         let configs = vec![AlterableConfig { name: key, config_operation: operation, value }];
         let resources =
             vec![AlterConfigsResource { resource_type: GROUP, resource_name: "billing", configs }];
-        let reply = client.ask(&IncrementalAlterConfigsRequest { resources, validate_only: false });
+        let reply = client.send_request(&IncrementalAlterConfigsRequest { resources, validate_only: false });
         let response: IncrementalAlterConfigsResponse<'_> = reply.read();
         let [altered] = &response.responses[..] else { panic!("{response:?}") };
         (altered.error_code, altered.error_message.as_deref().unwrap_or_default().to_owned())
@@ -177,7 +177,8 @@ mod tests {
             resource_name: "billing",
             configuration_keys: None,
         };
-        let reply = client.ask(&DescribeConfigsRequest { resources: vec![billing], ..Default::default() });
+        let reply =
+            client.send_request(&DescribeConfigsRequest { resources: vec![billing], ..Default::default() });
         let response: DescribeConfigsResponse<'_> = reply.read();
         let configs =
             response.results[0].configs.iter().filter(|config| config.name.starts_with("consumer."));
@@ -202,7 +203,7 @@ mod tests {
             topic_partitions: Some(vec![]),
             ..Default::default()
         };
-        let reply = client.ask(&join);
+        let reply = client.send_request(&join);
         let response: ConsumerGroupHeartbeatResponse<'_> = reply.read();
         assert_eq!((response.error_code, response.heartbeat_interval_ms), (KafkaError::None, 10_000));
 

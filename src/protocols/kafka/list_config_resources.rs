@@ -100,17 +100,17 @@ mod tests {
     fn topics_and_brokers_have_settings() {
         let mut client = Client::new(1);
         client.create("orders", 1);
-        let mut ask = |version, kinds: &[i8]| {
+        let mut operation = |version, kinds: &[i8]| {
             let request = ListConfigResourcesRequest { resource_types: kinds.to_vec() };
-            let reply = client.ask_shard(0, version, &request);
+            let reply = client.query_shard(0, version, &request);
             let response: ListConfigResourcesResponse<'_> = reply.read();
             let reported =
                 response.config_resources.iter().map(|resource| resource.resource_name.to_string());
             (response.error_code, reported.collect::<Vec<_>>().join(" "))
         };
-        assert_eq!(ask(1, &[]), (KafkaError::None, "orders 1".to_owned()));
-        assert_eq!(ask(1, &[BROKER, 16]), (KafkaError::None, "1".to_owned()));
-        assert_eq!(ask(0, &[]), (KafkaError::None, String::new()));
-        assert_eq!(ask(1, &[3]), (KafkaError::UnsupportedVersion, String::new()));
+        assert_eq!(operation(1, &[]), (KafkaError::None, "orders 1".to_owned()));
+        assert_eq!(operation(1, &[BROKER, 16]), (KafkaError::None, "1".to_owned()));
+        assert_eq!(operation(0, &[]), (KafkaError::None, String::new()));
+        assert_eq!(operation(1, &[3]), (KafkaError::UnsupportedVersion, String::new()));
     }
 }

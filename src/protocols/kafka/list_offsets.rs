@@ -97,7 +97,8 @@ mod tests {
         let mut find = |partition_index, current_leader_epoch, timestamp| {
             let part = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
             let topic = ListOffsetsTopic { name: "orders", partitions: vec![part] };
-            let reply = client.ask(&ListOffsetsRequest { topics: vec![topic], ..Default::default() });
+            let reply =
+                client.send_request(&ListOffsetsRequest { topics: vec![topic], ..Default::default() });
             let response: ListOffsetsResponse<'_> = reply.read();
             let part = response.topics[0].partitions[0].clone();
             (part.error_code.number(), part.offset, part.timestamp, part.leader_epoch)
@@ -126,7 +127,7 @@ mod tests {
         };
         let topic = |partitions| ListOffsetsTopic { name: "orders", partitions };
         let topics = vec![topic(vec![part(0, -1), part(1, -1)]), topic(vec![part(1, -2), part(2, -1)])];
-        let reply = client.ask(&ListOffsetsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&ListOffsetsRequest { topics, ..Default::default() });
         let response: ListOffsetsResponse<'_> = reply.read();
         let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
         assert!(parts.map(|part| part.error_code.number()).eq([0, 42, 42, 0]));

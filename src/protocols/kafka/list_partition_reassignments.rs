@@ -18,15 +18,15 @@ use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_list_partition_reassignments(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
-    let request: ListPartitionReassignmentsRequest<'_> = asked.decode()?;
+    let request: ListPartitionReassignmentsRequest<'_> = incoming.decode()?;
     if context.state.refuse_to_list().is_some() {
         // A tool that received an empty list would remove the throttles.
         let error_code = KafkaError::NotController;
         return Ok(respond(
             context.clients,
-            asked,
+            incoming,
             &ListPartitionReassignmentsResponse { error_code, ..Default::default() },
         ));
     }
@@ -59,5 +59,9 @@ pub(super) fn kafka_list_partition_reassignments(
         partitions,
     };
     let topics = topics.into_iter().map(topic).collect();
-    Ok(respond(context.clients, asked, &ListPartitionReassignmentsResponse { topics, ..Default::default() }))
+    Ok(respond(
+        context.clients,
+        incoming,
+        &ListPartitionReassignmentsResponse { topics, ..Default::default() },
+    ))
 }

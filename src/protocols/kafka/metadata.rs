@@ -191,7 +191,7 @@ mod tests {
         version: i16,
         request: &MetadataRequest<'_>,
     ) -> Vec<(KafkaError, String, usize)> {
-        let reply = client.ask_shard(1, version, request);
+        let reply = client.query_shard(1, version, request);
         let response: MetadataResponse<'_> = reply.read();
         assert_eq!(response.brokers[0].host, "127.0.0.1");
         assert_eq!(response.brokers[0].port, 9092);
@@ -266,7 +266,7 @@ mod tests {
         let by_id = MetadataRequestTopic { topic_id: TopicId([1; 16]), ..Default::default() };
         let by_id = MetadataRequest { topics: Some(vec![by_id]), ..Default::default() };
         for request in [request(&["orders"], false), by_id] {
-            let reply = client.ask(&request);
+            let reply = client.send_request(&request);
             let response: MetadataResponse<'_> = reply.read();
             assert_eq!(response.topics[0].error_code, KafkaError::LeaderNotAvailable);
         }
@@ -278,7 +278,7 @@ mod tests {
         // A lease does not guarantee that the node knows all created topics.
         grant_lease(client.node.shard_mut(0));
         let topics = vec![TopicRequest { name: "orders" }];
-        let reply = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
         let response: DescribeTopicPartitionsResponse<'_> = reply.read();
         assert_eq!(response.topics[0].error_code, KafkaError::LeaderNotAvailable);
 
@@ -287,30 +287,31 @@ mod tests {
             resource_name: "orders",
             configuration_keys: None,
         };
-        let reply = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
+        let reply =
+            client.send_request(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
         let response: DescribeConfigsResponse<'_> = reply.read();
         assert_eq!(response.results[0].error_code, KafkaError::LeaderNotAvailable);
 
         // A client that believed the topic deleted would leave it in place.
         let topics = vec![DeleteTopicState { name: Some("orders"), topic_id: NO_TOPIC }];
-        let reply = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&DeleteTopicsRequest { topics, ..Default::default() });
         let response: DeleteTopicsResponse<'_> = reply.read();
         assert_eq!(response.responses[0].error_code, KafkaError::NotController);
 
         let topics = vec![CreatePartitionsTopic { name: "orders", count: 5, assignments: None }];
-        let reply = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
+        let reply = client.send_request(&CreatePartitionsRequest { topics, ..Default::default() });
         let response: CreatePartitionsResponse<'_> = reply.read();
         assert_eq!(response.results[0].error_code, KafkaError::NotController);
 
         let resource =
             AlterConfigsResource { resource_type: TOPIC, resource_name: "orders", configs: Vec::new() };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let reply = client.ask(&request);
+        let reply = client.send_request(&request);
         let response: IncrementalAlterConfigsResponse<'_> = reply.read();
         assert_eq!(response.responses[0].error_code, KafkaError::NotController);
 
         let topic_partitions = Some(vec![TopicPartitions { topic: "orders", partitions: vec![0] }]);
-        let reply = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
+        let reply = client.send_request(&ElectLeadersRequest { topic_partitions, ..Default::default() });
         let response: ElectLeadersResponse<'_> = reply.read();
         let result = &response.replica_election_results[0].partition_result[0];
         assert_eq!(result.error_code, KafkaError::NotController);

@@ -253,23 +253,26 @@ fn handle_kafka_frame(
     if host.state.has_quotas() {
         host.clients.set_client_id(from.connection, &header.client_id);
     }
-    let asked =
+    let requested =
         IncomingRequest { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
-    if !row.versions.contains(&asked.header.version) {
-        return refuse_version(&mut host.clients, &asked, row);
+    if !row.versions.contains(&requested.header.version) {
+        return refuse_version(&mut host.clients, &requested, row);
     }
     match row.needs {
-        RequiredAcls::Cluster(_, refuse) if !is_permitted(host.authorizer(), &asked, Resource::CLUSTER) => {
-            refuse(&mut host.clients, &asked)
+        RequiredAcls::Cluster(_, refuse)
+            if !is_permitted(host.authorizer(), &requested, Resource::CLUSTER) =>
+        {
+            refuse(&mut host.clients, &requested)
         }
-        _ => (row.handle)(host, &asked, effects),
+        _ => (row.handle)(host, &requested, effects),
     }
 }
 
 /// Responds to a request immediately.
-fn respond<'a, T: Response<'a>>(clients: &mut Clients, asked: &IncomingRequest<'_>, response: &T) -> Flow {
-    let RequestHeader { correlation_id, version, .. } = asked.header;
-    clients.respond_immediately(asked.from.connection, response.encode(correlation_id, version).into_bytes());
+fn respond<'a, T: Response<'a>>(clients: &mut Clients, incoming: &IncomingRequest<'_>, response: &T) -> Flow {
+    let RequestHeader { correlation_id, version, .. } = incoming.header;
+    clients
+        .respond_immediately(incoming.from.connection, response.encode(correlation_id, version).into_bytes());
     Flow::Next
 }
 

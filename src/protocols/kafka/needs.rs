@@ -116,9 +116,9 @@ pub(super) fn is_topic_permitted(
 macro_rules! refuse_with {
     ($($refuse:ident: $response:ident,)+) => {
         $(
-            pub(super) fn $refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
+            pub(super) fn $refuse(clients: &mut Clients, incoming: &IncomingRequest<'_>) -> Result<Flow, Closing> {
                 let error_code = KafkaError::ClusterAuthorizationFailed;
-                Ok(respond(clients, asked, &$response { error_code, ..Default::default() }))
+                Ok(respond(clients, incoming, &$response { error_code, ..Default::default() }))
             }
         )+
     };

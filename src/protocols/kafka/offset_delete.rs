@@ -22,14 +22,14 @@ use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_offset_delete(
     host: &mut ShardHost,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: OffsetDeleteRequest<'_> = asked.decode()?;
-    let refusal = refuse_group(host.authorizer(), asked, request.group_id);
+    let request: OffsetDeleteRequest<'_> = incoming.decode()?;
+    let refusal = refuse_group(host.authorizer(), incoming, request.group_id);
     let (mut named, mut partitions) = (Named::default(), Vec::new());
     for OffsetDeleteRequestTopic { name, partitions: parts } in &request.topics {
-        let is_denied = refusal.is_none() && !is_topic_permitted(host.authorizer(), asked, name);
+        let is_denied = refusal.is_none() && !is_topic_permitted(host.authorizer(), incoming, name);
         let topic = host.state.catalog.by_name(name);
         let refuse = |index: PartitionIndex| {
             // The coordinator may know topics that this node does not.
@@ -40,12 +40,12 @@ pub(super) fn kafka_offset_delete(
         let index =
             |part: &OffsetDeleteRequestPartition| PartitionIndex(part.partition_index.cast_unsigned());
         named.push(name, parts.iter().map(|part| (part.partition_index, refuse(index(part)))));
-        let asked = parts.iter().map(index).filter(|&index| refuse(index).is_none());
-        partitions.extend(asked.map(|index| ((*name).to_owned(), index)));
+        let incoming = parts.iter().map(index).filter(|&index| refuse(index).is_none());
+        partitions.extend(incoming.map(|index| ((*name).to_owned(), index)));
     }
     let delete = DeleteOffsets { group: request.group_id.to_owned(), partitions };
     let delete = Request::DeleteOffsets(delete);
-    kafka_forward_unless_refused(host, refusal, asked, SavedRequest::OffsetDelete(named), delete, effects)
+    kafka_forward_unless_refused(host, refusal, incoming, SavedRequest::OffsetDelete(named), delete, effects)
 }
 
 impl Named {

@@ -78,8 +78,8 @@ mod tests {
         let mut end = |current_leader_epoch, leader_epoch| {
             let part = OffsetForLeaderPartition { partition: 0, current_leader_epoch, leader_epoch };
             let topic = OffsetForLeaderTopic { topic: "orders", partitions: vec![part] };
-            let reply =
-                client.ask(&OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() });
+            let reply = client
+                .send_request(&OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() });
             let response: OffsetForLeaderEpochResponse<'_> = reply.read();
             let part = &response.topics[0].partitions[0];
             (part.error_code.number(), part.leader_epoch, part.end_offset)

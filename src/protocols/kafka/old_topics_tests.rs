@@ -135,9 +135,9 @@ fn records_of_a_topic_that_may_be_deleted_are_not_read_again() {
     let topics = vec![ListOffsetsTopic { name: "orders", partitions }];
     let list = ListOffsetsRequest { topics, ..Default::default() };
     let codes = |client: &mut Client| {
-        let response = client.ask(&fetch);
+        let response = client.send_request(&fetch);
         let fetched: FetchResponse<'_> = response.read();
-        let response = client.ask(&list);
+        let response = client.send_request(&list);
         let listed: ListOffsetsResponse<'_> = response.read();
         [fetched.responses[0].partitions[0].error_code, listed.topics[0].partitions[0].error_code]
     };
@@ -168,7 +168,7 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
         Some((ErrorCode::LeaderNotAvailable, NO_TOPIC, None))
     );
     let topics = vec![TopicRequest { name: "orders" }];
-    let reply = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
+    let reply = client.send_request(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
     let response: DescribeTopicPartitionsResponse<'_> = reply.read();
     assert_eq!(response.topics[0].error_code, ErrorCode::LeaderNotAvailable);
     let other = client.node.connect(0, Listener::Kafka);
@@ -179,7 +179,8 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     hear(&mut client, 5, Some(2));
     let resource =
         DescribeConfigsResource { resource_type: TOPIC, resource_name: "orders", configuration_keys: None };
-    let reply = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
+    let reply =
+        client.send_request(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
     let response: DescribeConfigsResponse<'_> = reply.read();
     assert_eq!(response.results[0].error_code, ErrorCode::LeaderNotAvailable);
     client.node.shard_mut(0).state.note_current();

@@ -279,7 +279,7 @@ mod tests {
 
     /// Returns the error and base offset of each partition.
     fn produced(client: &mut Client, request: &ProduceRequest<'_>) -> Vec<(KafkaError, i64)> {
-        let reply = client.ask(request);
+        let reply = client.send_request(request);
         let response: ProduceResponse<'_> = reply.read();
         let parts = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         parts.map(|part| (part.error_code, part.base_offset)).collect()
@@ -346,14 +346,14 @@ mod tests {
         let mut builder = BatchBuilder::new(Codec::Zstd);
         builder.append(TimestampMs(5), None, Some(b"a"), &[]);
         let (packed, plain) = (builder.finish().unwrap(), batch(5, &["a"]));
-        let mut ask = |version| {
-            let reply = client.ask_shard(0, version, &request(-1, "orders", &[(0, &packed), (1, &plain)]));
+        let mut operation = |version| {
+            let reply = client.query_shard(0, version, &request(-1, "orders", &[(0, &packed), (1, &plain)]));
             let response: ProduceResponse<'_> = reply.read();
             let parts = &response.responses[0].partition_responses;
             [0, 1].map(|place| (parts[place].error_code, parts[place].base_offset))
         };
-        assert_eq!(ask(6), [(KafkaError::UnsupportedCompressionType, -1), (KafkaError::None, 0)]);
-        assert_eq!(ask(7), [(KafkaError::None, 0), (KafkaError::None, 1)]);
+        assert_eq!(operation(6), [(KafkaError::UnsupportedCompressionType, -1), (KafkaError::None, 0)]);
+        assert_eq!(operation(7), [(KafkaError::None, 0), (KafkaError::None, 1)]);
         // With acks=0, the disconnect signals the rejected batch, although the other batch was appended.
         let connection = client.connection(1);
         client.send(connection, 6, &request(0, "orders", &[(0, &packed), (1, &plain)]));
@@ -420,7 +420,7 @@ mod tests {
             configs,
             ..Default::default()
         };
-        client.ask(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        client.send_request(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
         let mut builder = BatchBuilder::new(Codec::None);
         for time in [5, i64::MAX / 2, 5] {
             builder.append(TimestampMs(time), None, Some(b"a"), &[]);
@@ -428,7 +428,7 @@ mod tests {
         let mut batch = builder.finish().unwrap().to_vec();
         // The header carries no timestamp.
         stamp_max_timestamp(&mut batch, TimestampMs(-1));
-        let reply = client.ask(&request(-1, "orders", &[(0, &batch)]));
+        let reply = client.send_request(&request(-1, "orders", &[(0, &batch)]));
         let response: ProduceResponse<'_> = reply.read();
         let part = &response.responses[0].partition_responses[0];
         assert_eq!(part.error_code, KafkaError::InvalidTimestamp);
@@ -448,7 +448,7 @@ mod tests {
         let partition = ListOffsetsPartition { timestamp: 2_001, ..Default::default() };
         let topic = ListOffsetsTopic { name: "orders", partitions: vec![partition] };
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-        let reply = client.ask(&request);
+        let reply = client.send_request(&request);
         let response: ListOffsetsResponse<'_> = reply.read();
         let found = &response.topics[0].partitions[0];
         assert_eq!((found.offset, found.timestamp), (3, 2_001));

@@ -48,13 +48,13 @@ fn node() -> (Client, Vec<u8>) {
 /// For 20 s, four connections on two shards send a new request as soon as they get a response. Returns how often each was served.
 fn served(
     client: &mut Client,
-    mut ask: impl FnMut(&mut Client, ConnectionId, bool) -> Option<bool>,
+    mut request: impl FnMut(&mut Client, ConnectionId, bool) -> Option<bool>,
 ) -> [u32; 4] {
     let connections = [0, 1, 0, 1].map(|shard| client.node.connect(shard, Listener::Kafka));
     let (mut served, mut has_response) = ([0; 4], [true; 4]);
     for _ in 0..400 {
         for (place, &connection) in connections.iter().enumerate() {
-            let response = ask(client, connection, has_response[place]);
+            let response = request(client, connection, has_response[place]);
             has_response[place] = response.is_some();
             served[place] += u32::from(response == Some(true));
         }
@@ -101,8 +101,9 @@ fn consumers_on_all_shards_share_one_quota() {
 fn producer_gets_its_throttle_time_and_is_not_read_until_it_ends_or_the_quota_is_removed() {
     let (mut client, batch) = node();
     set(&mut client, "client-id=other", "producer_byte_rate", Some(1.0));
-    let wait =
-        |client: &mut Client| client.ask(&produce(&batch)).read::<ProduceResponse<'_>>().throttle_time_ms;
+    let wait = |client: &mut Client| {
+        client.send_request(&produce(&batch)).read::<ProduceResponse<'_>>().throttle_time_ms
+    };
     assert_eq!(wait(&mut client), 0);
     set(&mut client, "client-id", "producer_byte_rate", Some(1_000.0));
     let wait = u64::try_from(wait(&mut client)).unwrap();
@@ -129,7 +130,7 @@ fn too_many_partitions_are_refused_to_new_clients_and_make_old_ones_wait() {
         let topic =
             |&name| CreatableTopic { name, num_partitions: 12, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: names.iter().map(topic).collect(), ..Default::default() };
-        let reply = client.ask_shard(shard, version, &request);
+        let reply = client.query_shard(shard, version, &request);
         client.node.pass(Duration::from_millis(500));
         let response: CreateTopicsResponse<'_> = reply.read();
         (response.topics.iter().map(|topic| topic.error_code).collect::<Vec<_>>(), response.throttle_time_ms)
@@ -190,7 +191,7 @@ fn quotas_are_changed_one_by_one_and_described_by_filters() {
             |&(entity_type, match_type, r#match)| ComponentData { entity_type, match_type, r#match };
         let request =
             DescribeClientQuotasRequest { components: filter.iter().map(component).collect(), strict };
-        let reply = client.ask_shard(1, 1, &request);
+        let reply = client.query_shard(1, 1, &request);
         let response: DescribeClientQuotasResponse<'_> = reply.read();
         if response.error_code == ErrorCode::None {
             Ok(response.entries.unwrap().len())
@@ -200,7 +201,8 @@ fn quotas_are_changed_one_by_one_and_described_by_filters() {
     };
     let (done, invalid) = (ErrorCode::None, ErrorCode::InvalidRequest);
     for (validate_only, made) in [(true, 0), (false, 4)] {
-        let reply = client.ask(&AlterClientQuotasRequest { entries: entries.clone(), validate_only });
+        let reply =
+            client.send_request(&AlterClientQuotasRequest { entries: entries.clone(), validate_only });
         let response: AlterClientQuotasResponse<'_> = reply.read();
         let codes: Vec<_> = response.entries.iter().map(|entry| entry.error_code).collect();
         assert_eq!(codes, [done, done, done, invalid, done]);

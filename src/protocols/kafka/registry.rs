@@ -34,10 +34,10 @@ type Handler = fn(&mut ShardHost, &IncomingRequest<'_>, &mut Effects<Mail>) -> R
 /// names them. Unlike an enum of handler kinds, this adds no branch to the dispatch of produce and fetch requests.
 macro_rules! with_context {
     ($handler:path) => {
-        |host, asked, _| $handler(&mut host.context(), asked)
+        |host, incoming, _| $handler(&mut host.context(), incoming)
     };
     ($handler:path, effects) => {
-        |host, asked, effects| $handler(&mut host.context(), asked, effects)
+        |host, incoming, effects| $handler(&mut host.context(), incoming, effects)
     };
 }
 

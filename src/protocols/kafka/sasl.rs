@@ -40,27 +40,27 @@ pub(super) const fn is_sasl_api(api: Api) -> bool {
 
 pub(super) fn kafka_sasl_handshake(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
     if context.access.login_manager.logins.demand == Demand::Off {
         return Err(Closing::Unsupported);
     }
-    let request: SaslHandshakeRequest<'_> = asked.decode()?;
-    let token = context.token_verifier(asked.from).map(|_| (Way::Token.name(), Way::Token));
-    let offered = || Way::offered(asked.from.is_encrypted()).chain(token);
+    let request: SaslHandshakeRequest<'_> = incoming.decode()?;
+    let token = context.token_verifier(incoming.from).map(|_| (Way::Token.name(), Way::Token));
+    let offered = || Way::offered(incoming.from.is_encrypted()).chain(token);
     let way = offered().find(|(name, _)| *name == request.mechanism).map(|(_, way)| way);
     let error_code = match way {
         None => KafkaError::UnsupportedSaslMechanism,
-        Some(way) if context.clients.begin_login(asked.now.mono, asked.from, way) => KafkaError::None,
+        Some(way) if context.clients.begin_login(incoming.now.mono, incoming.from, way) => KafkaError::None,
         Some(_) => KafkaError::IllegalSaslState,
     };
     let mechanisms = offered().map(|(name, _)| name.into()).collect();
-    let flow = respond(context.clients, asked, &SaslHandshakeResponse { error_code, mechanisms });
+    let flow = respond(context.clients, incoming, &SaslHandshakeResponse { error_code, mechanisms });
     if way.is_none() {
-        context.dismiss(asked.now.mono, asked.from.connection);
+        context.dismiss(incoming.now.mono, incoming.from.connection);
     } else if error_code == KafkaError::None
-        && asked.header.version == 0
-        && let Some(connection) = context.clients.connections.get_mut(&asked.from.connection)
+        && incoming.header.version == 0
+        && let Some(connection) = context.clients.connections.get_mut(&incoming.from.connection)
     {
         connection.admission.uses_raw_sasl = true;
     }
@@ -69,17 +69,17 @@ pub(super) fn kafka_sasl_handshake(
 
 pub(super) fn kafka_sasl_authenticate(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     if context.access.login_manager.logins.demand == Demand::Off {
         return Err(Closing::Unsupported);
     }
-    let request: SaslAuthenticateRequest<'_> = asked.decode()?;
+    let request: SaslAuthenticateRequest<'_> = incoming.decode()?;
     let has_begun = context
         .clients
         .connections
-        .get(&asked.from.connection)
+        .get(&incoming.from.connection)
         .is_some_and(|connection| connection.admission.login.way().is_some());
     if !has_begun {
         let response = SaslAuthenticateResponse {
@@ -90,28 +90,29 @@ pub(super) fn kafka_sasl_authenticate(
             ),
             ..Default::default()
         };
-        return Ok(respond(context.clients, asked, &response));
+        return Ok(respond(context.clients, incoming, &response));
     }
-    if let Some(step) = context.continue_token_login(asked.now, asked.from, request.auth_bytes) {
-        return respond_to_token(context, asked, step);
+    if let Some(step) = context.continue_token_login(incoming.now, incoming.from, request.auth_bytes) {
+        return respond_to_token(context, incoming, step);
     }
-    match context.continue_login(asked.now.mono, asked.from, request.auth_bytes) {
+    match context.continue_login(incoming.now.mono, incoming.from, request.auth_bytes) {
         Ok(Step::Challenge(message)) => {
             let auth_bytes = message.as_bytes();
             Ok(respond(
                 context.clients,
-                asked,
+                incoming,
                 &SaslAuthenticateResponse { auth_bytes, ..Default::default() },
             ))
         }
         Ok(Step::Known(_, message)) => {
-            let response = authenticated_response(context.clients, asked.from.connection, message.as_bytes());
-            Ok(respond(context.clients, asked, &response))
+            let response =
+                authenticated_response(context.clients, incoming.from.connection, message.as_bytes());
+            Ok(respond(context.clients, incoming, &response))
         }
         Ok(Step::Check(check)) => {
             context.check_password(
-                asked.from,
-                asked.keep(SavedRequest::Login { is_raw_sasl: false }),
+                incoming.from,
+                incoming.keep(SavedRequest::Login { is_raw_sasl: false }),
                 check,
                 effects,
             );
@@ -120,8 +121,8 @@ pub(super) fn kafka_sasl_authenticate(
         // Clients reconnect if they get no response, but fail permanently if they are rejected.
         Err(Refusal::NotNow) => Err(Closing::NotLoggedIn),
         Err(_) => {
-            let flow = respond(context.clients, asked, &refused(FAILED));
-            context.dismiss(asked.now.mono, asked.from.connection);
+            let flow = respond(context.clients, incoming, &refused(FAILED));
+            context.dismiss(incoming.now.mono, incoming.from.connection);
             Ok(flow)
         }
     }
@@ -129,11 +130,11 @@ pub(super) fn kafka_sasl_authenticate(
 
 fn respond_to_token(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     step: TokenStep,
 ) -> Result<Flow, Closing> {
     let response = match step {
-        TokenStep::Accepted => authenticated_response(context.clients, asked.from.connection, &[]),
+        TokenStep::Accepted => authenticated_response(context.clients, incoming.from.connection, &[]),
         TokenStep::AwaitingKeys => return Ok(Flow::Wait),
         // Clients reconnect if they get no response.
         TokenStep::Refused(error) if error.is_transient() => return Err(Closing::NotLoggedIn),
@@ -142,9 +143,9 @@ fn respond_to_token(
         }
         TokenStep::Acknowledged(error) => refused(error.message()),
     };
-    let flow = respond(context.clients, asked, &response);
+    let flow = respond(context.clients, incoming, &response);
     if let TokenStep::Acknowledged(_) = step {
-        context.dismiss(asked.now.mono, asked.from.connection);
+        context.dismiss(incoming.now.mono, incoming.from.connection);
     }
     Ok(flow)
 }

@@ -68,13 +68,13 @@ impl Client {
     }
 
     /// Sends a request to shard 0 in the newest supported version, and returns the response frame for [`read`].
-    pub(super) fn ask<'a>(&mut self, request: &impl Request<'a>) -> ResponseFrame {
+    pub(super) fn send_request<'a>(&mut self, request: &impl Request<'a>) -> ResponseFrame {
         let version = newest(request);
-        self.ask_shard(0, version, request)
+        self.query_shard(0, version, request)
     }
 
     /// Sends a request to `shard` in the given version, and returns the response.
-    pub(super) fn ask_shard<'a>(
+    pub(super) fn query_shard<'a>(
         &mut self,
         shard: usize,
         version: i16,
@@ -107,14 +107,14 @@ impl Client {
     /// Creates a topic.
     pub(super) fn create(&mut self, name: &str, num_partitions: i32) {
         let topic = CreatableTopic { name, num_partitions, replication_factor: 1, ..Default::default() };
-        let response = self.ask(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        let response = self.send_request(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
         let created: CreateTopicsResponse<'_> = response.read();
         assert_eq!(created.topics[0].error_code, ErrorCode::None, "{created:?}");
     }
 
     /// Deletes a topic.
     pub(super) fn delete(&mut self, name: &str) {
-        let response = self.ask(&DeleteTopicsRequest {
+        let response = self.send_request(&DeleteTopicsRequest {
             topics: vec![DeleteTopicState { name: Some(name), ..Default::default() }],
             ..Default::default()
         });

@@ -171,8 +171,8 @@ impl Topics {
     }
 
     /// Filters per-partition items, given in request order, down to those of the accepted partitions.
-    pub(super) fn accepted<P>(&self, asked: impl Iterator<Item = P>) -> Vec<P> {
-        let accepted = asked.enumerate().filter(|&(position, _)| !self.is_refused(position));
+    pub(super) fn accepted<P>(&self, requested: impl Iterator<Item = P>) -> Vec<P> {
+        let accepted = requested.enumerate().filter(|&(position, _)| !self.is_refused(position));
         accepted.map(|(_, part)| part).collect()
     }
 
@@ -186,17 +186,17 @@ impl Topics {
     ) -> Vec<T> {
         let mut results = results.into_iter();
         let mut position = 0;
-        let of = |asked: &'a Topic| {
-            let mut parts = Vec::with_capacity(asked.partitions.len());
-            for &index in &asked.partitions {
+        let of = |requested: &'a Topic| {
+            let mut parts = Vec::with_capacity(requested.partitions.len());
+            for &index in &requested.partitions {
                 let result = match self.refused.get(&position) {
                     Some(&refused) => Err(refused),
                     None => Ok(results.next().expect("each accepted partition has a result")),
                 };
-                parts.push(partition(asked, index, result));
+                parts.push(partition(requested, index, result));
                 position += 1;
             }
-            topic(asked, parts)
+            topic(requested, parts)
         };
         self.topics.iter().map(of).collect()
     }
@@ -234,12 +234,12 @@ impl Seen {
 /// Resolves and authorizes a topic that a request identifies by name.
 pub(super) fn requested_topic(
     authorizer: Authorizer<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     name: impl Into<String>,
     partitions: Vec<i32>,
 ) -> Topic {
     let name = name.into();
-    let is_denied = !is_topic_permitted(authorizer, asked, &name);
+    let is_denied = !is_topic_permitted(authorizer, incoming, &name);
     let topic = if is_denied { None } else { authorizer.state.catalog.by_name(&name) };
     Topic { id: topic.map_or(NO_TOPIC, |topic| topic.id), name, is_unknown_id: false, is_denied, partitions }
 }
@@ -247,11 +247,11 @@ pub(super) fn requested_topic(
 /// Resolves and authorizes a topic that a request identifies by id.
 pub(super) fn requested_topic_by_id(
     authorizer: Authorizer<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
     id: TopicId,
     partitions: Vec<i32>,
 ) -> Topic {
     let topic = authorizer.state.catalog.visible(id);
-    let is_denied = topic.is_some_and(|topic| !is_topic_permitted(authorizer, asked, &topic.name));
+    let is_denied = topic.is_some_and(|topic| !is_topic_permitted(authorizer, incoming, &topic.name));
     Topic { name: String::new(), id, is_unknown_id: topic.is_none(), is_denied, partitions }
 }

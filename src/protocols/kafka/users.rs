@@ -50,9 +50,9 @@ pub(super) fn refuse(clients: &mut Clients, context: &IncomingRequest<'_>) -> Re
 
 pub(super) fn kafka_describe_users(
     context: &mut RequestContext<'_>,
-    asked: &IncomingRequest<'_>,
+    incoming: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeUserScramCredentialsRequest<'_> = asked.decode()?;
+    let request: DescribeUserScramCredentialsRequest<'_> = incoming.decode()?;
     let users = context.state.catalog.users();
     let names: Vec<&str> = request.users.iter().flatten().map(|user| user.name).collect();
     let results = if names.is_empty() {
@@ -86,7 +86,7 @@ pub(super) fn kafka_describe_users(
     };
     Ok(respond(
         context.clients,
-        asked,
+        incoming,
         &DescribeUserScramCredentialsResponse { results, ..Default::default() },
     ))
 }
@@ -232,14 +232,14 @@ mod tests {
         deletions: Vec<ScramCredentialDeletion<'_>>,
         upsertions: Vec<ScramCredentialUpsertion<'_>>,
     ) -> Vec<KafkaError> {
-        let reply = client.ask(&AlterUserScramCredentialsRequest { deletions, upsertions });
+        let reply = client.send_request(&AlterUserScramCredentialsRequest { deletions, upsertions });
         let response: AlterUserScramCredentialsResponse<'_> = reply.read();
         response.results.iter().map(|result| result.error_code).collect()
     }
 
     fn describe(client: &mut Client, users: &[&str]) -> Vec<Described> {
         let users = users.iter().map(|&name| UserName { name }).collect();
-        let reply = client.ask(&DescribeUserScramCredentialsRequest { users: Some(users) });
+        let reply = client.send_request(&DescribeUserScramCredentialsRequest { users: Some(users) });
         let response: DescribeUserScramCredentialsResponse<'_> = reply.read();
         let infos =
             |infos: &[CredentialInfo]| infos.iter().map(|info| (info.mechanism, info.iterations)).collect();

@@ -39,14 +39,14 @@ fn native_groups(
     api: Api,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let ask = match decode_request(api, frame.body) {
-        Ok(ask) => ask.expect("only what is about groups comes here"),
+    let request = match decode_request(api, frame.body) {
+        Ok(request) => request.expect("only what is about groups comes here"),
         Err(error) => {
             refuse_body(&mut host.clients, from, frame, error);
             return Flow::Next;
         }
     };
-    if !authorize_group_request(&mut host.context(), from, frame, &ask) {
+    if !authorize_group_request(&mut host.context(), from, frame, &request) {
         return Flow::Next;
     }
     let header = NativeHeader::of(frame);
@@ -56,5 +56,5 @@ fn native_groups(
         .cluster
         .is_some()
         .then(|| OriginalRequest { header, body: Bytes::copy_from_slice(frame.body) });
-    host.send_group_request(now, from, response_context(header), ask, original, effects)
+    host.send_group_request(now, from, response_context(header), request, original, effects)
 }

@@ -211,7 +211,12 @@ mod tests {
         node.apply(&Record::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
     }
 
-    fn ask<T: Body>(node: &mut TestNode, from: ConnectionId, api: Api, body: &T) -> Result<(), ErrorCode> {
+    fn send_request<T: Body>(
+        node: &mut TestNode,
+        from: ConnectionId,
+        api: Api,
+        body: &T,
+    ) -> Result<(), ErrorCode> {
         node.send(from, &request(api, body, &[]));
         let sent = node.take_sent(from);
         let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
@@ -243,7 +248,7 @@ mod tests {
             secret: Hidden(ImpersonationAuth::new(secret).proof(Some(&stamp.0))),
             caller,
         };
-        ask(node, connection, Api::Impersonate, &body).map(|()| connection)
+        send_request(node, connection, Api::Impersonate, &body).map(|()| connection)
     }
 
     #[test]
@@ -255,7 +260,7 @@ mod tests {
         assert_eq!(client.address(), Some("10.1.2.3".parse().unwrap()));
         assert!(!client.is_node_itself);
         assert_eq!(
-            ask(&mut node, connection, Api::ListTopics, &ListTopicsRequest { internal: false }),
+            send_request(&mut node, connection, Api::ListTopics, &ListTopicsRequest { internal: false }),
             Ok(())
         );
     }
@@ -274,13 +279,16 @@ mod tests {
     fn the_node_itself_sees_everything_and_changes_nothing_but_its_own_journal() {
         let mut node = node();
         let of_node = impersonate(&mut node, SECRET, None).unwrap();
-        assert_eq!(ask(&mut node, of_node, Api::DescribeCluster, &()), Ok(()));
+        assert_eq!(send_request(&mut node, of_node, Api::DescribeCluster, &()), Ok(()));
         let create =
             |name: &str| CreateTopicRequest { validate_only: true, ..CreateTopicRequest::new(name, 1) };
-        assert_eq!(ask(&mut node, of_node, Api::CreateTopic, &create(KEYS_TOPIC)), Ok(()));
-        assert_eq!(ask(&mut node, of_node, Api::CreateTopic, &create("orders")), Err(ErrorCode::Unsupported));
+        assert_eq!(send_request(&mut node, of_node, Api::CreateTopic, &create(KEYS_TOPIC)), Ok(()));
+        assert_eq!(
+            send_request(&mut node, of_node, Api::CreateTopic, &create("orders")),
+            Err(ErrorCode::Unsupported)
+        );
         let user = AlterUserRequest { name: "eve".to_owned(), is_super: Some(true), ..Default::default() };
-        assert_eq!(ask(&mut node, of_node, Api::AlterUser, &user), Err(ErrorCode::Unsupported));
+        assert_eq!(send_request(&mut node, of_node, Api::AlterUser, &user), Err(ErrorCode::Unsupported));
     }
 
     #[test]
@@ -316,22 +324,30 @@ mod tests {
             stamp: None,
         };
         let of_node = impersonate(&mut node, SECRET, None).unwrap();
-        assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &check("pencil")), Ok(()));
+        assert_eq!(send_request(&mut node, of_node, Api::CheckPassword, &check("pencil")), Ok(()));
         let wrong = Err(ErrorCode::InvalidRequest);
         for password in ["pen", "", "pen\0cil"] {
-            assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &check(password)), wrong, "{password:?}");
+            assert_eq!(
+                send_request(&mut node, of_node, Api::CheckPassword, &check(password)),
+                wrong,
+                "{password:?}"
+            );
         }
         assert_eq!(node.shard(0).access.login_manager.failed(), 3);
         assert!(!node.is_closed(of_node), "others ask there, too");
         let stamp = credentials_digest(node.shard(0).authorizer(), "ann");
         let known = CheckPasswordRequest { stamp, ..check("") };
-        assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), Ok(()));
+        assert_eq!(send_request(&mut node, of_node, Api::CheckPassword, &known), Ok(()));
         let of_ann = impersonate(&mut node, SECRET, Some(Some("ann"))).unwrap();
         let refused = Err(ErrorCode::Unsupported);
-        assert_eq!(ask(&mut node, of_ann, Api::CheckPassword, &check("pencil")), refused);
+        assert_eq!(send_request(&mut node, of_ann, Api::CheckPassword, &check("pencil")), refused);
         let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"other".to_vec(), 4_096).unwrap();
         set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
-        assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), wrong, "somebody has set one anew");
+        assert_eq!(
+            send_request(&mut node, of_node, Api::CheckPassword, &known),
+            wrong,
+            "somebody has set one anew"
+        );
         assert_eq!(node.shard(0).access.login_manager.failed(), 3, "that is no guess");
     }
 }

@@ -122,7 +122,7 @@ mod tests {
         node
     }
 
-    fn ask<T: Body>(
+    fn send_request<T: Body>(
         node: &mut TestNode,
         connection: ConnectionId,
         api: Api,
@@ -138,7 +138,7 @@ mod tests {
         let client = AwaitsChallenge::new(Mechanism::Sha256, "ann", password.as_bytes(), "nonce".to_owned());
         let mut say = |message: String| -> Result<Vec<u8>, u16> {
             let body = LoginRequest { mechanism: 1, message: message.into_bytes() };
-            let response = ask(node, connection, Api::Login, &body)?;
+            let response = send_request(node, connection, Api::Login, &body)?;
             Ok(frame::decode::<LoginResponse>(&response).unwrap().message)
         };
         let challenge = say(client.message())?;
@@ -154,9 +154,9 @@ mod tests {
         node.take_sent(connection);
         let list = ListTopicsRequest { internal: false };
         let unsupported = Err(ErrorCode::Unsupported.number());
-        assert_eq!(ask(&mut node, connection, Api::ListTopics, &list), unsupported);
+        assert_eq!(send_request(&mut node, connection, Api::ListTopics, &list), unsupported);
         assert_eq!(log_in(&mut node, connection, "pencil"), Ok(()));
-        assert!(ask(&mut node, connection, Api::ListTopics, &list).is_ok());
+        assert!(send_request(&mut node, connection, Api::ListTopics, &list).is_ok());
 
         let other = node.greet(0);
         node.take_sent(other);
@@ -175,7 +175,7 @@ mod tests {
         node.take_sent(sixth);
         let client = AwaitsChallenge::new(Mechanism::Sha256, "ann", b"pen", "nonce".to_owned());
         let login = |message: String| LoginRequest { mechanism: 1, message: message.into_bytes() };
-        let challenge = ask(&mut node, sixth, Api::Login, &login(client.message())).unwrap();
+        let challenge = send_request(&mut node, sixth, Api::Login, &login(client.message())).unwrap();
         let challenge = frame::decode::<LoginResponse>(&challenge).unwrap().message;
         node.send(sixth, &request(Api::Login, &login(client.handle_challenge(&challenge).unwrap().1), &[]));
         assert!(node.take_sent(sixth).is_empty() && !node.is_closed(sixth));

@@ -119,12 +119,12 @@ pub(super) fn authorize_group_request(
     context: &mut RequestContext<'_>,
     from: &Requester,
     frame: &Frame<'_>,
-    ask: &Request,
+    request: &Request,
 ) -> bool {
     if context.authorizer().evaluator().is_open() {
         return true;
     }
-    let (of_group, of_topics, topics): (_, _, Vec<&str>) = match ask {
+    let (of_group, of_topics, topics): (_, _, Vec<&str>) = match request {
         Request::Commit(commit) => {
             let topics = commit.offsets.iter().map(|offset| offset.topic.as_str()).collect();
             (Operation::Read, Operation::Read, topics)
@@ -151,7 +151,7 @@ pub(super) fn authorize_group_request(
             unreachable!("native clients speak the classic protocol")
         }
     };
-    let group = Resource::group(ask.group().unwrap_or_default());
+    let group = Resource::group(request.group().unwrap_or_default());
     let mut topics = topics;
     topics.sort_unstable();
     topics.dedup();

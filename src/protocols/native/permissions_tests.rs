@@ -113,9 +113,9 @@ fn batch() -> Vec<u8> {
     builder.finish().unwrap().to_vec()
 }
 
-type Asked = (Api, Vec<u8>, Operation, Resource<'static>);
+type Case = (Api, Vec<u8>, Operation, Resource<'static>);
 
-fn about_topics() -> Vec<Asked> {
+fn about_topics() -> Vec<Case> {
     use Operation::{Alter, AlterConfigs, Create, Delete, Describe, Read, Write};
     let topic = Resource::topic("orders");
     let name = || "orders".to_owned();
@@ -182,7 +182,7 @@ fn about_topics() -> Vec<Asked> {
     ]
 }
 
-fn about_groups() -> Vec<Asked> {
+fn about_groups() -> Vec<Case> {
     use Operation::{Delete, Describe, Read};
     let (resource, topic) = (Resource::group("billing"), Resource::topic("orders"));
     let group = || "billing".to_owned();
@@ -254,7 +254,7 @@ fn join_queue() -> Vec<u8> {
     }))
 }
 
-fn about_queues() -> Vec<Asked> {
+fn about_queues() -> Vec<Case> {
     use Operation::{Delete, Describe, Read};
     let (group, topic) = (Resource::group("mailers"), Resource::topic("orders"));
     let partitions = vec![(PARTITION, Vec::new())];
@@ -271,7 +271,7 @@ fn about_queues() -> Vec<Asked> {
     all
 }
 
-fn about_transactions() -> Vec<Asked> {
+fn about_transactions() -> Vec<Case> {
     use Operation::{Describe, Read, Write};
     let id = || "transfers".to_owned();
     let of_id = |api, bytes, operation| (api, bytes, operation, Resource::transactional_id("transfers"));
@@ -298,22 +298,22 @@ fn about_transactions() -> Vec<Asked> {
     ]
 }
 
-fn about_the_cluster() -> Vec<Asked> {
+fn about_the_cluster() -> Vec<Case> {
     let cluster = |api, bytes, operation| (api, bytes, operation, Resource::CLUSTER);
-    let ask = |api| cluster(api, request(api, &(), &[]), Operation::Describe);
+    let send = |api| cluster(api, request(api, &(), &[]), Operation::Describe);
     let stats = |api| cluster(api, request(api, &StatsRequest::default(), &[]), Operation::Describe);
     vec![
         stats(Api::Stats),
         stats(Api::Stages),
-        ask(Api::DescribeCluster),
-        ask(Api::Drivers),
+        send(Api::DescribeCluster),
+        send(Api::Drivers),
         cluster(
             Api::ClusterStatus,
             request(Api::ClusterStatus, &ClusterStatusRequest::default(), &[]),
             Operation::Describe,
         ),
-        ask(Api::ListUsers),
-        ask(Api::ListAcls),
+        send(Api::ListUsers),
+        send(Api::ListAcls),
         cluster(Api::AlterUser, request(Api::AlterUser, &AlterUserRequest::default(), &[]), Operation::Alter),
         cluster(Api::AlterAcls, request(Api::AlterAcls, &AlterAclsRequest::default(), &[]), Operation::Alter),
         cluster(Api::Layout, request(Api::Layout, &LayoutRequest::default(), &[]), Operation::Describe),
@@ -368,7 +368,10 @@ fn each_api_needs_its_permission_and_no_other() {
     ]
     .concat();
     for &api in Api::ALL {
-        assert!(of_nobody.contains(&api) || all.iter().any(|asked| asked.0 == api), "{api} is not tried");
+        assert!(
+            of_nobody.contains(&api) || all.iter().any(|requested| requested.0 == api),
+            "{api} is not tried"
+        );
     }
     for (api, request, operation, resource) in all {
         let mut node = node(false);
@@ -411,22 +414,22 @@ fn lists_leave_out_what_may_not_be_seen() {
     let mut node = node(false);
     permit(&mut node, Operation::Read, Resource::topic("orders"));
     let connection = greet(&mut node);
-    let mut ask = |request: Vec<u8>| {
+    let mut operation = |request: Vec<u8>| {
         node.send(connection, &request);
         node.take_sent(connection)
     };
-    let sent = ask(request(Api::ListTopics, &ListTopicsRequest { internal: true }, &[]));
+    let sent = operation(request(Api::ListTopics, &ListTopicsRequest { internal: true }, &[]));
     let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
     let topics = body::<ListTopicsResponse>(&response).topics;
     assert_eq!(topics.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), ["orders"]);
-    let sent = ask(request(Api::Metadata, &MetadataRequest { topics: None }, &[]));
+    let sent = operation(request(Api::Metadata, &MetadataRequest { topics: None }, &[]));
     let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
     assert_eq!(body::<MetadataResponse>(&response).topics.len(), 1);
-    let sent = ask(request(Api::TopicSizes, &(), &[]));
+    let sent = operation(request(Api::TopicSizes, &(), &[]));
     let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
     let sizes = body::<TopicSizesResponse>(&response).topics;
     assert_eq!(sizes.iter().map(|size| size.id).collect::<Vec<_>>(), [TOPIC]);
-    let sent = ask(request(Api::ListGroups, &ListGroupsRequest::default(), &[]));
+    let sent = operation(request(Api::ListGroups, &ListGroupsRequest::default(), &[]));
     assert!(frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().is_some());
 }
 

@@ -149,13 +149,13 @@ mod tests {
                 ..FetchPart::default()
             };
             let fetch = FetchRequest { bytes_max: 1 << 20, parts: vec![part], ..FetchRequest::default() };
-            let mut asked = vec![request(Api::Produce, &produce, &batch)];
-            asked.extend((key == "consumer_byte_rate").then(|| request(Api::Fetch, &fetch, &[])));
-            for bytes in &asked {
+            let mut requested = vec![request(Api::Produce, &produce, &batch)];
+            requested.extend((key == "consumer_byte_rate").then(|| request(Api::Fetch, &fetch, &[])));
+            for bytes in &requested {
                 node.send(connection, bytes);
                 assert_eq!(response(&mut node, connection), Some(ErrorCode::None), "{key}");
             }
-            node.send(connection, asked.last().unwrap());
+            node.send(connection, requested.last().unwrap());
             let responses = [4, 1].map(|seconds| {
                 node.pass(Duration::from_secs(seconds));
                 response(&mut node, connection)

@@ -370,7 +370,12 @@ mod tests {
     }
 
     /// Sends a request and returns the error code of the response.
-    fn ask<T: Body>(node: &mut TestNode, connection: ConnectionId, api: Api, body: &T) -> Option<ErrorCode> {
+    fn send_request<T: Body>(
+        node: &mut TestNode,
+        connection: ConnectionId,
+        api: Api,
+        body: &T,
+    ) -> Option<ErrorCode> {
         node.send(connection, &frame::encode(api.number(), false, 0, 2, body, 0));
         let sent = node.take_sent(connection);
         let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
@@ -402,7 +407,7 @@ mod tests {
         let mut node = node_with(has_joined, controller, is_current);
         let connection = greet(&mut node);
         let body = DescribeTopicRequest { name: "orders".to_owned() };
-        [Api::DescribeTopic, Api::DescribeReplicas].map(|api| ask(&mut node, connection, api, &body))
+        [Api::DescribeTopic, Api::DescribeReplicas].map(|api| send_request(&mut node, connection, api, &body))
     }
 
     #[test]
@@ -429,7 +434,7 @@ mod tests {
         let reported = [0, 1_000, 400, 400].map(|millis| {
             node.now.mono = node.now.mono + Duration::from_millis(millis);
             let body = DescribeTopicRequest { name: "orders".to_owned() };
-            ask(&mut node, connection, Api::DescribeTopic, &body)
+            send_request(&mut node, connection, Api::DescribeTopic, &body)
         });
         let (unknown, prompt_leader_resend) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeader);
         assert_eq!(reported, [unknown, prompt_leader_resend, prompt_leader_resend, unknown].map(Some));
@@ -447,9 +452,9 @@ mod tests {
         let reported = |node: &mut TestNode| {
             let all = MetadataRequest { topics: None };
             [
-                ask(node, connection, Api::ListTopics, &ListTopicsRequest { internal: false }),
-                ask(node, connection, Api::Metadata, &all),
-                ask(node, connection, Api::Leaders, &all),
+                send_request(node, connection, Api::ListTopics, &ListTopicsRequest { internal: false }),
+                send_request(node, connection, Api::Metadata, &all),
+                send_request(node, connection, Api::Leaders, &all),
             ]
         };
         let hear = |node: &mut TestNode, leader| {

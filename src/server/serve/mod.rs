@@ -447,14 +447,14 @@ impl Node {
 
     /// Starts the HTTP gateway, if configured, and returns the node's addresses.
     fn open_http(&mut self, setup: &Setup) -> Result<Addresses, ServeError> {
-        if let Some((port, asked)) = self.http_port.take().zip(setup.http.as_ref()) {
+        if let Some((port, requested)) = self.http_port.take().zip(setup.http.as_ref()) {
             let advertised = setup.kafka.iter().filter_map(|kafka| kafka.settings.advertised_host.clone());
             let native = setup.cluster.iter().filter_map(|cluster| cluster.native_host.clone());
             let options = GatewayOptions {
                 native: self.addresses.native,
                 data_dir: setup.options.data_dir.clone(),
-                names: asked.names.iter().cloned().chain(advertised).chain(native).collect(),
-                rate: asked.rate,
+                names: requested.names.iter().cloned().chain(advertised).chain(native).collect(),
+                rate: requested.rate,
                 connections_max: descriptors::http_connections_max(),
                 ports: self.addresses.client_ports(),
                 tls: self.tls.clone(),
@@ -463,9 +463,9 @@ impl Node {
                 provider: self.provider.clone(),
             };
             let (gateway, address) = Gateway::start(port, options)
-                .map_err(|error| ServeError::bind_for("--http", asked.address, error))?;
-            if address.port() != asked.address.port() && asked.address.port() != 0 {
-                warn!("port {} is taken: HTTP is served on {address}", asked.address.port());
+                .map_err(|error| ServeError::bind_for("--http", requested.address, error))?;
+            if address.port() != requested.address.port() && requested.address.port() != 0 {
+                warn!("port {} is taken: HTTP is served on {address}", requested.address.port());
             }
             self.http = Some(gateway);
             self.addresses.http = Some(address);

@@ -253,8 +253,8 @@ mod tests {
         let reserved = LoopbackPorts::reserve(1).unwrap();
         let native = reserved.addresses().next().unwrap();
         let setup = Setup::new(ServeOptions { native, ..ServeOptions::small(PathBuf::new(), 2) });
-        let asked = setup.clone().with_kafka(native, KafkaSettings::default());
-        let error = bind(&asked).map(drop).unwrap_err().to_string();
+        let requested = setup.clone().with_kafka(native, KafkaSettings::default());
+        let error = bind(&requested).map(drop).unwrap_err().to_string();
         assert!(error.starts_with(&format!("cannot listen on {native}: ")), "{error}");
         let yielding = setup.with_kafka_preferably(native, KafkaSettings::default());
         let addresses = bind(&yielding).map(|ports| ports.addresses).unwrap();

@@ -181,20 +181,20 @@ impl World {
             configs: configs_of(&name),
             ..Default::default()
         };
-        self.ask(index, Request::CreateTopic(request), Question::Create(name));
+        self.send_request(index, Request::CreateTopic(request), Question::Create(name));
     }
 
     fn add_partitions(&mut self, index: usize) {
         let name = (*self.random.workload.pick(TOPICS)).to_owned();
         let partitions = self.random.workload.between(2, u64::from(PARTITIONS_MAX)) as u32;
         let request = AddPartitionsRequest { name, partitions };
-        self.ask(index, Request::AddPartitions(request), Question::AddPartitions);
+        self.send_request(index, Request::AddPartitions(request), Question::AddPartitions);
     }
 
     fn delete_topic(&mut self, index: usize) {
         let name = (*self.random.workload.pick(TOPICS)).to_owned();
         self.checker.handle_deletion_requested(&name);
-        self.ask(
+        self.send_request(
             index,
             Request::DeleteTopic(DeleteTopicRequest { name: name.clone() }),
             Question::Delete(name),
@@ -206,10 +206,10 @@ impl World {
         let partition = PartitionIndex(self.random.workload.below(u64::from(PARTITIONS_MAX)) as u32);
         let sometime = TimestampMs(self.wall().get() - self.random.workload.below(300) as i64);
         let timestamp = *self.random.workload.pick(&[TIMESTAMP_START, TIMESTAMP_END, sometime]);
-        self.ask(index, Request::ListOffsets { topic, partition, timestamp }, Question::Offset);
+        self.send_request(index, Request::ListOffsets { topic, partition, timestamp }, Question::Offset);
     }
 
-    fn ask(&mut self, index: usize, request: Request, question: Question) {
+    fn send_request(&mut self, index: usize, request: Request, question: Question) {
         let client = &mut self.clients[index];
         let id = client.core.ask(Duration::from_nanos(self.now), request, Duration::from_secs(20));
         client.questions.insert(id, question);
@@ -228,7 +228,7 @@ impl World {
                 let is_requested = client
                     .questions
                     .values()
-                    .any(|question| matches!(question, Question::Begin(asked, of) if (*asked, *of) == (name, partition)));
+                    .any(|question| matches!(question, Question::Begin(requested, of) if (*requested, *of) == (name, partition)));
                 let is_read = client
                     .reading
                     .get(&(Arc::clone(&topic.name), partition))
@@ -239,7 +239,7 @@ impl World {
                         partition,
                         timestamp: TIMESTAMP_START,
                     };
-                    self.ask(index, request, Question::Begin(name, partition));
+                    self.send_request(index, request, Question::Begin(name, partition));
                 }
             }
         }

@@ -56,7 +56,7 @@ pub(super) struct Shard {
     /// Partitions with a pending truncation whose position is still being looked up.
     pub(super) cuts_wanted: Vec<PartitionId>,
     /// Effects that the host emitted between iterations.
-    pub(super) unasked: Effects<Mail>,
+    pub(super) unsolicited: Effects<Mail>,
     /// Incoming cross-shard messages, by sender.
     pub(super) mail: Vec<VecDeque<Mail>>,
     pub(super) files: BTreeMap<FileId, Inode>,
@@ -85,7 +85,7 @@ impl Shard {
             arrivals: VecDeque::new(),
             closed: VecDeque::new(),
             cuts_wanted: Vec::new(),
-            unasked: Effects::new(),
+            unsolicited: Effects::new(),
             mail: (0..shards).map(|_| VecDeque::new()).collect(),
             files: BTreeMap::new(),
             inspections: BTreeMap::new(),
@@ -166,7 +166,7 @@ impl World {
             return Ok(());
         }
         let before_cuts = self.contents_before_cuts(index)?;
-        let mut effects = core::mem::take(&mut self.node.shard(index).unasked);
+        let mut effects = core::mem::take(&mut self.node.shard(index).unsolicited);
         let mut reported = 0;
         while let Some((connection, unsent)) = self.node.shard(index).closed.pop_front() {
             if let Some(link) = self.link_of(index, connection) {

@@ -359,14 +359,14 @@ impl World {
                 self.lose_power();
             }
             _ if self.node.is_down() => {}
-            Ending::Shutdown => self.ask_to_stop(),
+            Ending::Shutdown => self.request_stop(),
             ending => self.node.arm(ending),
         }
         Ok(())
     }
 
     /// Asks every shard to stop.
-    pub(super) fn ask_to_stop(&mut self) {
+    pub(super) fn request_stop(&mut self) {
         self.note("stop asked for", [0; 3]);
         self.node.stopping = true;
         for shard in 0..self.node.shards.len() as u16 {

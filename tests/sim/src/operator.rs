@@ -87,7 +87,7 @@ impl World {
         let mut effects = Effects::new();
         let shard_here = self.node.shard(shard);
         let cut = shard_here.host.truncate(id, offset, &mut effects);
-        shard_here.unasked.append(&mut effects);
+        shard_here.unsolicited.append(&mut effects);
         match cut {
             Ok(Some(cut)) => self.truncated(shard, id, cut, cut < end, contents),
             // The actual truncation offset has to be looked up first.

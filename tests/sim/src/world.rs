@@ -257,7 +257,7 @@ impl World {
             self.check_all_partitions()?;
             self.note("all at rest", [0; 3]);
             self.phase = Phase::Stopping { until: self.now + 10 * SECOND };
-            self.ask_to_stop();
+            self.request_stop();
             self.after(10 * SECOND + 1, SimEvent::CheckHealed);
             return Ok(());
         }

@@ -93,14 +93,14 @@ impl Trial {
         shell::run(&self.place, &[("RINGMAIN_BROKER", broker.address().to_string())], line, Vec::new())
     }
 
-    fn ask(&self, broker: &Broker, line: &str) -> Result<String, CommandsError> {
+    fn send_request(&self, broker: &Broker, line: &str) -> Result<String, CommandsError> {
         let said = self.run(broker, line)?.quietly(line)?;
         Ok(String::from_utf8_lossy(&said).trim().to_owned())
     }
 
     /// Returns the number of distinct records read from a topic.
     fn count(&self, broker: &Broker, topic: &str) -> Result<String, CommandsError> {
-        self.ask(
+        self.send_request(
             broker,
             &format!("ringmain topic consume {topic} -e --timeout 20 | cut -d ' ' -f 1 | sort -u | wc -l"),
         )
@@ -118,11 +118,13 @@ pub fn run() -> Result<(), CommandsError> {
     let mut directories = Vec::new();
     for mishap in MISHAPS {
         let topic = mishap.topic();
-        trial.ask(&broker, &format!("ringmain topic create {topic} --partitions 1"))?;
+        trial.send_request(&broker, &format!("ringmain topic create {topic} --partitions 1"))?;
         let lines = format!("seq {LINES} | sed 's/$/ {}/'", "x".repeat(1_000));
-        trial.ask(&broker, &format!("{lines} | ringmain topic produce {topic}"))?;
-        let id = trial
-            .ask(&broker, &format!("ringmain topic describe {topic} | awk '$1 == \"id\" {{ print $2 }}'"))?;
+        trial.send_request(&broker, &format!("{lines} | ringmain topic produce {topic}"))?;
+        let id = trial.send_request(
+            &broker,
+            &format!("ringmain topic describe {topic} | awk '$1 == \"id\" {{ print $2 }}'"),
+        )?;
         directories.push(partitions.join(format!("{id}-0")));
     }
     broker.stop()?;
@@ -169,7 +171,7 @@ pub fn run() -> Result<(), CommandsError> {
         .map_err(CommandsError::io("putting a directory back"))?;
     let broker = trial.start()?;
     let topic = MISHAPS[place].topic();
-    trial.ask(&broker, &format!("echo more | ringmain topic produce {topic}"))?;
+    trial.send_request(&broker, &format!("echo more | ringmain topic produce {topic}"))?;
     let found = trial.count(&broker, topic)?;
     if found != (LINES + 1).to_string() {
         return Err(CommandsError::broken(format!("{topic} has its files back and gives {found} records")));

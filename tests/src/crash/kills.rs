@@ -337,7 +337,7 @@ impl KillReport {
     /// Checks that the random events occurred often enough for the run to be meaningful.
     fn check_proof(&self) -> Result<(), CrashError> {
         let (kills, options) = (self.options.kills, &self.options);
-        let both = |asked: bool| u64::from(asked && kills > 0);
+        let both = |requested: bool| u64::from(requested && kills > 0);
         let (churn, upkeep) = (&self.churn, &self.upkeep);
         let needs = [
             ("records that went", churn.records_gone, both(options.churn)),

@@ -42,10 +42,10 @@ pub fn run(rate: u32, reporting: Reporting) -> Result<(), FailoverError> {
     let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     create_topic(&client, 1)?;
     write_archive(&client)?;
-    let asked = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
-    let load = Load::start(&nodes, &nodes.broker(asked), rate, 1)?;
+    let requested = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
+    let load = Load::start(&nodes, &nodes.broker(requested), rate, 1)?;
     load.wait(CALM_FIRST);
-    let follower = follower(&nodes, asked)?;
+    let follower = follower(&nodes, requested)?;
     let mut figures = Figures::of(format!("a follower is lost under {rate} records/s"));
     let lost = lose(&mut nodes, follower, &load, &mut figures);
     let finished = lost.and_then(|()| load.finish(&nodes));
@@ -55,11 +55,11 @@ pub fn run(rate: u32, reporting: Reporting) -> Result<(), FailoverError> {
     evaluated
 }
 
-/// Returns a node that is neither the current leader nor the one `asked` by clients. Clients would first have to switch nodes, which is not
+/// Returns a node that is neither the current leader nor the one `requested` by clients. Clients would first have to switch nodes, which is not
 /// what is measured.
-fn follower(nodes: &Nodes, asked: usize) -> Result<usize, FailoverError> {
+fn follower(nodes: &Nodes, requested: usize) -> Result<usize, FailoverError> {
     let leader = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
-    Ok((0..NODES).find(|node| ![leader, asked].contains(node)).expect("there are three"))
+    Ok((0..NODES).find(|node| ![leader, requested].contains(node)).expect("there are three"))
 }
 
 fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) -> Result<(), FailoverError> {

@@ -6,7 +6,7 @@ use ringmain_wire::native::queues::*;
 use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::queues::{ShareRequest, ShareResponse};
 use ringmain_wire::peer::{
-    AskTransaction, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, MembershipStatus,
+    Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, MembershipStatus, PeerTransactionRequest,
     PeerTransactionResponse, ProduceOn, ProducedOn, ReadOn, RecordsOn, Refusal, Replication, Welcome,
 };
 
@@ -65,7 +65,7 @@ pub const TARGETS: &[Target] = &[
     body::<TransactionResponse>("body-transaction-response"),
     body::<ListTransactionsRequest>("body-list-transactions-request"),
     body::<ListTransactionsResponse>("body-list-transactions-response"),
-    body::<AskTransaction>("body-peer-ask-transaction"),
+    body::<PeerTransactionRequest>("body-peer-ask-transaction"),
     body::<PeerTransactionResponse>("body-peer-transaction-answered"),
     body::<EnrolledCommit>("body-peer-enrolled-commit"),
     body::<QueueFetchRequest>("body-queue-fetch-request"),

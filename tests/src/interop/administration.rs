@@ -34,24 +34,24 @@ fn try_one(programs: &Programs, broker: SocketAddr, client: &'static Client) -> 
 fn administer(program: &mut Program) -> Result<(), InteropError> {
     let name = format!("administered-{}", program.client.name);
     let retention = json!({"retention.ms": "123456789"});
-    program.ask(&json!({"do": "create", "topic": name, "partitions": 2, "settings": retention}))?;
+    program.send_request(&json!({"do": "create", "topic": name, "partitions": 2, "settings": retention}))?;
     expect(program, json!({"do": "describe", "topic": name}), "partitions", |found| *found == 2)?;
     expect(program, json!({"do": "describe", "topic": name}), "settings", |found| {
         found["retention.ms"] == retention["retention.ms"]
     })?;
-    program.ask(&json!({"do": "enlarge", "topic": name, "partitions": 3}))?;
+    program.send_request(&json!({"do": "enlarge", "topic": name, "partitions": 3}))?;
     expect(program, json!({"do": "describe", "topic": name}), "partitions", |found| *found == 3)?;
 
     let records = numbered(0..3, 3);
-    program.ask(
+    program.send_request(
         &json!({"do": "produce", "topic": name, "codec": "none", "idempotent": false, "records": records}),
     )?;
-    program.ask(&json!({
+    program.send_request(&json!({
         "do": "join", "member": "one", "group": name, "topic": name, "assignor": "range", "instance": null
     }))?;
-    program.ask(&json!({"do": "poll", "member": "one", "count": 3}))?;
-    program.ask(&json!({"do": "commit", "member": "one"}))?;
-    program.ask(&json!({"do": "leave", "member": "one"}))?;
+    program.send_request(&json!({"do": "poll", "member": "one", "count": 3}))?;
+    program.send_request(&json!({"do": "commit", "member": "one"}))?;
+    program.send_request(&json!({"do": "leave", "member": "one"}))?;
     let has_group = |found: &Value| found.as_array().is_some_and(|groups| groups.contains(&json!(name)));
     expect(program, json!({"do": "groups"}), "groups", has_group)?;
     expect(program, json!({"do": "offsets", "group": name}), "offsets", |found| {
@@ -59,12 +59,12 @@ fn administer(program: &mut Program) -> Result<(), InteropError> {
         found.sort_unstable_by_key(|offset| offset[1].as_u64());
         found == [json!([name, 0, 1]), json!([name, 1, 1]), json!([name, 2, 1])]
     })?;
-    program.ask(&json!({"do": "delete-group", "group": name}))?;
+    program.send_request(&json!({"do": "delete-group", "group": name}))?;
     expect(program, json!({"do": "groups"}), "groups", |found| !has_group(found))?;
 
-    program.ask(&json!({"do": "delete", "topic": name}))?;
+    program.send_request(&json!({"do": "delete", "topic": name}))?;
     // Some clients report that the topic is unknown, others that it has no partitions.
-    match program.ask(&json!({"do": "describe", "topic": name})) {
+    match program.send_request(&json!({"do": "describe", "topic": name})) {
         Ok(found) if found["partitions"] != 0 => {
             Err(InteropError::Wrong(format!("{}: finds a deleted topic: {found}", program.client.name)))
         }
@@ -80,7 +80,7 @@ fn expect(
     field: &str,
     is_right: impl Fn(&Value) -> bool,
 ) -> Result<(), InteropError> {
-    let response = program.ask(&command)?;
+    let response = program.send_request(&command)?;
     if is_right(&response[field]) {
         return Ok(());
     }

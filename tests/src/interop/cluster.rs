@@ -193,11 +193,11 @@ impl Pair {
         let client = self.producer.client;
         let sent = self.sent.records();
         let twice = read_values.values().filter(|&&times| times > 1).count();
-        self.reader.ask(&json!({"do": "leave", "member": "one"}))?;
+        self.reader.send_request(&json!({"do": "leave", "member": "one"}))?;
         check(&mut self.producer, sent)?;
         let mut heir = programs.start_one(client, brokers)?;
         join(&mut heir, client.name)?;
-        let next = read(&heir.ask(&json!({"do": "poll", "member": "one", "count": 1}))?)?;
+        let next = read(&heir.send_request(&json!({"do": "poll", "member": "one", "count": 1}))?)?;
         let expected = numbered(sent..sent + 1, 1);
         if next[0].value != expected[0].value {
             let found = next[0].offset;
@@ -226,7 +226,7 @@ fn join(program: &mut Program, name: &str) -> Result<(), InteropError> {
         "assignor": "range",
         "instance": null,
     });
-    program.ask(&join).map(drop)
+    program.send_request(&join).map(drop)
 }
 
 /// Sends numbered records until `is_over` is set.
@@ -249,7 +249,7 @@ fn follow(
     let mut found = BTreeMap::new();
     let mut since_written = None;
     loop {
-        let records = read(&reader.ask(&json!({"do": "hold", "member": "one"}))?)?;
+        let records = read(&reader.send_request(&json!({"do": "hold", "member": "one"}))?)?;
         for value in records.into_iter().filter_map(|record| record.value) {
             *found.entry(value).or_default() += 1;
         }

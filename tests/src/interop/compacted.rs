@@ -41,7 +41,7 @@ fn prepare(programs: &Programs, broker: SocketAddr) -> Result<Vec<Record>, Inter
         "segment.ms": "1000",
         "min.cleanable.dirty.ratio": "0",
     });
-    producer.ask(&json!({"do": "create", "topic": TOPIC, "partitions": 1, "settings": settings}))?;
+    producer.send_request(&json!({"do": "create", "topic": TOPIC, "partitions": 1, "settings": settings}))?;
     let mut expected: Vec<Record> = Vec::new();
     let mut replaced = None;
     for segment in 0..SEGMENTS {
@@ -54,7 +54,7 @@ fn prepare(programs: &Programs, broker: SocketAddr) -> Result<Vec<Record>, Inter
         let replacing = replacing.into_iter().map(|record| Record { key: Some("same".to_owned()), ..record });
         let replacing: Vec<Record> = replacing.collect();
         for records in [&staying, &replacing] {
-            producer.ask(
+            producer.send_request(
                 &json!({"do": "produce", "topic": TOPIC, "codec": "none", "idempotent": true, "records": records}),
             )?;
         }
@@ -79,7 +79,7 @@ fn prepare(programs: &Programs, broker: SocketAddr) -> Result<Vec<Record>, Inter
 
 fn read_all(program: &mut Program, expected: &[Record]) -> Result<String, InteropError> {
     let (name, count) = (program.client.name, expected.len());
-    let found = read(&program.ask(&json!({"do": "read", "topics": [TOPIC], "count": count}))?)?;
+    let found = read(&program.send_request(&json!({"do": "read", "topics": [TOPIC], "count": count}))?)?;
     match found.iter().zip(expected).find(|(found, expected)| found.value != expected.value) {
         None => Ok(format!("compacted: {name} read all {count} records over {} gaps", SEGMENTS - 1)),
         Some((found, expected)) => Err(InteropError::Wrong(format!(

@@ -96,7 +96,7 @@ fn start(programs: &Programs, settings: &Path, rest: SocketAddr) -> Result<Proce
 /// Checks that Connect's topics are compacted. Otherwise its settings would expire.
 fn check_topics(administrator: &mut Program) -> Result<(), InteropError> {
     for (topic, partitions) in TOPICS {
-        let found = administrator.ask(&json!({"do": "describe", "topic": topic}))?;
+        let found = administrator.send_request(&json!({"do": "describe", "topic": topic}))?;
         let policy = &found["settings"]["cleanup.policy"];
         if found["partitions"] != partitions || policy != "compact" {
             return Err(InteropError::Wrong(format!(

@@ -99,7 +99,7 @@ fn read_by_pattern(
         let numbers = place * RECORDS..(place + 1) * RECORDS;
         produce(&mut producer, topic, numbers.clone())?;
         if place == 0 {
-            reader.ask(&json!({
+            reader.send_request(&json!({
                 "do": "join",
                 "member": "one",
                 "group": format!("pickers-{name}"),
@@ -108,7 +108,7 @@ fn read_by_pattern(
                 "instance": null,
             }))?;
         }
-        let found = read(&reader.ask(&json!({"do": "poll", "member": "one", "count": RECORDS}))?)?;
+        let found = read(&reader.send_request(&json!({"do": "poll", "member": "one", "count": RECORDS}))?)?;
         let mut found: Vec<_> = found.into_iter().map(|record| (record.topic, record.value)).collect();
         found.sort_unstable();
         let sent = numbered(numbers, PARTITIONS).into_iter().map(|record| (topic.clone(), record.value));
@@ -116,14 +116,15 @@ fn read_by_pattern(
             return Err(InteropError::Wrong(format!("{name} read {found:?} by pattern, not all of {topic}")));
         }
     }
-    reader.ask(&json!({"do": "leave", "member": "one"}))?;
+    reader.send_request(&json!({"do": "leave", "member": "one"}))?;
     Ok(format!("pattern: {name} read two topics, of which one came later"))
 }
 
 fn produce(producer: &mut Program, topic: &str, numbers: Range<usize>) -> Result<(), InteropError> {
-    producer.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+    producer
+        .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let records = numbered(numbers, PARTITIONS);
     producer
-        .ask(&json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": records}))
+        .send_request(&json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": records}))
         .map(drop)
 }

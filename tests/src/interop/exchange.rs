@@ -37,8 +37,9 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
             let create = json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}});
             // The first codec is tested with a non-idempotent producer.
             let produce = json!({"do": "produce", "topic": topic, "codec": name, "idempotent": codec != Codec::None, "records": records});
-            let asked = running[creator].ask(&create).and_then(|_| running[place].ask(&produce));
-            if findings.take(asked).is_some() {
+            let requested =
+                running[creator].send_request(&create).and_then(|_| running[place].send_request(&produce));
+            if findings.take(requested).is_some() {
                 findings.take(check_codec(broker, &topic, &records, codec));
                 written.insert(topic, records);
             }
@@ -75,7 +76,7 @@ fn check_codec(broker: &Subject, topic: &str, records: &[Record], codec: Codec) 
 fn read_all(reader: &mut Program, written: &Written) -> Result<Vec<String>, InteropError> {
     let topics: Vec<&String> = written.keys().collect();
     let count: usize = written.values().map(Vec::len).sum();
-    let mut found = read(&reader.ask(&json!({"do": "read", "topics": topics, "count": count}))?)?;
+    let mut found = read(&reader.send_request(&json!({"do": "read", "topics": topics, "count": count}))?)?;
     found.sort_by(|one, other| {
         (&one.topic, one.partition, one.offset).cmp(&(&other.topic, other.partition, other.offset))
     });

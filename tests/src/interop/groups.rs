@@ -67,19 +67,20 @@ fn hand_over(programs: &Programs, broker: &Subject) -> Result<String, InteropErr
     let mut running = programs.start_libraries(broker.address())?;
     let Some(first) = running.first_mut() else { return Ok("groups: no client".to_owned()) };
     let sent: Vec<Record> = numbered(0..RECORDS_EACH * programs.libraries().count(), 3);
-    first.ask(&json!({"do": "create", "topic": topic, "partitions": 3, "settings": {}}))?;
-    first.ask(
+    first.send_request(&json!({"do": "create", "topic": topic, "partitions": 3, "settings": {}}))?;
+    first.send_request(
         &json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": sent}),
     )?;
     let mut found: Vec<String> = Vec::new();
     for program in &mut running {
-        program.ask(&json!({
+        program.send_request(&json!({
             "do": "join", "member": "one", "group": "heirs", "topic": topic, "assignor": "range", "instance": null
         }))?;
-        let records = read(&program.ask(&json!({"do": "poll", "member": "one", "count": RECORDS_EACH}))?)?;
+        let records =
+            read(&program.send_request(&json!({"do": "poll", "member": "one", "count": RECORDS_EACH}))?)?;
         found.extend(records.into_iter().filter_map(|record| record.value));
-        program.ask(&json!({"do": "commit", "member": "one"}))?;
-        program.ask(&json!({"do": "leave", "member": "one"}))?;
+        program.send_request(&json!({"do": "commit", "member": "one"}))?;
+        program.send_request(&json!({"do": "leave", "member": "one"}))?;
     }
     found.sort_unstable();
     let sent: Vec<String> = sent.into_iter().filter_map(|record| record.value).collect();
@@ -111,7 +112,8 @@ pub(super) fn read_all(
     come_and_go: impl FnOnce(&mut Members<'_>) -> Result<String, InteropError>,
 ) -> Result<String, InteropError> {
     let mut producer = programs.start_one(first, broker.address())?;
-    producer.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+    producer
+        .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = members(programs, broker, topic.clone(), assignor);
     let is_over = AtomicBool::new(false);
     let (reported, sent) = thread::scope(|scope| {
@@ -186,7 +188,7 @@ pub(super) fn send(producer: &mut Program, topic: &str, is_over: &AtomicBool) ->
     let mut sent = 0;
     while !is_over.load(Ordering::Relaxed) {
         let records = numbered(sent..sent + RECORDS_AT_A_TIME, PARTITIONS);
-        producer.ask(
+        producer.send_request(
             &json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": records}),
         )?;
         sent += RECORDS_AT_A_TIME;
@@ -204,7 +206,8 @@ pub(super) fn come_back(
 ) -> Result<String, InteropError> {
     let Some(first) = clients.first() else { return Ok("groups: no client with static members".to_owned()) };
     let mut administrator = programs.start_one(first, broker.address())?;
-    administrator.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+    administrator
+        .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = members(programs, broker, topic.to_owned(), assignor);
     for (place, client) in clients.iter().enumerate() {
         group.join(place, client, Some(client.name))?;

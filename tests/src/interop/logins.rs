@@ -122,7 +122,7 @@ fn log_in(programs: &Programs, broker: &Guarded, client: &'static Client) -> Res
         for (user, password) in [(USER, "pen"), (&unknown, PASSWORD)] {
             must_be_refused(&mut program, &broker.login(mechanism, user, password))?;
         }
-        program.ask(&broker.login(mechanism, USER, PASSWORD))?;
+        program.send_request(&broker.login(mechanism, USER, PASSWORD))?;
         if sent == 0 {
             begin(&mut program)?;
         } else {
@@ -144,7 +144,7 @@ fn log_in(programs: &Programs, broker: &Guarded, client: &'static Client) -> Res
 
 fn must_be_refused(program: &mut Program, login: &Value) -> Result<(), InteropError> {
     let name = program.client.name;
-    match program.ask(login) {
+    match program.send_request(login) {
         Ok(_) => Err(InteropError::client(name, format!("is let in with {login}"))),
         Err(error) if error.to_string().to_lowercase().contains("authentication") => Ok(()),
         Err(error) => Err(InteropError::client(name, format!("hears something else of {login}: {error}"))),
@@ -157,7 +157,8 @@ fn read_on(programs: &Programs, broker: SocketAddr) -> Result<String, InteropErr
     let clients: Vec<&Client> = programs.libraries().filter(|client| !client.has_own_assignor).collect();
     let Some(first) = clients.first() else { return Ok("logins: no client for a group".to_owned()) };
     let mut producer = programs.start_one(first, broker)?;
-    producer.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+    producer
+        .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = Members::new(programs, broker, topic.to_owned(), Assignor::Range);
     for (place, client) in clients.iter().enumerate() {
         group.join(place, client, None)?;
@@ -187,9 +188,9 @@ fn administer(programs: &Programs, broker: &Guarded) -> Result<String, InteropEr
         let common = ["--bootstrap-server", &address, "--command-config", &settings.to_string_lossy()];
         let user = ["--entity-type", "users", "--entity-name", "bob"];
         let arguments = [&common, &user, arguments].concat();
-        let asked =
+        let requested =
             json!({"do": "tool", "class": "kafka.admin.ConfigCommand", "arguments": arguments, "input": ""});
-        let reported = program.ask(&asked)?;
+        let reported = program.send_request(&requested)?;
         let is_reported = reported["output"].as_str().is_some_and(|output| output.contains(expected));
         if reported["exit"] == 0 && is_reported {
             return Ok(());
@@ -201,7 +202,7 @@ fn administer(programs: &Programs, broker: &Guarded) -> Result<String, InteropEr
     configure(&["--describe"], "SCRAM-SHA-512=iterations=4096")?;
     let login = broker.login("SCRAM-SHA-512", "bob", "pen");
     let mut bob = programs.start_one(client, broker.address)?;
-    bob.ask(&login)?;
+    bob.send_request(&login)?;
     configure(&["--alter", "--delete-config", "SCRAM-SHA-512"], done)?;
     must_be_refused(&mut bob, &login)?;
     Ok("logins: kafka-configs made a user, showed and deleted it".to_owned())

@@ -86,7 +86,7 @@ impl<'a> Members<'a> {
         instance: Option<&str>,
     ) -> Result<(), InteropError> {
         let mut program = self.programs.start_one(client, self.broker)?;
-        program.ask(&json!({
+        program.send_request(&json!({
             "do": "join",
             "member": "one",
             "group": self.name,
@@ -108,7 +108,7 @@ impl<'a> Members<'a> {
     /// Has a member leave the group, and stops its program.
     pub(super) fn leave(&mut self, place: usize) -> Result<Member, InteropError> {
         let mut left = self.members.remove(place);
-        left.program.ask(&json!({"do": "leave", "member": "one"}))?;
+        left.program.send_request(&json!({"do": "leave", "member": "one"}))?;
         left.program.kill();
         Ok(left)
     }
@@ -141,12 +141,14 @@ impl<'a> Members<'a> {
     /// Polls all members briefly and concurrently. A member that is not polled does not take part in rebalances.
     fn listen(&mut self) -> Result<(), InteropError> {
         let responses: Vec<Result<Value, InteropError>> = thread::scope(|scope| {
-            let asked: Vec<_> = self
+            let requested: Vec<_> = self
                 .members
                 .iter_mut()
-                .map(|member| scope.spawn(|| member.program.ask(&json!({"do": "hold", "member": "one"}))))
+                .map(|member| {
+                    scope.spawn(|| member.program.send_request(&json!({"do": "hold", "member": "one"})))
+                })
                 .collect();
-            asked.into_iter().map(|asked| asked.join().expect("asking does not panic")).collect()
+            requested.into_iter().map(|requested| requested.join().expect("asking does not panic")).collect()
         });
         for (member, response) in self.members.iter_mut().zip(responses) {
             let response = response?;

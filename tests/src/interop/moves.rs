@@ -139,8 +139,9 @@ impl Session {
         self.prepare(&format!(
             "kafka-producer-perf-test --topic cruise --num-records {RECORDS} --record-size 500 --throughput -1"
         ))?;
-        self.program.ask(&json!({"do": "move", "topic": "cruise", "throttle": 1_000_000}))?;
-        let read = self.program.ask(&json!({"do": "read", "topics": ["cruise"], "count": RECORDS}))?;
+        self.program.send_request(&json!({"do": "move", "topic": "cruise", "throttle": 1_000_000}))?;
+        let read =
+            self.program.send_request(&json!({"do": "read", "topics": ["cruise"], "count": RECORDS}))?;
         match read["records"].as_array().map_or(0, Vec::len) {
             RECORDS => Ok(()),
             count => {

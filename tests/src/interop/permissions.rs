@@ -25,7 +25,7 @@ struct Clients {
 }
 
 impl questions::Broker for Clients {
-    fn ask(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
+    fn send_request(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
         let connection = if is_admin { &mut self.admin } else { &mut self.anybody };
         exchange_on(connection, request).expect("Kafka answers")
     }
@@ -34,14 +34,14 @@ impl questions::Broker for Clients {
 /// Sends all of the requests to a dedicated Kafka broker.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
-    let asked = programs
-        .install_more("permissions", &Package::KAFKA)
-        .and_then(|is_there| if is_there { ask(programs) } else { Ok("permissions: not tried".to_owned()) });
-    findings.note(asked);
+    let requested = programs.install_more("permissions", &Package::KAFKA).and_then(|is_there| {
+        if is_there { send_request(programs) } else { Ok("permissions: not tried".to_owned()) }
+    });
+    findings.note(requested);
     findings
 }
 
-fn ask(programs: &Programs) -> Result<String, InteropError> {
+fn send_request(programs: &Programs) -> Result<String, InteropError> {
     let kafka = Kafka::start(&programs.packages, settings)?;
     let [anybody, _, admin] = kafka.addresses();
     let clients =

@@ -95,7 +95,7 @@ impl Programs {
             Process::start(client.name, client.command(&self.packages).arg(broker.to_string()), &self.logs)?;
         let mut program = Program { client, process };
         if let Some(login) = &self.login {
-            program.ask(login)?;
+            program.send_request(login)?;
         }
         Ok(program)
     }
@@ -103,7 +103,7 @@ impl Programs {
 
 impl Program {
     /// Sends a command and returns the response.
-    pub(crate) fn ask(&mut self, command: &Value) -> Result<Value, InteropError> {
+    pub(crate) fn send_request(&mut self, command: &Value) -> Result<Value, InteropError> {
         let name = self.client.name;
         self.process.say(&command.to_string());
         let Some(response) = self.process.hear(COMMAND_RESPONSE_TIMEOUT) else {

@@ -133,7 +133,7 @@ fn prepare(program: &mut Program, broker: SocketAddr, name: &str) -> Result<(), 
 fn produce(program: &mut Program, topic: &str) -> Result<(), InteropError> {
     let records = numbered(0..RECORDS, 3);
     program
-        .ask(
+        .send_request(
             &json!({"do": "produce", "topic": topic, "codec": "lz4", "idempotent": true, "records": records}),
         )
         .map(drop)

@@ -68,7 +68,9 @@ fn exceed(sharing: &mut [Program]) -> Result<String, InteropError> {
     let name = sharing[0].client.name;
     for (place, program) in sharing.iter_mut().enumerate() {
         let topic = format!("{name}-{place}");
-        program.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+        program.send_request(
+            &json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}),
+        )?;
     }
     let (producing, consuming) = (together(sharing, produce)?, together(sharing, consume)?);
     let due = SHARING * ROUNDS * RECORDS * RECORD_BYTES / BYTES_A_SECOND;
@@ -111,12 +113,13 @@ fn produce(program: &mut Program, topic: &str) -> Result<(), InteropError> {
     let records: Vec<_> = (0..RECORDS).map(record).collect();
     let command =
         json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": records});
-    (0..ROUNDS).try_for_each(|_| program.ask(&command).map(drop))
+    (0..ROUNDS).try_for_each(|_| program.send_request(&command).map(drop))
 }
 
 fn consume(program: &mut Program, topic: &str) -> Result<(), InteropError> {
     let count = ROUNDS * RECORDS;
-    let found = read(&program.ask(&json!({"do": "read", "topics": [topic], "count": count}))?)?.len();
+    let found =
+        read(&program.send_request(&json!({"do": "read", "topics": [topic], "count": count}))?)?.len();
     if found == count as usize {
         return Ok(());
     }

@@ -40,7 +40,7 @@ pub fn run(programs: &Programs) -> Findings {
         let made = (0..TIMES).try_for_each(|_| {
             subject.run_for(LIFE)?;
             others.iter_mut().try_for_each(|other| {
-                other.ask(&json!({"do": "delete", "topic": topic(other.client.name)}))?;
+                other.send_request(&json!({"do": "delete", "topic": topic(other.client.name)}))?;
                 make(other)
             })
         });
@@ -61,8 +61,9 @@ pub fn run(programs: &Programs) -> Findings {
 fn check(program: &mut Program, sent: usize) -> Result<String, InteropError> {
     let (name, topic) = (program.client.name, topic(program.client.name));
     send(program, sent..sent + 1)?;
-    let mut read_first =
-        |count: usize| read(&program.ask(&json!({"do": "read", "topics": [topic], "count": count}))?);
+    let mut read_first = |count: usize| {
+        read(&program.send_request(&json!({"do": "read", "topics": [topic], "count": count}))?)
+    };
     let first = read_first(1)?.remove(0).value;
     let Some(first) = (0..=sent).find(|&number| numbered(number..number + 1, 1)[0].value == first) else {
         return Err(InteropError::Wrong(format!("{topic} begins with {first:?}")));
@@ -80,5 +81,5 @@ fn check(program: &mut Program, sent: usize) -> Result<String, InteropError> {
 
 fn make(program: &mut Program) -> Result<(), InteropError> {
     let topic = topic(program.client.name);
-    program.ask(&json!({"do": "create", "topic": topic, "partitions": 1, "settings": {}})).map(drop)
+    program.send_request(&json!({"do": "create", "topic": topic, "partitions": 1, "settings": {}})).map(drop)
 }

@@ -67,7 +67,8 @@ fn read_on(programs: &Programs, broker: &mut Ours, kills: usize) -> Result<Strin
     let clients: Vec<&Client> = programs.libraries().filter(|client| !client.has_own_assignor).collect();
     let Some(first) = clients.first() else { return Ok("restart: no client for a group".to_owned()) };
     let mut producer = programs.start_one(first, broker.address())?;
-    producer.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+    producer
+        .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = Members::new(programs, broker.address(), topic.to_owned(), Assignor::Range);
     for (place, client) in clients.iter().enumerate() {
         group.join(place, client, None)?;
@@ -97,7 +98,7 @@ fn read_on(programs: &Programs, broker: &mut Ours, kills: usize) -> Result<Strin
 }
 
 pub(super) fn begin(program: &mut Program) -> Result<(), InteropError> {
-    program.ask(
+    program.send_request(
         &json!({"do": "create", "topic": topic(program.client.name), "partitions": 1, "settings": {}}),
     )?;
     send(program, 0..RECORDS_AT_A_TIME)
@@ -117,7 +118,7 @@ pub(super) fn send(program: &mut Program, numbers: Range<usize>) -> Result<(), I
     let records = numbered(numbers, 1);
     let topic = topic(program.client.name);
     program
-        .ask(&json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": records}))
+        .send_request(&json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": records}))
         .map(drop)
 }
 
@@ -125,7 +126,7 @@ pub(super) fn send(program: &mut Program, numbers: Range<usize>) -> Result<(), I
 pub(super) fn check(program: &mut Program, sent: usize) -> Result<(), InteropError> {
     let topic = topic(program.client.name);
     send(program, sent..sent + 1)?;
-    let found = read(&program.ask(&json!({"do": "read", "topics": [topic], "count": sent + 1}))?)?;
+    let found = read(&program.send_request(&json!({"do": "read", "topics": [topic], "count": sent + 1}))?)?;
     let expected = numbered(0..sent + 1, 1);
     let wrong = found.iter().zip(&expected).position(|(found, expected)| found.value != expected.value);
     match wrong {

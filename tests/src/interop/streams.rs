@@ -37,7 +37,7 @@ fn count(programs: &Programs, broker: &Subject) -> Result<String, InteropError> 
     let Some(client) = programs.libraries().next() else { return Ok("streams: no client".to_owned()) };
     let mut program = programs.start_one(client, broker.address())?;
     for topic in ["lines", "words"] {
-        program.ask(&json!({"do": "create", "topic": topic, "partitions": 2, "settings": {}}))?;
+        program.send_request(&json!({"do": "create", "topic": topic, "partitions": 2, "settings": {}}))?;
     }
     let state = tempfile::tempdir().map_err(InteropError::io("making a folder for the state"))?;
     let mut words = BTreeMap::new();
@@ -75,13 +75,13 @@ fn send_lines(program: &mut Program) -> Result<(), InteropError> {
     let records: Vec<Record> = LINES.iter().enumerate().map(record).collect();
     let produce =
         json!({"do": "produce", "topic": "lines", "codec": "none", "idempotent": true, "records": records});
-    program.ask(&produce).map(drop)
+    program.send_request(&produce).map(drop)
 }
 
 /// Checks that each word's count rose from one to its total without repeating a value.
 fn check(program: &mut Program, words: &BTreeMap<String, usize>) -> Result<(), InteropError> {
     let count: usize = words.values().sum();
-    let records = read(&program.ask(&json!({"do": "read", "topics": ["words"], "count": count}))?)?;
+    let records = read(&program.send_request(&json!({"do": "read", "topics": ["words"], "count": count}))?)?;
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for record in records {
         let text = |bytes: Option<String>| {

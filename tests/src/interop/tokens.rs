@@ -116,7 +116,7 @@ fn try_tokens(programs: &Programs) -> Result<String, InteropError> {
 
 /// Checks that a login fails for one of these reasons.
 fn must_be_refused(program: &mut Program, login: &Value, reasons: &[&str]) -> Result<(), InteropError> {
-    match program.ask(login) {
+    match program.send_request(login) {
         Ok(_) => Err(InteropError::client(program.client.name, format!("is let in with {login}"))),
         Err(error) if reasons.iter().any(|reason| error.to_string().contains(reason)) => Ok(()),
         Err(error) => Err(error),
@@ -125,7 +125,7 @@ fn must_be_refused(program: &mut Program, login: &Value, reasons: &[&str]) -> Re
 
 /// Authenticates, produces for several lifetimes, and reads everything back.
 fn work(program: &mut Program, sent: &mut usize, login: &Value) -> Result<(), InteropError> {
-    program.ask(login)?;
+    program.send_request(login)?;
     if *sent == 0 {
         begin(program)?;
         *sent = RECORDS_AT_A_TIME;

@@ -92,7 +92,8 @@ fn run_script(programs: &Programs, broker: SocketAddr) -> Result<Vec<Vec<String>
     fs::write(&deleted, DELETED).map_err(InteropError::io("writing what a tool reads"))?;
     let mut program = programs.start_one(client, broker)?;
     let topic = "crew";
-    program.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+    program
+        .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut crew = Members::new(programs, broker, topic.to_owned(), Assignor::Range);
     crew.join(0, client, None)?;
     crew.until("at work", JOINED_WITHIN, Members::is_even)?;
@@ -126,8 +127,8 @@ impl<'a> Step<'a> {
         let mut arguments = vec!["--bootstrap-server", &broker];
         arguments.extend(words.map(|word| if word == "FILE" { &*file } else { word }));
         let input: String = input.split_whitespace().map(|line| format!("{line}\n")).collect();
-        let response =
-            program.ask(&json!({"do": "tool", "class": class, "arguments": arguments, "input": input}))?;
+        let response = program
+            .send_request(&json!({"do": "tool", "class": class, "arguments": arguments, "input": input}))?;
         Ok(self.lines(&response, &broker))
     }
 

@@ -97,7 +97,7 @@ fn migrate(nodes: &Nodes, kafka: &Kafka<'_>, programs: &Programs) -> Outcome {
 
     source.create("later", 1, &json!({"retention.ms": "7200000"}))?;
     source.produce("later", "none", &records(0..20, 1))?;
-    source.ask(&json!({"do": "enlarge", "topic": "codecs", "partitions": 2}))?;
+    source.send_request(&json!({"do": "enlarge", "topic": "codecs", "partitions": 2}))?;
     // This producer has not written to the topic yet, so it has not cached the old partition count.
     source.transact("codecs", true, &records(500..540, 2))?;
     source.tool(tools, CONFIGS, "--alter --topic orders --add-config retention.ms=172800000")?;
@@ -107,7 +107,7 @@ fn migrate(nodes: &Nodes, kafka: &Kafka<'_>, programs: &Programs) -> Outcome {
     // The first group reads to the end and stays. The others stop with a backlog.
     source.consume([550, 170, 333])?;
     for program in &mut source.programs[1..] {
-        program.ask(&json!({"do": "leave", "member": "member"}))?;
+        program.send_request(&json!({"do": "leave", "member": "member"}))?;
     }
     run_command(nodes, "mirror promote move --timeout 90s")?;
 
@@ -212,7 +212,7 @@ fn check_settings(nodes: &Nodes, target: &mut Clients) -> Outcome {
         ("table", "cleanup.policy", "compact"),
         ("later", "retention.ms", "7200000"),
     ] {
-        let described = target.ask(&json!({"do": "describe", "topic": topic}))?;
+        let described = target.send_request(&json!({"do": "describe", "topic": topic}))?;
         ensure(described["settings"][key] == value, || format!("{topic} lacks {key}={value}: {described}"))?;
     }
     let acls = run_command(nodes, "acl list")?;
@@ -272,33 +272,35 @@ impl Clients {
         Ok(Self { programs, written: BTreeMap::new(), seen: Default::default() })
     }
 
-    fn ask(&mut self, command: &Value) -> Outcome<Value> {
-        Ok(self.programs[0].ask(command)?)
+    fn send_request(&mut self, command: &Value) -> Outcome<Value> {
+        Ok(self.programs[0].send_request(command)?)
     }
 
     fn tool(&mut self, broker: SocketAddr, class: &str, line: &str) -> Outcome {
         let line = format!("--bootstrap-server {broker} {line}");
         let arguments: Vec<_> = line.split(' ').collect();
-        let response = self.ask(&json!({"do": "tool", "class": class, "arguments": arguments}))?;
+        let response = self.send_request(&json!({"do": "tool", "class": class, "arguments": arguments}))?;
         ensure(response["exit"] == 0, || format!("{class} {line}: {response}"))
     }
 
     fn create(&mut self, topic: &str, partitions: u32, settings: &Value) -> Outcome {
-        self.ask(&json!({"do": "create", "topic": topic, "partitions": partitions, "settings": settings}))
-            .map(drop)
+        self.send_request(
+            &json!({"do": "create", "topic": topic, "partitions": partitions, "settings": settings}),
+        )
+        .map(drop)
     }
 
     fn produce(&mut self, topic: &'static str, codec: &str, records: &[Value]) -> Outcome {
         let command =
             json!({"do": "produce", "topic": topic, "codec": codec, "idempotent": true, "records": records});
-        let response = self.ask(&command)?;
+        let response = self.send_request(&command)?;
         self.note(topic, records, &response);
         Ok(())
     }
 
     fn transact(&mut self, topic: &'static str, commits: bool, records: &[Value]) -> Outcome {
         let command = json!({"do": "transact", "topic": topic, "commits": commits, "records": records});
-        let response = self.programs[1].ask(&command)?;
+        let response = self.programs[1].send_request(&command)?;
         if commits {
             self.note(topic, records, &response);
         }
@@ -317,13 +319,13 @@ impl Clients {
     /// Reads at least as many records as the topic must have, with `read_uncommitted`.
     fn read(&mut self, topic: &str) -> Outcome<Vec<Value>> {
         let mut response =
-            self.ask(&json!({"do": "read", "topics": [topic], "count": self.written[topic].len()}))?;
+            self.send_request(&json!({"do": "read", "topics": [topic], "count": self.written[topic].len()}))?;
         Ok(serde_json::from_value(response["records"].take())?)
     }
 
     fn join(&mut self) -> Outcome {
         for (program, group) in self.programs.iter_mut().zip(GROUPS) {
-            program.ask(&json!({
+            program.send_request(&json!({
                 "do": "join", "member": "member", "group": group, "topic": ORDERS, "assignor": "range", "instance": null,
             }))?;
         }
@@ -333,9 +335,10 @@ impl Clients {
     /// Has each group consume a number of records and commit.
     fn consume(&mut self, counts: [usize; 3]) -> Outcome {
         for ((program, seen), count) in self.programs.iter_mut().zip(&mut self.seen).zip(counts) {
-            let mut response = program.ask(&json!({"do": "poll", "member": "member", "count": count}))?;
+            let mut response =
+                program.send_request(&json!({"do": "poll", "member": "member", "count": count}))?;
             seen.extend(serde_json::from_value::<Vec<Value>>(response["records"].take())?);
-            program.ask(&json!({"do": "commit", "member": "member"}))?;
+            program.send_request(&json!({"do": "commit", "member": "member"}))?;
         }
         Ok(())
     }

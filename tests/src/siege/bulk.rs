@@ -105,7 +105,7 @@ pub fn run(options: &BulkOptions) -> Result<(), SiegeError> {
     let reading = started.elapsed();
     let healthy = healthy.finish()?;
 
-    let flushed_bytes = Owners::ask(&mut session)?.count("settled_bytes_total");
+    let flushed_bytes = Owners::send_request(&mut session)?.count("settled_bytes_total");
     let report = BulkReport {
         bytes,
         batches,

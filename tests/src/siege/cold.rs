@@ -138,12 +138,12 @@ fn read_through(broker: SocketAddr, topic: TopicId, batches: u64) -> Result<f64,
     }
     let started = Stopwatch::start();
     for reader in &mut readers {
-        reader.ask()?;
+        reader.send_request()?;
     }
     while readers.iter().any(|reader| !reader.due.is_empty()) {
         for reader in readers.iter_mut().filter(|reader| !reader.due.is_empty()) {
             reader.take()?;
-            reader.ask()?;
+            reader.send_request()?;
         }
     }
     let bytes = readers.iter().map(|reader| reader.bytes).sum();
@@ -185,7 +185,7 @@ impl Reader {
     }
 
     /// Sends a fetch for the next data of each partition.
-    fn ask(&mut self) -> Result<(), SessionError> {
+    fn send_request(&mut self) -> Result<(), SessionError> {
         if self.due.is_empty() {
             return Ok(());
         }

@@ -123,7 +123,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     };
     measure("metadata of all topics", &|crowd| {
         let all = || MetadataRequest { topics: None, ..MetadataRequest::default() };
-        crowd.ask_all((0..BY_PATTERN).map(|_| all()), METADATA).map(drop)
+        crowd.query_all((0..BY_PATTERN).map(|_| all()), METADATA).map(drop)
     })?;
     measure("ends of all topics", &|crowd| {
         let names: Vec<String> = (0..topics).map(|number| format!("topic-{number}")).collect();
@@ -134,7 +134,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
         };
         let topics = names.iter().map(|name| ListOffsetsTopic { name, partitions: vec![end()] });
         let request = ListOffsetsRequest { topics: topics.collect(), ..Default::default() };
-        crowd.ask_all([request], LIST_OFFSETS).map(drop)
+        crowd.query_all([request], LIST_OFFSETS).map(drop)
     })?;
     measure("consumers of all topics by a pattern", &|crowd| {
         let subscribed_topic_regex = Some("topic-.*");
@@ -150,19 +150,19 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
         crowd.commit("many", 0..topics.cast_signed())?;
         let group = OffsetFetchRequestGroup { group_id: "many", ..OffsetFetchRequestGroup::default() };
         let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
-        crowd.ask_all([request], OFFSET_FETCH).map(drop)
+        crowd.query_all([request], OFFSET_FETCH).map(drop)
     })?;
     measure("offsets of very many partitions go", &|crowd| {
         let partitions =
             (0..topics.cast_signed()).map(|partition_index| OffsetDeleteRequestPartition { partition_index });
         let wide = OffsetDeleteRequestTopic { name: WIDE, partitions: partitions.collect() };
         let request = OffsetDeleteRequest { group_id: "many", topics: vec![wide] };
-        crowd.ask_all([request], OFFSET_DELETE).map(drop)
+        crowd.query_all([request], OFFSET_DELETE).map(drop)
     })?;
     let names: Vec<String> = (0..groups).map(|number| format!("group-{number}")).collect();
     let all = || names.iter().map(String::as_str);
     measure("offsets of many groups", &|crowd| {
-        crowd.ask_all(all().map(|name| commit(name, 0..1)), COMMIT).map(drop)
+        crowd.query_all(all().map(|name| commit(name, 0..1)), COMMIT).map(drop)
     })?;
     measure("a list of them", &Crowd::list)?;
     measure("the same natively", &|_| {
@@ -173,17 +173,17 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     })?;
     measure("descriptions of all of them", &|crowd| {
         let request = DescribeGroupsRequest { groups: all().collect(), ..DescribeGroupsRequest::default() };
-        crowd.ask_all([request], DESCRIBE).map(drop)
+        crowd.query_all([request], DESCRIBE).map(drop)
     })?;
     measure("offsets of all of them", &|crowd| {
         let group = |group_id| OffsetFetchRequestGroup { group_id, ..OffsetFetchRequestGroup::default() };
         let request =
             OffsetFetchRequest { groups: all().map(group).collect(), ..OffsetFetchRequest::default() };
-        crowd.ask_all([request], OFFSET_FETCH).map(drop)
+        crowd.query_all([request], OFFSET_FETCH).map(drop)
     })?;
     measure("half of them go", &|crowd| {
         let groups_names = all().take(groups / 2).collect();
-        crowd.ask_all([DeleteGroupsRequest { groups_names }], DELETE).map(drop)
+        crowd.query_all([DeleteGroupsRequest { groups_names }], DELETE).map(drop)
     })?;
     measure("a topic of very many partitions comes", &|_| {
         let (mut session, _) = Session::connect(native)?;
@@ -223,7 +223,7 @@ fn turns(native: SocketAddr) -> Result<(u64, u64), SiegeError> {
 /// Simulates many concurrent clients on one connection.
 struct Crowd {
     socket: TcpStream,
-    asked: i32,
+    requested: i32,
 }
 
 impl Crowd {
@@ -232,25 +232,25 @@ impl Crowd {
             let socket = TcpStream::connect_timeout(&broker, COMMAND_RESPONSE_TIMEOUT)?;
             socket.set_nodelay(true)?;
             socket.set_read_timeout(Some(COMMAND_RESPONSE_TIMEOUT))?;
-            Ok(Self { socket, asked: 0 })
+            Ok(Self { socket, requested: 0 })
         };
         connect().map_err(SiegeError::io("connecting a crowd"))
     }
 
     /// Sends all requests pipelined, reading responses once many are in flight. Returns the responses in order.
-    fn ask_all<'a, R: Request<'a>>(
+    fn query_all<'a, R: Request<'a>>(
         &mut self,
         requests: impl IntoIterator<Item = R>,
         version: i16,
     ) -> Result<Vec<Vec<u8>>, SiegeError> {
-        let ask = || {
+        let operation = || {
             let (mut responses, mut sent) = (Vec::new(), 0);
             for request in requests {
                 if sent - responses.len() == IN_FLIGHT {
                     responses.push(self.response()?);
                 }
-                self.asked += 1;
-                self.socket.write_all(&request.encode(self.asked, CLIENT_ID, version).into_bytes())?;
+                self.requested += 1;
+                self.socket.write_all(&request.encode(self.requested, CLIENT_ID, version).into_bytes())?;
                 sent += 1;
             }
             while responses.len() < sent {
@@ -258,7 +258,7 @@ impl Crowd {
             }
             Ok(responses)
         };
-        ask().map_err(SiegeError::io("asking what a crowd does"))
+        operation().map_err(SiegeError::io("asking what a crowd does"))
     }
 
     fn response(&mut self) -> io::Result<Vec<u8>> {
@@ -273,7 +273,7 @@ impl Crowd {
     fn commit(&mut self, group: &str, partitions: Range<i32>) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         loop {
-            let responses = self.ask_all([commit(group, partitions.clone())], COMMIT)?;
+            let responses = self.query_all([commit(group, partitions.clone())], COMMIT)?;
             let (_, response) = OffsetCommitResponse::decode(&responses[0], COMMIT).map_err(unreadable)?;
             let errors = response.topics.iter().flat_map(|topic| &topic.partitions);
             match errors.map(|partition| partition.error_code).find(|&error| error != ErrorCode::None) {
@@ -292,7 +292,7 @@ impl Crowd {
     fn list(&mut self) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         loop {
-            let responses = self.ask_all([ListGroupsRequest::default()], LIST)?;
+            let responses = self.query_all([ListGroupsRequest::default()], LIST)?;
             let (_, response) = ListGroupsResponse::decode(&responses[0], LIST).map_err(unreadable)?;
             match response.error_code {
                 ErrorCode::None => return Ok(()),
@@ -316,7 +316,7 @@ impl Crowd {
         while started.left_of(COMMAND_RESPONSE_TIMEOUT).is_some() {
             let beats =
                 ids.iter().zip(&connection).map(|(id, connection)| beat(group, id, connection, reads));
-            let responses = self.ask_all(beats, HEARTBEAT)?;
+            let responses = self.query_all(beats, HEARTBEAT)?;
             for ((epoch, has), response) in connection.iter_mut().zip(&responses) {
                 let (_, heard) =
                     ConsumerGroupHeartbeatResponse::decode(response, HEARTBEAT).map_err(unreadable)?;

@@ -35,7 +35,7 @@ pub(super) struct Healthy {
     shared: Arc<Shared>,
     producer: JoinHandle<Result<Vec<Latencies>, SiegeError>>,
     consumer: JoinHandle<Result<u64, SiegeError>>,
-    asker: JoinHandle<Result<Vec<Latencies>, SiegeError>>,
+    requester: JoinHandle<Result<Vec<Latencies>, SiegeError>>,
 }
 
 /// State shared with the client's threads.
@@ -53,7 +53,7 @@ pub(super) struct Seen {
     /// Latencies of produce requests, by part of the run.
     pub(super) parts: Vec<Latencies>,
     /// Latencies of metadata requests, by part of the run. They measure only the shards' event loops, independently of the disk.
-    pub(super) asked: Vec<Latencies>,
+    pub(super) requested: Vec<Latencies>,
     /// Number of records that were read back, each once and in order.
     pub(super) records: u64,
 }
@@ -66,11 +66,11 @@ impl Healthy {
         let producer = init_producer(&mut session)?;
         let (reading, _) = Session::connect(broker)?;
         // Query every shard, because a stalled event loop delays only its own clients.
-        let asking: Result<Vec<Session>, SessionError> =
+        let requesting: Result<Vec<Session>, SessionError> =
             ports(broker)?.into_iter().skip(1).map(|own| Ok(Session::connect(own)?.0)).collect();
-        let asking = asking?;
+        let requesting = requesting?;
         let shared = Arc::new(Shared::default());
-        let [for_producer, for_consumer, for_asker] = core::array::from_fn(|_| Arc::clone(&shared));
+        let [for_producer, for_consumer, for_requester] = core::array::from_fn(|_| Arc::clone(&shared));
         Ok(Self {
             shared,
             producer: thread::spawn(move || {
@@ -78,8 +78,8 @@ impl Healthy {
                     .map_err(|error| SiegeError::Healthy { during: "producing", error })
             }),
             consumer: thread::spawn(move || run_consumer(reading, topic, &for_consumer)),
-            asker: thread::spawn(move || {
-                run_metadata_requester(asking, parts, &for_asker)
+            requester: thread::spawn(move || {
+                run_metadata_requester(requesting, parts, &for_requester)
                     .map_err(|error| SiegeError::Healthy { during: "asking", error })
             }),
         })
@@ -95,8 +95,8 @@ impl Healthy {
         self.shared.stop.store(true, Ordering::Relaxed);
         let parts = self.producer.join().expect("the producer does not panic");
         let records = self.consumer.join().expect("the consumer does not panic");
-        let asked = self.asker.join().expect("the asker does not panic");
-        Ok(Seen { parts: parts?, asked: asked?, records: records? })
+        let requested = self.requester.join().expect("the asker does not panic");
+        Ok(Seen { parts: parts?, requested: requested?, records: records? })
     }
 }
 

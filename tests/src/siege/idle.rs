@@ -89,7 +89,7 @@ pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
 /// A client that has sent only the usual initial requests.
 struct IdleClient {
     socket: TcpStream,
-    asked: i32,
+    requested: i32,
 }
 
 impl IdleClient {
@@ -97,22 +97,22 @@ impl IdleClient {
         let socket = TcpStream::connect_timeout(&broker, COMMAND_RESPONSE_TIMEOUT)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(COMMAND_RESPONSE_TIMEOUT))?;
-        let mut client = Self { socket, asked: 0 };
+        let mut client = Self { socket, requested: 0 };
         client.greet()?;
-        client.asked += 1;
-        let request = MetadataRequest::default().encode(client.asked, CLIENT_ID, METADATA);
+        client.requested += 1;
+        let request = MetadataRequest::default().encode(client.requested, CLIENT_ID, METADATA);
         client.exchange(&request.into_bytes())?;
         Ok(client)
     }
 
     fn greet(&mut self) -> io::Result<()> {
-        self.asked += 1;
+        self.requested += 1;
         let request = ApiVersionsRequest {
             client_software_name: CLIENT_ID,
             client_software_version: env!("CARGO_PKG_VERSION"),
             ..ApiVersionsRequest::default()
         };
-        self.exchange(&request.encode(self.asked, CLIENT_ID, API_VERSIONS).into_bytes())
+        self.exchange(&request.encode(self.requested, CLIENT_ID, API_VERSIONS).into_bytes())
     }
 
     /// Sends a request and waits for its response, ignoring the contents.
@@ -122,7 +122,7 @@ impl IdleClient {
         self.socket.read_exact(&mut size)?;
         let mut response = vec![0; usize::try_from(i32::from_be_bytes(size)).map_err(io::Error::other)?];
         self.socket.read_exact(&mut response)?;
-        if response.starts_with(&self.asked.to_be_bytes()) {
+        if response.starts_with(&self.requested.to_be_bytes()) {
             Ok(())
         } else {
             Err(io::Error::new(io::ErrorKind::InvalidData, "the answer is to something else"))
@@ -146,7 +146,7 @@ mod tests {
         let node = setup.with_kafka(any_port, KafkaSettings::default()).start().unwrap();
         let mut client = IdleClient::connect(node.kafka().unwrap()).unwrap();
         client.greet().unwrap();
-        assert_eq!(client.asked, 3);
+        assert_eq!(client.requested, 3);
         node.stop().unwrap();
     }
 }

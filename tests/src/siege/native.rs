@@ -95,7 +95,7 @@ fn rest(address: SocketAddr) -> Result<(), SiegeError> {
     let mut session = Session::connect(address)?.0;
     let mut flushed_bytes = None;
     loop {
-        let now = Some(Owners::ask(&mut session)?.count("settled_bytes_total"));
+        let now = Some(Owners::send_request(&mut session)?.count("settled_bytes_total"));
         if flushed_bytes == now {
             return Ok(());
         }

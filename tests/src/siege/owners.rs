@@ -21,7 +21,7 @@ pub(super) struct Owners {
 
 impl Owners {
     /// Queries the broker and checks that every owner is within its limit on every shard.
-    pub(super) fn ask(session: &mut Session) -> Result<Self, SiegeError> {
+    pub(super) fn send_request(session: &mut Session) -> Result<Self, SiegeError> {
         let (stats, _): (StatsResponse, _) = session.request(Api::Stats, &StatsRequest { shards: None })?;
         let mut owners = Self::default();
         for Counter { name, value } in stats.shards.iter().flat_map(|shard| shard.counters.clone()) {

@@ -175,12 +175,12 @@ fn check_everywhere(session: &mut Session, topics: &Topics) -> Result<(), SiegeE
             let request =
                 FetchRequest { wait_ms_max: FETCH_WAIT_MS, bytes_min: 1, bytes_max: FETCH_BYTES, parts };
             let found = fetch(session, &request)?;
-            let asked = left.len();
+            let requested = left.len();
             left =
                 left.into_iter().zip(found).filter(|(_, found)| found.is_empty()).map(|(it, _)| it).collect();
-            if left.len() == asked {
+            if left.len() == requested {
                 return Err(SiegeError::broken(format!(
-                    "every partition keeps its records over a start: {asked} of {} have none",
+                    "every partition keeps its records over a start: {requested} of {} have none",
                     places.len()
                 )));
             }

@@ -122,7 +122,7 @@ struct Group {
 struct Member {
     session: Session,
     /// The number of its outstanding request.
-    asked: u32,
+    requested: u32,
     id: String,
     generation: i32,
 }
@@ -138,7 +138,7 @@ impl Group {
     fn request_to_join(&mut self, round: u64) -> Result<(), SiegeError> {
         for member in &mut self.members {
             let request = join(&self.name, &member.id, round);
-            member.ask(Api::JoinGroup, &request)?;
+            member.send_request(Api::JoinGroup, &request)?;
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl Group {
                 instance: None,
                 generation: joined.generation,
             };
-            member.ask(Api::SyncGroup, &SyncGroupRequest { from, assignments })?;
+            member.send_request(Api::SyncGroup, &SyncGroupRequest { from, assignments })?;
         }
         if leaders == 1 {
             return Ok(());
@@ -206,7 +206,7 @@ impl Member {
                 session.request(Api::JoinGroup, &join(group, "", 0))?;
             match GroupErrorCode::from_number(response.error) {
                 Some(GroupErrorCode::MemberIdRequired) => {
-                    return Ok(Self { session, asked: 0, id: response.member, generation: 0 });
+                    return Ok(Self { session, requested: 0, id: response.member, generation: 0 });
                 }
                 Some(
                     GroupErrorCode::Loading | GroupErrorCode::Unavailable | GroupErrorCode::NotCoordinator,
@@ -216,13 +216,13 @@ impl Member {
         }
     }
 
-    fn ask(&mut self, api: Api, request: &impl Body) -> Result<(), SessionError> {
-        self.asked = self.session.send(api, request, &[])?;
+    fn send_request(&mut self, api: Api, request: &impl Body) -> Result<(), SessionError> {
+        self.requested = self.session.send(api, request, &[])?;
         Ok(())
     }
 
     fn response<A: Body>(&mut self, api: Api) -> Result<A, SessionError> {
-        Ok(self.session.receive(api, self.asked)?.0)
+        Ok(self.session.receive(api, self.requested)?.0)
     }
 }
 

@@ -60,7 +60,7 @@ pub fn run(options: &SettlingOptions) -> Result<(), SiegeError> {
         let (mut session, _) = Session::connect(place.options.native)?;
         let topic = create_topic(&mut session, "steady", PARTITIONS)?;
         let latencies = load(place.options.native, topic, options)?;
-        let settled = Owners::ask(&mut session)?.count("settled_bytes_total");
+        let settled = Owners::send_request(&mut session)?.count("settled_bytes_total");
         for (name, permille) in names.into_iter().zip([500, 990, 999]) {
             figures.add(name, milliseconds(latencies.permille(permille)), "ms", Goal::Reported);
         }

@@ -105,7 +105,7 @@ pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         stall(&mut clients, started, ONSET)?;
         healthy.enter(2);
-        let early = Owners::ask(&mut session)?;
+        let early = Owners::send_request(&mut session)?;
         stall(&mut clients, started, ONSET + options.stalled)?;
         Ok((clients, early))
     };
@@ -113,7 +113,7 @@ pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
     broker.check_alive()?;
     let (clients, early) = besieged?;
     let taken_bytes = clients.iter().map(Stalled::taken_bytes).sum();
-    let late = Owners::ask(&mut session)?;
+    let late = Owners::send_request(&mut session)?;
     let cores = Process::of(broker.process_id()).core_times()?.since(cores_before);
     drop(clients);
     let healthy = healthy.finish()?;
@@ -144,12 +144,22 @@ impl StalledReport {
     /// Returns the figures for the effect on other clients.
     fn figures(&self) -> Figures {
         let mut figures = Figures::of("stalled: others meanwhile, times that before".to_owned());
-        let Seen { parts, asked, .. } = &self.healthy;
+        let Seen { parts, requested, .. } = &self.healthy;
         let goal = Goal::BelowWhenQuiet(2.0);
         figures.add("p99 of producing", ratio(&parts[0], &merge_all_but_first(parts)), "x", goal);
         figures.add("p99 of producing while they arrive", ratio(&parts[0], &parts[1]), "x", Goal::Reported);
-        figures.add("p99 of asking for metadata", ratio(&asked[0], &merge_all_but_first(asked)), "x", goal);
-        figures.add("p99 of asking while they arrive", ratio(&asked[0], &asked[1]), "x", Goal::Reported);
+        figures.add(
+            "p99 of asking for metadata",
+            ratio(&requested[0], &merge_all_but_first(requested)),
+            "x",
+            goal,
+        );
+        figures.add(
+            "p99 of asking while they arrive",
+            ratio(&requested[0], &requested[1]),
+            "x",
+            Goal::Reported,
+        );
         figures.add("resident memory", self.memory.growth(), "x", goal);
         figures
     }
@@ -298,7 +308,9 @@ impl fmt::Display for StalledReport {
         writeln!(out, "  at the end, {}", self.late)?;
         writeln!(out, "  {}", self.memory)?;
         writeln!(out, "  the broker {}", self.cores)?;
-        for (what, parts) in [("produces", &self.healthy.parts), ("asks for metadata", &self.healthy.asked)] {
+        for (what, parts) in
+            [("produces", &self.healthy.parts), ("asks for metadata", &self.healthy.requested)]
+        {
             let [before, onset, during] = [0, 1, 2].map(|part| &parts[part]);
             writeln!(out, "  healthy client {what}, before: {before}")?;
             writeln!(out, "    in the first {} s: {onset}", ONSET.as_secs())?;

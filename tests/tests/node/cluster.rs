@@ -155,11 +155,11 @@ impl Cluster {
     }
 }
 
-/// Repeats `ask` until its result satisfies `is_right`.
-pub(super) fn wait<T: std::fmt::Debug>(mut ask: impl FnMut() -> T, is_right: impl Fn(&T) -> bool) -> T {
+/// Repeats `request` until its result satisfies `is_right`.
+pub(super) fn wait<T: std::fmt::Debug>(mut request: impl FnMut() -> T, is_right: impl Fn(&T) -> bool) -> T {
     let began = now();
     loop {
-        let response = ask();
+        let response = request();
         if is_right(&response) {
             return response;
         }

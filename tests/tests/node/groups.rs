@@ -28,7 +28,7 @@ impl Wire {
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         let mut wire = Self { stream, correlation: 0 };
         let hello = HelloRequest { version_min: 1, version_max: 1, ..HelloRequest::default() };
-        wire.ask::<_, HelloResponse>(Api::Hello, &hello);
+        wire.send_request::<_, HelloResponse>(Api::Hello, &hello);
         wire
     }
 
@@ -49,7 +49,7 @@ impl Wire {
         frame::decode(frame.body).unwrap()
     }
 
-    fn ask<T: Body, U: Body>(&mut self, api: Api, request: &T) -> U {
+    fn send_request<T: Body, U: Body>(&mut self, api: Api, request: &T) -> U {
         self.send(api, request);
         self.receive()
     }
@@ -68,18 +68,18 @@ impl Wire {
         };
         let from = GroupCaller { group: group.into(), generation: -1, ..GroupCaller::default() };
         let offsets = offsets.into_iter().map(offset).collect();
-        self.ask(Api::CommitOffsets, &CommitOffsetsRequest { from, offsets })
+        self.send_request(Api::CommitOffsets, &CommitOffsetsRequest { from, offsets })
     }
 
     fn committed(&mut self, group: &str) -> Vec<(u32, i64)> {
         let request = CommittedOffsetsRequest { group: group.into(), partitions: None };
-        let committed: CommittedOffsetsResponse = self.ask(Api::CommittedOffsets, &request);
+        let committed: CommittedOffsetsResponse = self.send_request(Api::CommittedOffsets, &request);
         assert_eq!(committed.error, 0);
         committed.offsets.iter().map(|offset| (offset.partition.get(), offset.offset.get())).collect()
     }
 
     fn list(&mut self) -> ListGroupsResponse {
-        self.ask(Api::ListGroups, &ListGroupsRequest::default())
+        self.send_request(Api::ListGroups, &ListGroupsRequest::default())
     }
 }
 
@@ -146,7 +146,7 @@ fn members_join_from_any_shard_and_a_waiting_member_does_not_block_shutdown() {
     let mut wires: Vec<Wire> = (0..6).map(|_| Wire::connect(node.native())).collect();
     let mut members = Vec::new();
     for wire in &mut wires {
-        let joined: JoinGroupResponse = wire.ask(Api::JoinGroup, &join("readers", ""));
+        let joined: JoinGroupResponse = wire.send_request(Api::JoinGroup, &join("readers", ""));
         assert_eq!(joined.error, GroupErrorCode::MemberIdRequired.number());
         wire.send(Api::JoinGroup, &join("readers", &joined.member));
         members.push(joined.member);
@@ -172,7 +172,7 @@ fn members_join_from_any_shard_and_a_waiting_member_does_not_block_shutdown() {
         assert_eq!(wire.receive::<SyncGroupResponse>().assignment, member.as_bytes());
     }
     let description: DescribeGroupResponse =
-        wires[0].ask(Api::DescribeGroup, &DescribeGroupRequest { group: "readers".into() });
+        wires[0].send_request(Api::DescribeGroup, &DescribeGroupRequest { group: "readers".into() });
     assert_eq!((&description.state[..], description.members.len()), ("Stable", 6));
 
     // One member rejoins and waits for the others.

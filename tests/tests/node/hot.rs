@@ -23,12 +23,12 @@ fn every_node_reports_the_hot_partition_and_key_and_lists_unresponsive_nodes() {
         keys.collect::<Vec<_>>()
     };
     for place in 0..3 {
-        let asked = cluster.client(place);
-        let ask = || {
+        let requested = cluster.client(place);
+        let request = || {
             (0..30).for_each(|_| order());
-            asked.hot_partitions(HotRequest::default()).unwrap()
+            requested.hot_partitions(HotRequest::default()).unwrap()
         };
-        let reported = wait(ask, |reported| !named(reported).is_empty() && reported.unheard.is_empty());
+        let reported = wait(request, |reported| !named(reported).is_empty() && reported.unheard.is_empty());
         assert_eq!((named(&reported), reported.shards.len()), (vec![(38, b"sale-item-123".to_vec())], 9));
     }
     let here = client.hot_partitions(HotRequest { this_node_only: true }).unwrap();

@@ -45,11 +45,11 @@ fn start(setup: Setup) -> (Beside, Http) {
     (node, http)
 }
 
-/// Retries until `ask` returns a value, for as long as a cluster may need.
-fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+/// Retries until `request` returns a value, for as long as a cluster may need.
+fn wait_for<T>(what: &str, mut request: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {
-        if let Some(response) = ask() {
+        if let Some(response) = request() {
             return response;
         }
         assert!(now() - began < Duration::from_secs(30), "{what}: it takes too long");

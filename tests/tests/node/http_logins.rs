@@ -42,7 +42,7 @@ fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
-fn ask(
+fn send_request(
     http: &Http,
     method: &str,
     path: &str,
@@ -73,17 +73,17 @@ fn a_client_that_must_log_in_is_served_only_afterwards_and_as_its_user() {
     }
     let (ann, bob) = (basic("ann", "pencil"), basic("bob", "rubber"));
     for wrong in [basic("ann", "pen"), basic("eve", "pencil"), basic("ann", ""), "Bearer pencil".to_owned()] {
-        assert_eq!(ask(&http, "GET", "/v1/topics", &wrong, &[], "").status, 401, "{wrong}");
+        assert_eq!(send_request(&http, "GET", "/v1/topics", &wrong, &[], "").status, 401, "{wrong}");
     }
-    let metrics = ask(&http, "GET", "/metrics", &ann, &[], "");
+    let metrics = send_request(&http, "GET", "/metrics", &ann, &[], "");
     assert_eq!(metrics.status, 200);
     let failed = metrics.text().lines().filter(|line| line.starts_with("ringmain_logins_failed_total"));
     let failed: f64 = failed.map(|line| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap()).sum();
     assert_eq!(failed, 2.0, "what cannot be a password is not checked");
 
-    assert_eq!(ask(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
+    assert_eq!(send_request(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
     let key = [("idempotency-key", "order-1")];
-    let send = |login: &str| ask(&http, "POST", MESSAGES, login, &key, r#"{"value":"tea"}"#);
+    let send = |login: &str| send_request(&http, "POST", MESSAGES, login, &key, r#"{"value":"tea"}"#);
     let (of_ann, of_bob, again) = (send(&ann), send(&bob), send(&ann));
     assert_eq!((of_ann.status, of_bob.status, again.status), (201, 201, 201), "{of_bob:?}");
     assert_eq!(of_bob.header("idempotency-replayed"), None, "it is bob's own key");
@@ -100,7 +100,7 @@ fn a_client_without_permission_is_refused_also_for_lookups_by_the_node() {
     let may_nothing = AlterUserRequest { is_super: Some(false), ..user("carol", Some("chalk")) };
     change(node.native(), &as_ann(), [may_nothing]).unwrap();
     let (ann, carol) = (basic("ann", "pencil"), basic("carol", "chalk"));
-    assert_eq!(ask(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
+    assert_eq!(send_request(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
     let several = r#"{"messages":[{"value":"tea"}]}"#;
     for (method, path, body) in [
         ("GET", "/metrics", ""),
@@ -110,10 +110,10 @@ fn a_client_without_permission_is_refused_also_for_lookups_by_the_node() {
         ("POST", MESSAGES, several),
         ("DELETE", "/v1/topics/orders", ""),
     ] {
-        let refused = ask(&http, method, path, &carol, &[], body);
+        let refused = send_request(&http, method, path, &carol, &[], body);
         assert_eq!((refused.status, &refused.json()["code"]), (403, &"forbidden".into()), "{method} {path}");
     }
-    let listed = ask(&http, "GET", "/v1/topics", &carol, &[], "").json();
+    let listed = send_request(&http, "GET", "/v1/topics", &carol, &[], "").json();
     assert_eq!(listed["topics"].as_array().map(Vec::len), Some(0));
     node.stop().unwrap();
 }
@@ -124,20 +124,20 @@ fn a_deleted_user_is_refused_and_its_streams_end() {
     make_users(directory.path());
     let (node, http) = start(directory.path(), Demand::Required);
     let (ann, bob) = (basic("ann", "pencil"), basic("bob", "rubber"));
-    assert_eq!(ask(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
+    assert_eq!(send_request(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
     let mut records = http.follow(MESSAGES, &[("authorization", &bob)]);
     let mut health = http.follow("/v1/cluster/health", &[("authorization", &bob)]);
-    assert_eq!(ask(&http, "POST", MESSAGES, &ann, &[], r#"{"value":"tea"}"#).status, 201);
+    assert_eq!(send_request(&http, "POST", MESSAGES, &ann, &[], r#"{"value":"tea"}"#).status, 201);
     assert_eq!(records.next_event().1["value"], "tea");
     health.next_event();
 
     change(node.native(), &as_ann(), [user("bob", None)]).unwrap();
     assert_eq!(
-        ask(&http, "GET", "/v1/topics", &bob, &[], "").status,
+        send_request(&http, "GET", "/v1/topics", &bob, &[], "").status,
         401,
         "though he was served a moment ago"
     );
-    assert_eq!(ask(&http, "POST", MESSAGES, &ann, &[], r#"{"value":"milk"}"#).status, 201);
+    assert_eq!(send_request(&http, "POST", MESSAGES, &ann, &[], r#"{"value":"milk"}"#).status, 201);
     assert!(!records.rest().contains("milk"));
     health.rest();
     node.stop().unwrap();
@@ -149,13 +149,13 @@ fn a_password_change_ends_the_streams_of_the_old_password() {
     make_users(directory.path());
     let (node, http) = start(directory.path(), Demand::Required);
     let (ann, old, new) = (basic("ann", "pencil"), basic("bob", "rubber"), basic("bob", "chalk"));
-    assert_eq!(ask(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
+    assert_eq!(send_request(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
     let mut records = http.follow(MESSAGES, &[("authorization", &old)]);
 
     change(node.native(), &as_ann(), [user("bob", Some("chalk"))]).unwrap();
-    assert_eq!(ask(&http, "GET", "/v1/topics", &old, &[], "").status, 401);
+    assert_eq!(send_request(&http, "GET", "/v1/topics", &old, &[], "").status, 401);
     let mut new_records = http.follow(MESSAGES, &[("authorization", &new)]);
-    assert_eq!(ask(&http, "POST", MESSAGES, &new, &[], r#"{"value":"milk"}"#).status, 201);
+    assert_eq!(send_request(&http, "POST", MESSAGES, &new, &[], r#"{"value":"milk"}"#).status, 201);
     assert_eq!(new_records.next_event().1["value"], "milk");
     assert!(!records.rest().contains("milk"));
     node.stop().unwrap();
@@ -190,7 +190,7 @@ fn parallel_guesses_are_throttled_and_others_still_log_in() {
     }
     drop(sender);
     assert!(statuses.iter().any(|head| &head == b"HTTP/1.1 429"), "every guess was checked");
-    assert_eq!(ask(&http, "GET", "/v1/topics", &basic("ann", "pencil"), &[], "").status, 200);
+    assert_eq!(send_request(&http, "GET", "/v1/topics", &basic("ann", "pencil"), &[], "").status, 200);
     node.stop().unwrap();
 }
 
@@ -242,8 +242,8 @@ fn optional_auth_rejects_only_wrong_credentials_and_disabled_auth_ignores_them()
     for (demand, of_wrong) in [(Demand::Optional, 401), (Demand::Off, 200)] {
         let (node, http) = start(directory.path(), demand);
         assert_eq!(http.get("/v1/topics").status, 200);
-        assert_eq!(ask(&http, "GET", "/v1/topics", &basic("ann", "pencil"), &[], "").status, 200);
-        assert_eq!(ask(&http, "GET", "/v1/topics", &basic("ann", "pen"), &[], "").status, of_wrong);
+        assert_eq!(send_request(&http, "GET", "/v1/topics", &basic("ann", "pencil"), &[], "").status, 200);
+        assert_eq!(send_request(&http, "GET", "/v1/topics", &basic("ann", "pen"), &[], "").status, of_wrong);
         node.stop().unwrap();
     }
 }
@@ -259,8 +259,8 @@ fn internal_gateway_requests_are_refused_from_other_clients() {
         let address = node.native().to_string();
         let client = ringmain_client::Client::connect(&address, ClientConfig::default()).await.unwrap();
         let password = Hidden(b"pencil".to_vec());
-        let asked = CheckPasswordRequest { user: "ann".to_owned(), password, ..Default::default() };
-        assert_eq!(client.check_password(asked).await.unwrap_err().code(), ErrorCode::Unsupported);
+        let requested = CheckPasswordRequest { user: "ann".to_owned(), password, ..Default::default() };
+        assert_eq!(client.check_password(requested).await.unwrap_err().code(), ErrorCode::Unsupported);
     });
     node.stop().unwrap();
 }

@@ -28,11 +28,11 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Retries until `ask` returns a value, for as long as a cluster may need.
-fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+/// Retries until `send_request` returns a value, for as long as a cluster may need.
+fn wait_for<T>(what: &str, mut request: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {
-        if let Some(response) = ask() {
+        if let Some(response) = request() {
             return response;
         }
         assert!(now() - began < TIMEOUT, "{what}: not within {TIMEOUT:?}");
@@ -60,7 +60,7 @@ fn start(place: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
 }
 
 /// Sends one request to a broker and returns the response for [`Response::decode`].
-fn ask<'a>(broker: SocketAddr, version: i16, request: &impl Request<'a>) -> Vec<u8> {
+fn send_request<'a>(broker: SocketAddr, version: i16, request: &impl Request<'a>) -> Vec<u8> {
     response(send(broker, version, request))
 }
 
@@ -86,7 +86,7 @@ type Described = (BTreeSet<(i32, i32)>, Vec<(i32, i32)>);
 /// an unknown leader. Returns `None` while the topic is unknown.
 fn cluster(broker: SocketAddr, topic: &str) -> Option<Described> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic), ..Default::default() }]);
-    let reply = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
+    let reply = send_request(broker, 12, &MetadataRequest { topics, ..Default::default() });
     let (_, response) = MetadataResponse::decode(&reply, 12).expect("metadata");
     let brokers: BTreeSet<(i32, i32)> =
         response.brokers.iter().map(|broker| (broker.node_id, broker.port)).collect();
@@ -122,7 +122,7 @@ fn produce(broker: SocketAddr, index: i32) -> ErrorCode {
     let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
     let request =
         ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
-    let reply = ask(broker, 11, &request);
+    let reply = send_request(broker, 11, &request);
     let (_, response) = ProduceResponse::decode(&reply, 11).expect("what became of it");
     let part = &response.responses[0].partition_responses[0];
     assert_eq!(part.current_leader.leader_id >= 0, part.error_code == ErrorCode::NotLeaderOrFollower);
@@ -132,7 +132,7 @@ fn produce(broker: SocketAddr, index: i32) -> ErrorCode {
 /// Returns the error code of a fetch with the given leader epoch and offset.
 fn fetch(broker: SocketAddr, partition: i32, current_leader_epoch: i32, fetch_offset: i64) -> ErrorCode {
     let request = fetch_request(partition, current_leader_epoch, fetch_offset, 100);
-    fetched(&ask(broker, 12, &request))
+    fetched(&send_request(broker, 12, &request))
 }
 
 fn fetch_request(
@@ -160,7 +160,7 @@ fn fetched(reply: &[u8]) -> ErrorCode {
 /// Returns a partition that another node leads and whose second replica is on the first node, together with its leader.
 fn followed_by_first(broker: SocketAddr) -> Option<(i32, i32)> {
     let topics = Some(vec![MetadataRequestTopic { name: Some("orders"), ..Default::default() }]);
-    let reply = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
+    let reply = send_request(broker, 12, &MetadataRequest { topics, ..Default::default() });
     let (_, response) = MetadataResponse::decode(&reply, 12).expect("metadata");
     let mut partitions = response.topics.first()?.partitions.iter();
     let found = partitions.find(|part| part.leader_id > 1 && part.replica_nodes.contains(&1))?;
@@ -170,7 +170,7 @@ fn followed_by_first(broker: SocketAddr) -> Option<(i32, i32)> {
 fn coordinator(broker: SocketAddr, group: &str) -> i32 {
     wait_for("a coordinator", || {
         let request = FindCoordinatorRequest { coordinator_keys: vec![group], ..Default::default() };
-        let reply = ask(broker, 4, &request);
+        let reply = send_request(broker, 4, &request);
         let (_, response) = FindCoordinatorResponse::decode(&reply, 4).expect("a coordinator");
         let found = &response.coordinators[0];
         assert!(matches!(found.error_code, ErrorCode::None | ErrorCode::CoordinatorNotAvailable));
@@ -195,7 +195,7 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
     };
     wait_for("a topic", || {
         let request = CreateTopicsRequest { topics: vec![topic.clone()], ..Default::default() };
-        let reply = ask(brokers[0], 7, &request);
+        let reply = send_request(brokers[0], 7, &request);
         let (_, response) = CreateTopicsResponse::decode(&reply, 7).expect("what became of it");
         let code = response.topics[0].error_code;
         matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists).then_some(())

@@ -45,7 +45,7 @@ fn start(data_dir: PathBuf, tier: Settings) -> (Beside, Client) {
 }
 
 /// Makes a request that only the async client has.
-fn ask<T>(node: &Beside, request: impl AsyncFnOnce(&ringmain_client::Client) -> T) -> T {
+fn send_request<T>(node: &Beside, request: impl AsyncFnOnce(&ringmain_client::Client) -> T) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let address = node.native().to_string();
     runtime.block_on(async {
@@ -98,7 +98,7 @@ fn assert_contents(node: &Beside, client: &Client) {
     assert_eq!(read(client, "mails"), Vec::from_iter(0..10));
     assert_eq!(accept_open_jobs(client), [(3, 2), (6, 1), (7, 1), (8, 1), (9, 1)]);
 
-    let committed = ask(node, async |client| client.committed_offsets("audit").await.unwrap());
+    let committed = send_request(node, async |client| client.committed_offsets("audit").await.unwrap());
     let committed = Vec::from_iter(committed.iter().map(|it| (it.topic.as_str(), it.offset.get())));
     assert_eq!(committed, [("cards", 7)]);
 }
@@ -118,7 +118,7 @@ fn the_data_directory_and_the_tier_of_a_release_are_served() {
     assert_eq!((report.partitions, report.offsets), (55, 368), "with those of internal topics");
     assert_eq!(client.list_backups().unwrap(), [report.at]);
 
-    let overrides = ask(&node, async |client| client.broker_settings().await.unwrap().overrides);
+    let overrides = send_request(&node, async |client| client.broker_settings().await.unwrap().overrides);
     let (key, value) = ("storage.scrub_rate".to_owned(), Some("3145728".to_owned()));
     assert_eq!(overrides, [SettingOverride { node: None, key, value }]);
 

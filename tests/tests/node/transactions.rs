@@ -151,10 +151,10 @@ fn a_producer_is_fenced_when_its_id_is_taken_and_continues_after_a_timeout() {
 fn offsets_count_with_their_transaction_and_a_group_passes_markers() {
     on_a_node(|client, address| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let asker =
+        let requester =
             runtime.block_on(ringmain_client::Client::connect(address, ClientConfig::default())).unwrap();
         let committed = |group: &str| {
-            let offsets = runtime.block_on(asker.committed_offsets(group)).unwrap();
+            let offsets = runtime.block_on(requester.committed_offsets(group)).unwrap();
             offsets.iter().map(|offset| offset.offset.get()).sum::<i64>()
         };
         create(client, "in", 1, 1);
@@ -173,7 +173,7 @@ fn offsets_count_with_their_transaction_and_a_group_passes_markers() {
         }
 
         let config = GroupConfig::default().commit_every(Duration::from_millis(20));
-        let mut member = runtime.block_on(asker.subscribe("mail", &["out"], config)).unwrap();
+        let mut member = runtime.block_on(requester.subscribe("mail", &["out"], config)).unwrap();
         let record = runtime.block_on(member.next_record()).unwrap();
         assert_eq!(record.value.as_deref(), Some(&b"true"[..]));
         let look = || {

@@ -7,9 +7,9 @@ use crate::native::cluster::PartitionReplicas;
 use crate::native::hot::ShardHeat;
 use crate::native::status::DiskUsage;
 
-/// Body of [`Kind::AskReplicas`](super::Kind::AskReplicas).
+/// Body of [`Kind::ReplicasRequest`](super::Kind::AskReplicas).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct AskReplicas {
+pub struct ReplicasRequest {
     /// The sender's request ID.
     pub request: u64,
     /// The topic.
@@ -25,9 +25,9 @@ pub struct Replicas {
     pub partitions: Vec<PartitionReplicas>,
 }
 
-/// Body of [`Kind::AskHeat`](super::Kind::AskHeat).
+/// Body of [`Kind::HeatRequest`](super::Kind::AskHeat).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct AskHeat {
+pub struct HeatRequest {
     /// The sender's request ID.
     pub request: u64,
 }

@@ -47,7 +47,7 @@ pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
 pub use self::identity::{Identify, Identity, Instance};
 pub use self::inquiry::{
-    AskHeat, AskReplicas, Clock, HeatResponse, LedPartition, Replicas, ShardStatus, StatusRequest,
+    Clock, HeatRequest, HeatResponse, LedPartition, Replicas, ReplicasRequest, ShardStatus, StatusRequest,
     StatusResponse, SyncReport,
 };
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
@@ -56,11 +56,12 @@ pub use self::replication::{
     Held, LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
 };
 pub use self::requests::{
-    AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, ListChange, Outcome,
-    PeerGroupResponse, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought, ThrottleUpdate,
+    Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, ListChange, Outcome,
+    PeerGroupRequest, PeerGroupResponse, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
+    ThrottleUpdate,
 };
 pub use self::transactions::{
-    AskTransaction, EnrolledCommit, PeerTransactionResponse, TransactionOperation, TransactionReply,
+    EnrolledCommit, PeerTransactionRequest, PeerTransactionResponse, TransactionOperation, TransactionReply,
     TransactionalIdAction,
 };
 use crate::ids::{NodeId, ShardId};
@@ -161,8 +162,8 @@ pub enum Kind {
     Read = KINDS_FROM + 12,
     /// The result of a read: [`RecordsOn`].
     Records = KINDS_FROM + 13,
-    /// Requests the replica status of a topic's partitions that the receiver leads: [`AskReplicas`].
-    AskReplicas = KINDS_FROM + 14,
+    /// Requests the replica status of a topic's partitions that the receiver leads: [`ReplicasRequest`].
+    ReplicasRequest = KINDS_FROM + 14,
     /// The replica status response: [`Replicas`].
     Replicas = KINDS_FROM + 15,
     /// The time on the sender's clock: [`Clock`].
@@ -171,8 +172,8 @@ pub enum Kind {
     Listens = KINDS_FROM + 17,
     /// The partitions that the sender leads, for nodes without a replica of them: [`Leads`].
     Leads = KINDS_FROM + 18,
-    /// A client's request about a group that the receiver coordinates: [`AskGroup`].
-    AskGroup = KINDS_FROM + 19,
+    /// A client's request about a group that the receiver coordinates: [`PeerGroupRequest`].
+    PeerGroupRequest = KINDS_FROM + 19,
     /// The response to a forwarded group request: [`PeerGroupResponse`].
     PeerGroupResponse = KINDS_FROM + 20,
     /// The offsets up to which all replicas have stored the partitions that the sender leads: [`Held`].
@@ -211,12 +212,12 @@ pub enum Kind {
     GiveWay = KINDS_FROM + 37,
     /// An operator has accepted the permanent loss of disks; its body is `()`.
     AcceptLoss = KINDS_FROM + 38,
-    /// A transaction request for the leader of a partition: [`AskTransaction`].
-    AskTransaction = KINDS_FROM + 39,
+    /// A transaction request for the leader of a partition: [`PeerTransactionRequest`].
+    PeerTransactionRequest = KINDS_FROM + 39,
     /// The response to a transaction request: [`PeerTransactionResponse`].
     PeerTransactionResponse = KINDS_FROM + 40,
-    /// Requests the partitions that cause most of the receiver's load: [`AskHeat`].
-    AskHeat = KINDS_FROM + 41,
+    /// Requests the partitions that cause most of the receiver's load: [`HeatRequest`].
+    HeatRequest = KINDS_FROM + 41,
     /// The response with those partitions: [`HeatResponse`].
     HeatResponse = KINDS_FROM + 42,
     /// The rate at which the receiver may forward batches to the sender's hot partitions: [`ThrottleUpdate`].
@@ -264,12 +265,12 @@ impl Kind {
         Self::Found,
         Self::Read,
         Self::Records,
-        Self::AskReplicas,
+        Self::ReplicasRequest,
         Self::Replicas,
         Self::Clock,
         Self::Listens,
         Self::Leads,
-        Self::AskGroup,
+        Self::PeerGroupRequest,
         Self::PeerGroupResponse,
         Self::Held,
         Self::ShardPorts,
@@ -289,9 +290,9 @@ impl Kind {
         Self::Moves,
         Self::GiveWay,
         Self::AcceptLoss,
-        Self::AskTransaction,
+        Self::PeerTransactionRequest,
         Self::PeerTransactionResponse,
-        Self::AskHeat,
+        Self::HeatRequest,
         Self::HeatResponse,
         Self::ThrottleUpdate,
         Self::SyncReport,
@@ -357,7 +358,7 @@ impl Kind {
             Self::ListensTls => KAFKA_TLS_VERSION,
             Self::DecideUser | Self::DecideAcls => USERS_VERSION,
             Self::DecideQuota => QUOTAS_VERSION,
-            Self::AskHeat | Self::HeatResponse => HEAT_VERSION,
+            Self::HeatRequest | Self::HeatResponse => HEAT_VERSION,
             Self::ThrottleUpdate => PACE_VERSION,
             Self::Identify | Self::Identity | Self::LeaseRequest | Self::LeaseGrant | Self::AuthMode => {
                 SAFEGUARDS_VERSION
@@ -374,7 +375,7 @@ impl Kind {
             | Self::Moves
             | Self::GiveWay
             | Self::AcceptLoss => LAYOUT_VERSION,
-            Self::AskTransaction | Self::PeerTransactionResponse => TRANSACTIONS_VERSION,
+            Self::PeerTransactionRequest | Self::PeerTransactionResponse => TRANSACTIONS_VERSION,
             _ => 1,
         }
     }

@@ -125,10 +125,10 @@ pub struct RecordsOn {
     pub log_start: Offset,
 }
 
-/// Body of [`Kind::AskGroup`](super::Kind::AskGroup): a forwarded native request, whose body is the payload. That protocol is already
+/// Body of [`Kind::PeerGroupRequest`](super::Kind::AskGroup): a forwarded native request, whose body is the payload. That protocol is already
 /// compatible across versions, so nodes reuse it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct AskGroup {
+pub struct PeerGroupRequest {
     /// The sender's request ID.
     pub request: u64,
     /// Number of its [`Api`](crate::native::frame::Api).

@@ -11,7 +11,7 @@ use crate::native::transactions::{
 
 /// A transaction request for the leader of a partition. A batch may follow as the payload.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct AskTransaction {
+pub struct PeerTransactionRequest {
     /// The sender's request ID.
     pub request: u64,
     /// The partition.
@@ -20,7 +20,7 @@ pub struct AskTransaction {
     pub question: TransactionOperation,
 }
 
-/// Response to [`AskTransaction`].
+/// Response to [`PeerTransactionRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PeerTransactionResponse {
     /// The ID of the request.
@@ -107,7 +107,7 @@ impl From<TransactionErrorCode> for TransactionReply {
     }
 }
 
-/// The payload of [`AskGroup`](super::AskGroup) that replaces a client's request to commit offsets in a transaction.
+/// The payload of [`PeerGroupRequest`](super::AskGroup) that replaces a client's request to commit offsets in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct EnrolledCommit {
     /// The transaction's producer.

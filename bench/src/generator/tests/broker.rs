@@ -153,15 +153,15 @@ fn respond(request: &Frame<'_>, stored: &mut Stored, behavior: BrokerBehavior, p
             reply(request, &InitProducerResponse { producer: ProducerId(1), epoch: ProducerEpoch(0) }, &[])
         }
         Api::Produce => {
-            let asked: ProduceRequest = frame::decode(request.body).unwrap();
-            assert_eq!((asked.acks, asked.parts.len(), asked.parts[0].topic), (-1, 1, TOPIC));
-            reply(request, &append(stored, asked.parts[0].partition, request.payload, behavior), &[])
+            let requested: ProduceRequest = frame::decode(request.body).unwrap();
+            assert_eq!((requested.acks, requested.parts.len(), requested.parts[0].topic), (-1, 1, TOPIC));
+            reply(request, &append(stored, requested.parts[0].partition, request.payload, behavior), &[])
         }
         Api::Fetch => {
-            let asked: FetchRequest = frame::decode(request.body).unwrap();
+            let requested: FetchRequest = frame::decode(request.body).unwrap();
             let mut payload = Vec::new();
             let mut parts = Vec::new();
-            for part in &asked.parts {
+            for part in &requested.parts {
                 let batches = &stored.partitions[part.partition.get() as usize];
                 let wanted = batches
                     .iter()
@@ -177,8 +177,8 @@ fn respond(request: &Frame<'_>, stored: &mut Stored, behavior: BrokerBehavior, p
             reply(request, &FetchResponse { parts }, &payload)
         }
         Api::DeleteTopic => {
-            let asked: DeleteTopicRequest = frame::decode(request.body).unwrap();
-            assert_eq!(Some(asked.name), stored.topic);
+            let requested: DeleteTopicRequest = frame::decode(request.body).unwrap();
+            assert_eq!(Some(requested.name), stored.topic);
             if stored.deleted {
                 let (api, correlation) = (request.header.api, request.header.correlation);
                 let unknown = ErrorCode::UnknownTopicOrPartition;

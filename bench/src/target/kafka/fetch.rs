@@ -34,7 +34,7 @@ impl KafkaConsumer {
         Self { topics, positions, requests: 0 }
     }
 
-    fn ask(&mut self, out: &mut Vec<u8>) {
+    fn send_request(&mut self, out: &mut Vec<u8>) {
         self.requests = self.requests.wrapping_add(1);
         let partition = |(partition, position): &(Partition, Offset)| FetchPartition {
             partition: partition.index.cast_signed(),
@@ -94,7 +94,7 @@ impl KafkaConsumer {
 
 impl Consumer for KafkaConsumer {
     fn start(&mut self, out: &mut Vec<u8>) {
-        self.ask(out);
+        self.send_request(out);
     }
 
     fn parse(
@@ -116,7 +116,7 @@ impl Consumer for KafkaConsumer {
         }
         // Rotate the partitions, so that none starves when responses are full.
         self.positions.rotate_left(1);
-        self.ask(out);
+        self.send_request(out);
         Ok(length)
     }
 }

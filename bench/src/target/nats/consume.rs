@@ -61,7 +61,7 @@ impl NatsConsumer {
         take(pull.partition, delivery.payload);
         pull.owed = pull.owed.saturating_sub(1);
         if pull.owed <= outstanding_pulls_max / 2 {
-            pull.ask(&self.inbox, outstanding_pulls_max, out);
+            pull.send_request(&self.inbox, outstanding_pulls_max, out);
         }
         Ok(())
     }
@@ -74,7 +74,7 @@ impl Pull {
     }
 
     /// Requests enough messages to have `owed` outstanding. The server keeps the request until all are delivered.
-    fn ask(&mut self, inbox: &str, owed: usize, out: &mut Vec<u8>) {
+    fn send_request(&mut self, inbox: &str, owed: usize, out: &mut Vec<u8>) {
         let request = format!("{{\"batch\":{}}}", owed - self.owed);
         put_publish(out, &self.next, &format!("{inbox}next"), request.as_bytes());
         self.owed = owed;
@@ -84,7 +84,7 @@ impl Pull {
 impl Consumer for NatsConsumer {
     fn start(&mut self, out: &mut Vec<u8>) {
         let outstanding_pulls_max = self.outstanding_pulls_max();
-        self.pulls.values_mut().for_each(|pull| pull.ask(&self.inbox, outstanding_pulls_max, out));
+        self.pulls.values_mut().for_each(|pull| pull.send_request(&self.inbox, outstanding_pulls_max, out));
     }
 
     fn parse(

@@ -195,19 +195,23 @@ fn more_is_asked_for_when_half_has_come_and_never_too_many_bytes() {
     let mut consumer = consumer();
     let mut out = Vec::new();
     consumer.start(&mut out);
-    let asked = String::from_utf8(out).unwrap();
-    assert_eq!(asked.matches("{\"batch\":8}").count(), 2, "two streams, 16 MiB, 1 MiB each at most: {asked}");
+    let requested = String::from_utf8(out).unwrap();
+    assert_eq!(
+        requested.matches("{\"batch\":8}").count(),
+        2,
+        "two streams, 16 MiB, 1 MiB each at most: {requested}"
+    );
     let large = "x".repeat(2 * 1024 * 1024);
     let delivery = format!("MSG orders-0 1 reply {}\r\n{large}\r\n", large.len());
-    let mut asked = Vec::new();
+    let mut requested = Vec::new();
     for _ in 0..8 {
         let mut out = Vec::new();
         consumer.parse(delivery.as_bytes(), &mut out, &mut |_, _| {}).unwrap();
-        asked.push(String::from_utf8(out).unwrap());
+        requested.push(String::from_utf8(out).unwrap());
     }
-    let requests: Vec<usize> = (0..8).filter(|&place| !asked[place].is_empty()).collect();
-    assert_eq!(requests, [6], "three of them are 6 MiB, and 1 is left of the first 8: {asked:?}");
-    assert!(asked[6].contains("NEXT.0 _INBOX.next 11\r\n{\"batch\":2}"), "{asked:?}");
+    let requests: Vec<usize> = (0..8).filter(|&place| !requested[place].is_empty()).collect();
+    assert_eq!(requests, [6], "three of them are 6 MiB, and 1 is left of the first 8: {requested:?}");
+    assert!(requested[6].contains("NEXT.0 _INBOX.next 11\r\n{\"batch\":2}"), "{requested:?}");
 }
 
 #[test]

@@ -38,7 +38,7 @@ impl RedisConsumer {
         Self { streams: streams.collect(), streams_left: None, entries_left: 0, reading: 0 }
     }
 
-    fn ask(&self, out: &mut Vec<u8>) {
+    fn send_request(&self, out: &mut Vec<u8>) {
         let options: [&[u8]; 6] = [b"XREAD", b"COUNT", ENTRIES_MAX, b"BLOCK", b"0", b"STREAMS"];
         put_number(out, b'*', options.len() + 2 * self.streams.len());
         options.iter().for_each(|option| put_bulk(out, option));
@@ -108,7 +108,7 @@ fn unexpected(element: Element<'_>) -> ProtocolError {
 
 impl Consumer for RedisConsumer {
     fn start(&mut self, out: &mut Vec<u8>) {
-        self.ask(out);
+        self.send_request(out);
     }
 
     fn parse(
@@ -121,7 +121,7 @@ impl Consumer for RedisConsumer {
         while self.take_piece(&mut rest, take)? {
             if self.streams_left == Some(0) && self.entries_left == 0 {
                 self.streams_left = None;
-                self.ask(out);
+                self.send_request(out);
                 break;
             }
         }

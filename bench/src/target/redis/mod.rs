@@ -45,7 +45,7 @@ impl RedisTarget {
             return Err(TargetError::Unsupported { message });
         }
         let address = url.resolve(PORT_DEFAULT)?;
-        let info = ask(address, &["INFO", "server"])?;
+        let info = send_request(address, &["INFO", "server"])?;
         let version =
             info.concat().lines().find_map(|line| Some(line.strip_prefix("redis_version:")?.to_owned()));
         let broker = Broker { product: "Redis".to_owned(), version: version.unwrap_or_default() };
@@ -57,10 +57,10 @@ impl RedisTarget {
     }
 
     /// Runs one command with all streams of a topic as its arguments.
-    fn ask_about(&self, command: &str, name: &str, partitions: u32) -> Result<Vec<String>, TargetError> {
+    fn query(&self, command: &str, name: &str, partitions: u32) -> Result<Vec<String>, TargetError> {
         let streams = (0..partitions).map(|index| format!("{name}:{index}"));
         let arguments: Vec<String> = std::iter::once(command.to_owned()).chain(streams).collect();
-        ask(self.address, &arguments)
+        send_request(self.address, &arguments)
     }
 }
 
@@ -75,7 +75,7 @@ impl Target for RedisTarget {
 
     /// Only checks that the streams do not exist yet: Redis creates a stream with its first entry.
     fn create_topic(&mut self, name: &str, partitions: u32) -> Result<Vec<SocketAddr>, TargetError> {
-        if self.ask_about("EXISTS", name, partitions)? != ["0"] {
+        if self.query("EXISTS", name, partitions)? != ["0"] {
             let message = format!("there are keys that begin with {name}:");
             return Err(TargetError::Refused { request: "a new topic".to_owned(), message });
         }
@@ -86,12 +86,12 @@ impl Target for RedisTarget {
     fn delete_topic(&mut self, name: &str) -> Result<(), TargetError> {
         let topic = self.topics.iter().find(|(topic, _)| topic == name);
         let Some(&(_, partitions)) = topic else { return Ok(()) };
-        self.ask_about("DEL", name, partitions)?;
+        self.query("DEL", name, partitions)?;
         Ok(())
     }
 
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
-        let response = ask(self.address, &["CONFIG", "GET", "append*"])?;
+        let response = send_request(self.address, &["CONFIG", "GET", "append*"])?;
         let settings = response.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
         Ok(evaluate(&settings))
     }
@@ -129,7 +129,7 @@ fn evaluate(settings: &BTreeMap<&str, &str>) -> Acknowledgement {
 }
 
 /// Sends one command on a new connection and returns its reply, flattened into strings.
-fn ask(address: SocketAddr, arguments: &[impl AsRef<str>]) -> Result<Vec<String>, TargetError> {
+fn send_request(address: SocketAddr, arguments: &[impl AsRef<str>]) -> Result<Vec<String>, TargetError> {
     let mut command = Vec::new();
     let arguments: Vec<&[u8]> = arguments.iter().map(|argument| argument.as_ref().as_bytes()).collect();
     put_command(&mut command, &arguments);

@@ -96,9 +96,9 @@ fn records_are_read_however_the_reply_is_cut() {
         }
         let wanted = [(0, "0-0-v"), (0, "0-1-v"), (1, "1-0-v")];
         assert_eq!(found, wanted.map(|(index, value)| (index, value.as_bytes().to_vec())));
-        let asked = String::from_utf8(out).unwrap();
+        let requested = String::from_utf8(out).unwrap();
         let ids = "$8\r\norders:1\r\n$8\r\norders:0\r\n$15\r\n1797516438157-0\r\n$15\r\n1797516438157-1\r\n";
-        assert!(asked.starts_with("*10\r\n$5\r\nXREAD\r\n") && asked.ends_with(ids), "{asked}");
+        assert!(requested.starts_with("*10\r\n$5\r\nXREAD\r\n") && requested.ends_with(ids), "{requested}");
     }
 }
 

@@ -249,7 +249,7 @@ impl Target for Ringmain {
     fn stage_counts(&mut self) -> Result<StageCounts, TargetError> {
         let (dialler, addresses) = (self.dialler.clone(), self.addresses());
         // Connect for each query, because the connections would otherwise sit idle for the whole run.
-        let ask = move || {
+        let request = move || {
             let mut all = StagesResponse::default();
             for &address in &addresses {
                 let (mut session, _) = Session::greet(&dialler, address)?;
@@ -259,8 +259,8 @@ impl Target for Ringmain {
             Ok(all.of_all_shards())
         };
         // Query once now, so that a broker without stages fails before the run starts.
-        ask()?;
-        Ok(Box::new(ask))
+        request()?;
+        Ok(Box::new(request))
     }
 }
 
@@ -386,11 +386,11 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let broker = thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
-            let (mut received, mut asked, mut chunk) = (Vec::new(), Vec::new(), [0; 4096]);
+            let (mut received, mut requested, mut chunk) = (Vec::new(), Vec::new(), [0; 4096]);
             loop {
                 let length = socket.read(&mut chunk).unwrap();
                 if length == 0 {
-                    return asked;
+                    return requested;
                 }
                 received.extend_from_slice(&chunk[..length]);
                 let Some((request, bytes)) = frame::split(&received, FRAME_BYTES_MAX_DEFAULT).unwrap() else {
@@ -401,7 +401,7 @@ mod tests {
                     frame::encode(api, true, 0, correlation, &HelloResponse::default(), 0)
                 } else {
                     let request: CreateTopicRequest = frame::decode(request.body).unwrap();
-                    asked.push((api, request.replication_factor));
+                    requested.push((api, request.replication_factor));
                     if is_first_release && api != Api::CreateTopic.number() {
                         frame::encode_error(api, correlation, ErrorCode::UnsupportedVersion, "no such api")
                     } else {

@@ -26,11 +26,11 @@ pub(crate) use self::member::{Member, MemberSettings, PartitionCounts, SideTask,
 pub use self::positions::Uncommitted;
 pub(crate) use self::positions::{Partition, StartOffset};
 pub use self::provenance::Provenance;
-pub(crate) use self::requests::{Asked, GroupOutcome, GroupRequests, Question, RequestWithPayload};
+pub(crate) use self::requests::{GroupOutcome, GroupRequests, Question, RequestWithPayload, TypedRequest};
 
 impl ClientCore {
     /// Sends a group request, on the connection of `member` if one is given.
-    pub(crate) fn ask_group(
+    pub(crate) fn send_group_request(
         &mut self,
         now: Duration,
         member: Option<ConsumerKey>,
@@ -38,11 +38,11 @@ impl ClientCore {
         timeout: Duration,
     ) -> RequestId {
         let id = self.requests.next_id();
-        self.groups.ask(id, member, request, now.saturating_add(timeout));
+        self.groups.send_request(id, member, request, now.saturating_add(timeout));
         id
     }
 
-    /// Returns a key that gives [`ClientCore::ask_group`] a separate connection, until [`ClientCore::close_consumer`].
+    /// Returns a key that gives [`ClientCore::send_group_request`] a separate connection, until [`ClientCore::close_consumer`].
     pub(crate) const fn new_group_lane(&mut self) -> ConsumerKey {
         ConsumerKey(self.next_key())
     }
@@ -57,7 +57,7 @@ impl ClientCore {
         self.jitter.next()
     }
 
-    /// Returns the next response to [`ClientCore::ask_group`].
+    /// Returns the next response to [`ClientCore::send_group_request`].
     pub(crate) fn poll_group_response(&mut self) -> Option<(RequestId, GroupOutcome)> {
         self.groups.poll_response()
     }

@@ -27,12 +27,12 @@ pub(crate) trait Question: fmt::Debug + Send {
 
 /// A request with its body.
 #[derive(Debug)]
-pub(crate) struct Asked<T> {
+pub(crate) struct TypedRequest<T> {
     pub(crate) api: Api,
     pub(crate) body: T,
 }
 
-impl<T: Body + fmt::Debug + Send> Question for Asked<T> {
+impl<T: Body + fmt::Debug + Send> Question for TypedRequest<T> {
     fn api(&self) -> Api {
         self.api
     }
@@ -77,7 +77,7 @@ struct Pending {
 
 impl GroupRequests {
     /// Queues a request. A member's requests use their own connection, because a join can wait for as long as other members take.
-    pub(in crate::core) fn ask(
+    pub(in crate::core) fn send_request(
         &mut self,
         id: RequestId,
         member: Option<ConsumerKey>,
@@ -162,10 +162,10 @@ mod tests {
     #[test]
     fn only_what_may_be_asked_twice_is_asked_again_over_a_lost_connection() {
         let mut requests = GroupRequests::default();
-        let list = Asked { api: Api::ListGroups, body: ListGroupsRequest::default() };
-        let delete = Asked { api: Api::DeleteGroup, body: DeleteGroupRequest::default() };
-        requests.ask(RequestId(1), None, Box::new(list), Duration::from_secs(1));
-        requests.ask(RequestId(2), Some(ConsumerKey(7)), Box::new(delete), Duration::from_secs(9));
+        let list = TypedRequest { api: Api::ListGroups, body: ListGroupsRequest::default() };
+        let delete = TypedRequest { api: Api::DeleteGroup, body: DeleteGroupRequest::default() };
+        requests.send_request(RequestId(1), None, Box::new(list), Duration::from_secs(1));
+        requests.send_request(RequestId(2), Some(ConsumerKey(7)), Box::new(delete), Duration::from_secs(9));
         assert_eq!(
             requests.due(),
             [(RequestId(1), Lane::Control), (RequestId(2), Lane::Group(ConsumerKey(7)))]

@@ -87,7 +87,7 @@ pub(crate) struct Producer {
 enum IdentityState {
     NotNeeded,
     Wanted { retry_at: Duration, attempts: u32 },
-    Asked { attempts: u32 },
+    Requested { attempts: u32 },
     Known(Identity),
 }
 
@@ -260,7 +260,7 @@ impl Producer {
     pub(crate) fn poll_identity(&mut self, now: Duration) -> bool {
         match self.identity {
             IdentityState::Wanted { retry_at, attempts } if now >= retry_at => {
-                self.identity = IdentityState::Asked { attempts };
+                self.identity = IdentityState::Requested { attempts };
                 true
             }
             _ => false,
@@ -274,7 +274,7 @@ impl Producer {
 
     /// Handles a failed request for a producer ID.
     pub(crate) fn handle_identity_failed(&mut self, now: Duration, error: &ClientError) {
-        let IdentityState::Asked { attempts } = self.identity else { return };
+        let IdentityState::Requested { attempts } = self.identity else { return };
         let retry_at = now + self.jitter.delay(attempts);
         self.identity = IdentityState::Wanted { retry_at, attempts: attempts + 1 };
         if error.fault() == crate::error::Fault::Caller {

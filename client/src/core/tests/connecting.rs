@@ -63,9 +63,9 @@ fn requests_get_responses_and_are_retried_only_when_safe() {
     world.broker.frozen = false;
     world.events.clear();
     world.advance(Duration::from_secs(2));
-    let outcome = |asked: RequestId| {
+    let outcome = |requested: RequestId| {
         let found = world.events.iter().find_map(|event| match event {
-            Event::Answered { request, outcome } if *request == asked => Some(outcome.clone()),
+            Event::Answered { request, outcome } if *request == requested => Some(outcome.clone()),
             _ => None,
         });
         found.expect("answered")
@@ -123,16 +123,16 @@ fn request_without_a_response_times_out_and_a_refused_one_gives_the_reason() {
 fn offsets_are_requested_from_the_owner_and_a_missing_partition_is_named() {
     let mut world = World::with_topic(3, TOPIC, 3);
     world.events.clear();
-    let ask = |partition| Request::ListOffsets {
+    let request = |partition| Request::ListOffsets {
         topic: TOPIC.to_owned(),
         partition: PartitionIndex(partition),
         timestamp: TIMESTAMP_END,
     };
-    world.core.ask(world.now, ask(2), TIMEOUT);
+    world.core.ask(world.now, request(2), TIMEOUT);
     world.settle();
     assert!(world.dialled.contains(&7102), "{:?}", world.dialled);
     assert!(matches!(&world.events[..], [Event::Answered { outcome: Ok(Answer::Offset(_)), .. }]));
-    world.core.ask(world.now, ask(3), TIMEOUT);
+    world.core.ask(world.now, request(3), TIMEOUT);
     world.settle();
     let Some(Event::Answered { outcome: Err(error), .. }) = world.events.pop() else {
         panic!("{:?}", world.events)

@@ -42,7 +42,7 @@ fn send(world: &mut World, producer: ProducerKey, tags: Range<u64>) {
 }
 
 /// Returns the nodes at which batches have arrived since the last call.
-fn asked(world: &mut World) -> Vec<usize> {
+fn requested(world: &mut World) -> Vec<usize> {
     core::mem::take(&mut world.broker.attempts).iter().map(|attempt| attempt.node).collect()
 }
 
@@ -57,7 +57,7 @@ fn a_leader_is_written_to_and_read_from_without_a_detour() {
     let (mut world, producer) = world();
     send(&mut world, producer, 1..9);
     world.settle();
-    assert_eq!(asked(&mut world), [1; 8]);
+    assert_eq!(requested(&mut world), [1; 8]);
     assert!(holds(&world, 9));
 
     let consumer = world.core.open_consumer(ConsumerConfig::default());
@@ -91,7 +91,11 @@ fn records_without_acks_keep_one_route_and_so_their_order() {
     let producer = world.core.open_producer(ProducerConfig { acks: Acks::None, ..one_by_one() });
     send(&mut world, producer, 1..9);
     world.settle();
-    assert_eq!(asked(&mut world), [0; 8], "the way to the leader stands, and the first one had to go round");
+    assert_eq!(
+        requested(&mut world),
+        [0; 8],
+        "the way to the leader stands, and the first one had to go round"
+    );
 }
 
 #[test]
@@ -106,10 +110,10 @@ fn a_new_leader_is_found_without_waiting_and_nothing_is_lost_doubled_or_overtake
         // The next record finds the new leader.
         send(&mut world, producer, sent + 7..sent + 8);
         world.advance(MS * 200);
-        asked(&mut world);
+        requested(&mut world);
         send(&mut world, producer, sent + 8..sent + 10);
         world.settle();
-        assert_eq!(asked(&mut world), [leader; 2]);
+        assert_eq!(requested(&mut world), [leader; 2]);
     }
     assert!(world.deliveries(producer).iter().all(|delivery| delivery.outcome.is_ok()));
 }
@@ -123,7 +127,7 @@ fn leader_that_does_not_know_its_topic_yet_fails_no_record() {
     world.broker.behind = Some(1);
     send(&mut world, producer, 1..4);
     world.advance(MS * 100);
-    assert!(asked(&mut world).starts_with(&[1]));
+    assert!(requested(&mut world).starts_with(&[1]));
     assert!(holds(&world, 4));
     // By now, fetches take a different route than the first time.
     world.advance(MS * 2_000);
@@ -141,7 +145,7 @@ fn hung_leader_is_abandoned_within_a_second_and_pending_requests_use_another_nod
     send(&mut world, producer, 1..4);
     assert!(!world.run(MS * 450, |world| holds(world, 4)), "it may only be late");
     assert!(world.run(MS * 250, |world| holds(world, 4)), "it takes longer than 700 ms");
-    assert_eq!(asked(&mut world), [0; 3]);
+    assert_eq!(requested(&mut world), [0; 3]);
 }
 
 #[test]
@@ -175,7 +179,7 @@ fn unreachable_leader_is_written_to_through_another_node_and_reported_once() {
         world.advance(MS * 990);
         reported.extend(core::iter::from_fn(|| world.core.poll_outage()));
     }
-    assert!(asked(&mut world).iter().all(|&node| node == 0));
+    assert!(requested(&mut world).iter().all(|&node| node == 0));
     assert!(
         matches!(&reported[..], [Outage::Rerouted { endpoint, .. }] if endpoint.host == "two"),
         "{reported:?}"
@@ -186,7 +190,7 @@ fn unreachable_leader_is_written_to_through_another_node_and_reported_once() {
         send(&mut world, producer, tag..tag + 1);
         world.advance(MS * 1_000);
     }
-    assert_eq!(asked(&mut world).last(), Some(&1), "it can be reached again");
+    assert_eq!(requested(&mut world).last(), Some(&1), "it can be reached again");
     assert!(holds(&world, 60));
 }
 
@@ -201,8 +205,8 @@ fn connections_that_cannot_be_made_do_not_each_ask_for_all_leaders() {
         world.core.assign(consumer, &topic, PartitionIndex(0), Offset(1)).unwrap();
     }
     world.advance(MS * 60_000);
-    let asked = world.broker.leaders_requests;
-    assert!(asked < 60, "{asked} times in a minute");
+    let requested = world.broker.leaders_requests;
+    assert!(requested < 60, "{requested} times in a minute");
 }
 
 #[test]
@@ -323,7 +327,7 @@ fn client_restricted_to_one_node_contacts_no_other() {
     let (mut world, producer) = start(world);
     send(&mut world, producer, 1..9);
     world.advance(MS * 1_000);
-    assert_eq!(asked(&mut world), [0; 8]);
+    assert_eq!(requested(&mut world), [0; 8]);
     assert_eq!(world.core.metrics().connections, 2, "one for questions and one for the shard");
 }
 

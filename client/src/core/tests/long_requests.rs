@@ -12,7 +12,7 @@ use crate::error::ClientError;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn ask(world: &mut World, request: StorageRequest) -> RequestId {
+fn send_request(world: &mut World, request: StorageRequest) -> RequestId {
     let id = world.core.send_admin(world.now, AdminRequest::storage(request), TIMEOUT);
     world.settle();
     id
@@ -28,7 +28,7 @@ fn is_served(world: &mut World) -> bool {
 #[test]
 fn a_long_request_outlasts_timeouts_and_a_failover_and_is_sent_once() {
     let mut world = World::with_brokers(&["one", "two"], 1, 1, ClientConfig::default());
-    let id = ask(&mut world, StorageRequest::BackUp);
+    let id = send_request(&mut world, StorageRequest::BackUp);
     assert!(is_served(&mut world), "it blocks other requests");
     world.advance(Duration::from_secs(10 * 3600));
     world.hung = Some("one");
@@ -47,7 +47,7 @@ fn a_long_request_that_cannot_be_sent_times_out() {
     let mut world = World::new(1, 1);
     world.settle();
     world.down = true;
-    ask(&mut world, StorageRequest::BackUp);
+    send_request(&mut world, StorageRequest::BackUp);
     world.advance(TIMEOUT);
     assert!(matches!(world.core.poll_admin_response(), Some((_, Err(ClientError::TimedOut { .. })))));
 }
@@ -55,13 +55,13 @@ fn a_long_request_that_cannot_be_sent_times_out() {
 #[test]
 fn the_connection_of_a_long_request_ends_with_it() {
     let mut world = World::new(1, 1);
-    let id = ask(&mut world, StorageRequest::BackUp);
+    let id = send_request(&mut world, StorageRequest::BackUp);
     assert_eq!(world.core.links.established(), 2);
     world.core.forget(id);
     assert!(is_served(&mut world));
     assert_eq!(world.core.links.established(), 1);
 
-    ask(&mut world, StorageRequest::VerifyBackup { at: None, reads_objects: true });
+    send_request(&mut world, StorageRequest::VerifyBackup { at: None, reads_objects: true });
     let (_, outcome) = world.core.poll_admin_response().unwrap();
     assert_eq!(outcome.unwrap_err().code(), ErrorCode::Unsupported);
     assert_eq!(world.core.links.established(), 1);

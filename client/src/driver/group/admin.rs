@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::core::ConsumerKey;
-use crate::core::group::{Asked, GroupOutcome, Question};
+use crate::core::group::{GroupOutcome, Question, TypedRequest};
 use crate::driver::{CancelGuard, Client, Phase};
 use crate::error::ClientError;
 
@@ -127,7 +127,7 @@ impl Client {
         let patient_until = began.saturating_add(self.group_retry_timeout).min(deadline);
         loop {
             let left = deadline.saturating_sub(shared.now());
-            let response: A = self.ask_group(None, api, request.clone(), left).await?;
+            let response: A = self.send_group_request(None, api, request.clone(), left).await?;
             let number = error(&response);
             let Some(code) = GroupErrorCode::from_number(number) else {
                 if number == 0 {
@@ -155,11 +155,11 @@ impl Client {
         Q: Body + fmt::Debug + Send + 'static,
         A: Body,
     {
-        self.ask_group(Some(member), api, request, timeout).await
+        self.send_group_request(Some(member), api, request, timeout).await
     }
 
     /// Sends a group request, on the connection of `member` if one is given.
-    pub(super) async fn ask_group<Q, A>(
+    pub(super) async fn send_group_request<Q, A>(
         &self,
         member: Option<ConsumerKey>,
         api: Api,
@@ -170,7 +170,7 @@ impl Client {
         Q: Body + fmt::Debug + Send + 'static,
         A: Body,
     {
-        let response = self.wait_for_response(member, Box::new(Asked { api, body }), timeout).await?;
+        let response = self.wait_for_response(member, Box::new(TypedRequest { api, body }), timeout).await?;
         Ok(frame::decode(&response)?)
     }
 
@@ -196,7 +196,7 @@ impl Client {
             if matches!(state.phase, Phase::Closed) {
                 return Err(ClientError::Closed);
             }
-            let id = state.core.ask_group(now, member, request, timeout);
+            let id = state.core.send_group_request(now, member, request, timeout);
             state.group_responses.insert(id, sender);
             Ok(id)
         })?;

@@ -149,7 +149,7 @@ impl MemberDriver {
                     // Use the control connection: a join request may still be pending on the member's own.
                     let timeout = self.client.shared().request_timeout;
                     let left: Result<GroupResults, _> =
-                        self.client.ask_group(None, Api::LeaveGroup, request, timeout).await;
+                        self.client.send_group_request(None, Api::LeaveGroup, request, timeout).await;
                     if let Err(error) = &left {
                         tracing::debug!(%error, group = self.group, "the leave request failed; the group will notice on its own that the member is gone");
                     }
@@ -170,7 +170,8 @@ impl MemberDriver {
                 SideTask::Yield(partitions) => self.revoke_partitions(partitions),
                 SideTask::Heartbeat(request) => {
                     let timeout = self.config.settings.session_timeout / 2;
-                    let response = self.client.ask_group(None, Api::GroupHeartbeat, request, timeout).await;
+                    let response =
+                        self.client.send_group_request(None, Api::GroupHeartbeat, request, timeout).await;
                     self.report(|member, now| member.handle_side_heartbeat(now, response));
                 }
                 SideTask::Commit(request) => {
@@ -229,7 +230,9 @@ impl MemberDriver {
         if current.offsets.is_empty() {
             return Ok(GroupResults::default());
         }
-        self.client.ask_group(member, Api::CommitOffsets, current, self.client.shared().request_timeout).await
+        self.client
+            .send_group_request(member, Api::CommitOffsets, current, self.client.shared().request_timeout)
+            .await
     }
 
     /// Reports the result of a commit to the first `waiters` callers, unless the commit is retried.

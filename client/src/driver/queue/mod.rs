@@ -18,7 +18,7 @@ use tokio::time::sleep;
 pub use self::worker::{QueueConfig, QueueJob, QueueWorker};
 
 use super::{Client, Shared};
-use crate::core::group::{Asked, GroupOutcome, Question};
+use crate::core::group::{GroupOutcome, Question, TypedRequest};
 use crate::core::queue::{Acknowledgements, read_acquired};
 use crate::core::{ConsumerKey, QueueRecord, Topic};
 use crate::error::ClientError;
@@ -176,7 +176,7 @@ impl Client {
     async fn queue_fetch(&self, body: QueueFetchRequest) -> FetchOutcome {
         let (group, wait) = (body.group.clone(), Duration::from_millis(body.wait_ms.into()));
         let (body, payload) =
-            self.queue_request(Box::new(Asked { api: Api::QueueFetch, body }), wait).await?;
+            self.queue_request(Box::new(TypedRequest { api: Api::QueueFetch, body }), wait).await?;
         let response: QueueFetchResponse = frame::decode(&body)?;
         match response.error {
             Some(code) => Err(ClientError::queue(&group, code)),
@@ -188,8 +188,9 @@ impl Client {
         let retry_until = self.retry_until();
         loop {
             let body = QueueGroupRequest { group: group.to_owned(), action: action.clone() };
-            let response =
-                self.queue_request(Box::new(Asked { api: Api::QueueGroup, body }), Duration::ZERO).await;
+            let response = self
+                .queue_request(Box::new(TypedRequest { api: Api::QueueGroup, body }), Duration::ZERO)
+                .await;
             let error = match response.and_then(|(body, _)| Ok(frame::decode(&body)?)) {
                 // No queue exists yet, so there is nothing to wait for.
                 Ok(QueueGroupResponse::Failed(code @ QueueError::UpgradeIncomplete))

@@ -8,7 +8,7 @@ use ringmain_wire::native::transactions::{
 };
 
 use super::line::{Attempts, check};
-use crate::core::group::{Asked, RequestWithPayload};
+use crate::core::group::{RequestWithPayload, TypedRequest};
 use crate::driver::Client;
 use crate::error::ClientError;
 
@@ -78,7 +78,7 @@ impl Client {
         let id = request.id.as_deref().unwrap_or_default();
         let mut attempts = self.admin_attempts();
         loop {
-            let question = Box::new(Asked { api: Api::ListTransactions, body: request.clone() });
+            let question = Box::new(TypedRequest { api: Api::ListTransactions, body: request.clone() });
             let response = self.wait_for_response(None, question, self.shared().request_timeout).await;
             let response =
                 response.and_then(|response| Ok(frame::decode::<ListTransactionsResponse>(&response)?));

@@ -14,7 +14,7 @@ use ringmain_wire::native::transactions::{
 };
 
 use crate::core::ConsumerConfig;
-use crate::core::group::{Asked, RequestWithPayload};
+use crate::core::group::{RequestWithPayload, TypedRequest};
 use crate::driver::{Client, Consumer};
 use crate::error::ClientError;
 
@@ -127,7 +127,7 @@ impl Line {
         request: &CommitInTransactionRequest,
         timeout: Duration,
     ) -> Result<(), ClientError> {
-        let question = Box::new(Asked { api: Api::CommitInTransaction, body: request.clone() });
+        let question = Box::new(TypedRequest { api: Api::CommitInTransaction, body: request.clone() });
         let response = self.client.wait_for_response(Some(self.owner.key()), question, timeout).await?;
         let GroupResults { error, results } = frame::decode(&response)?;
         let number = std::iter::once(error).chain(results).find(|&number| number != 0).unwrap_or(0);

@@ -28,7 +28,7 @@ struct Reader {
 
 impl Reader {
     /// Starts a request, usually for the data after the previous result.
-    fn ask(&mut self, disk: &mut Disk, ticket: usize, sample: &Sample) {
+    fn send_request(&mut self, disk: &mut Disk, ticket: usize, sample: &Sample) {
         let (base, end) = (sample.extent.base, sample.extent.end);
         let mut anywhere = || Offset(base.0 + disk.below((end.0 - base.0) as usize) as i64);
         let (offset, log_start) = (anywhere(), anywhere());
@@ -149,7 +149,7 @@ proptest! {
             if left > 0 && readers[chosen].waits_for.is_none() && disk.below(2) == 0 {
                 left -= 1;
                 let sample = &samples[readers[chosen].sample];
-                readers[chosen].ask(&mut disk, chosen, sample);
+                readers[chosen].send_request(&mut disk, chosen, sample);
             } else {
                 let is_idle = !disk.complete_one();
                 prop_assert!(!is_idle || readers.iter().any(|reader| reader.waits_for.is_none()), "stuck");

@@ -553,14 +553,14 @@ fn read_of_a_partition_truncated_or_removed_meanwhile_reports_that_it_moved() {
     fill(&mut node, 60);
     node.rest(1);
     let end = node.store.partition(id).unwrap().end();
-    node.ask_segment(id, Offset(0));
+    node.request_segment(id, Offset(0));
     node.truncate(id, Offset(end.0 - 1));
     assert_eq!(node.read_done().result, Ok(Found::Moved), "the record is still there: no error");
     assert!(
         matches!(node.find_in_segment(id, Offset(0)), Ok(Found::Batches(_))),
         "and read when asked again"
     );
-    node.ask_segment(id, Offset(0));
+    node.request_segment(id, Offset(0));
     node.remove(id);
     assert_eq!(node.read_done().result, Ok(Found::Moved));
 }

@@ -438,12 +438,12 @@ impl Node {
 
     /// Reads from a segment and returns the result.
     pub(super) fn find_in_segment(&mut self, id: PartitionId, offset: Offset) -> Result<Found, Reason> {
-        self.ask_segment(id, offset);
+        self.request_segment(id, offset);
         self.read_done().result
     }
 
     /// Starts a read from a segment.
-    pub(super) fn ask_segment(&mut self, id: PartitionId, offset: Offset) {
+    pub(super) fn request_segment(&mut self, id: PartitionId, offset: Offset) {
         let mut effects: Effects<()> = Vec::new();
         self.store.read_segment(Ticket(0), id, offset, 5_000, &mut effects).unwrap();
         self.carry(effects);

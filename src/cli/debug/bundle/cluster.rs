@@ -139,11 +139,11 @@ async fn groups(client: &Client, timeout: Duration) -> Contents {
     contents
 }
 
-/// Runs `ask` for each item with bounded concurrency, within `timeout` in total.
+/// Runs `request` for each item with bounded concurrency, within `timeout` in total.
 async fn query_each<Q, T, F>(
     queries: Vec<(String, Q)>,
     timeout: Duration,
-    ask: impl Fn(Q) -> F,
+    request: impl Fn(Q) -> F,
 ) -> Responses<T>
 where
     T: Send + 'static,
@@ -159,7 +159,7 @@ where
         let left = timeout.saturating_sub(instant().saturating_duration_since(began));
         results.insert(name.clone(), (!left.is_zero()).then(|| Err(no_response())));
         if !left.is_zero() {
-            let result = within(request_timeout(count - position, left, timeout), ask(query));
+            let result = within(request_timeout(count - position, left, timeout), request(query));
             in_flight.spawn(async move { (name, Some(result.await)) });
         }
     }
@@ -227,7 +227,7 @@ mod tests {
     #[tokio::test]
     async fn what_fails_is_missing_in_one_line_and_costs_no_other_answer() {
         let queries = (0..100).map(|number| (format!("t{number:02}"), number)).collect();
-        let ask = |number: u32| async move {
+        let request = |number: u32| async move {
             let refused = ClientError::Refused { code: ErrorCode::InvalidRequest, message: "no".to_owned() };
             if number < 7 { Err(refused) } else { Ok(number) }
         };
@@ -235,7 +235,7 @@ mod tests {
         let found = successful_responses(
             &mut contents,
             "topics",
-            query_each(queries, Duration::from_secs(3_600), ask).await,
+            query_each(queries, Duration::from_secs(3_600), request).await,
         );
         assert_eq!((found.len(), found["t99"], contents.missing.len()), (93, 99, 1));
         assert_eq!(contents.missing[0].what, r#"topics "t00", "t01", "t02", "t03", "t04" and 2 more"#);

@@ -93,7 +93,7 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
     // Resolved once for all nodes, because the password may come from stdin.
     let security = arguments.broker.security()?;
     let step_timeout = arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT);
-    let mut contents = ask(&arguments.broker, &security, step_timeout)?;
+    let mut contents = send_request(&arguments.broker, &security, step_timeout)?;
     host::gather(&mut contents, arguments.config.as_deref(), arguments.data_dir.as_deref(), step_timeout);
     let bytes = save(&path, &contents, made_at).map_err(|error| cannot_write(&path, &error))?;
     let path = path.to_string_lossy();
@@ -106,7 +106,11 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
 }
 
 /// Collects the information that brokers provide.
-fn ask(broker: &BrokerArguments, security: &Security, step_timeout: Duration) -> Result<Contents, Failure> {
+fn send_request(
+    broker: &BrokerArguments,
+    security: &Security,
+    step_timeout: Duration,
+) -> Result<Contents, Failure> {
     check_descriptors()?;
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| ClientError::Environment { reason: error.to_string() })?;

@@ -68,7 +68,7 @@ impl AssignedClient {
         if self.is_running && self.epoch > 0 {
             let epoch = if self.instance.is_some() { -2 } else { -1 };
             let beat = ConsumerHeartbeat { instance: self.instance.clone(), ..beat(&self.id(), epoch) };
-            world.ask(Request::ConsumerHeartbeat(beat));
+            world.send_request(Request::ConsumerHeartbeat(beat));
         }
         self.end();
     }
@@ -100,7 +100,7 @@ impl AssignedClient {
             ..beat
         };
         self.is_full = false;
-        self.beating = Some((world.ask(Request::ConsumerHeartbeat(beat)), now));
+        self.beating = Some((world.send_request(Request::ConsumerHeartbeat(beat)), now));
         self.beat_at = now + HEARTBEAT_EVERY;
     }
 

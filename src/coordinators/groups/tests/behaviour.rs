@@ -31,16 +31,16 @@ fn describe(world: &mut World) -> crate::groups::GroupDescription {
 #[test]
 fn member_first_gets_an_id_and_rejoins_with_it_if_supported() {
     let mut world = World::quick();
-    let ticket = world.ask(Request::Join(consumer("app")));
+    let ticket = world.send_request(Request::Join(consumer("app")));
     let Err(GroupError::MemberIdRequired(id)) = world.joined(ticket) else { panic!("no id") };
     assert!(id.starts_with("app-"));
-    let ticket = world.ask(Request::Join(JoinGroup { member: id.to_string(), ..consumer("app") }));
+    let ticket = world.send_request(Request::Join(JoinGroup { member: id.to_string(), ..consumer("app") }));
     let joined = world.joined(ticket).unwrap();
     assert_eq!((joined.generation, &joined.member, &joined.leader), (1, &id, &id));
     assert_eq!(joined.members.len(), 1);
 
     let old = JoinGroup { takes_member_id: false, ..consumer("old") };
-    let ticket = world.ask(Request::Join(old));
+    let ticket = world.send_request(Request::Join(old));
     assert_eq!(
         heartbeat(&mut world, caller(&joined)),
         Err(GroupError::Rebalancing),
@@ -107,7 +107,7 @@ fn assignments_of_a_generation_that_is_over_are_not_given_to_the_next() {
     world.sync(&first, &[(&first.member, b"all")]);
     let again = JoinGroup { member: first.member.to_string(), ..consumer("a") };
     let newcomer = world.join(consumer("b"));
-    let ticket = world.ask(Request::Join(again));
+    let ticket = world.send_request(Request::Join(again));
     let second = world.joined(ticket).unwrap();
     assert!(world.joined(newcomer).is_ok());
     let ticket = world.sync(&second, &[(&second.member, b"half")]);
@@ -123,11 +123,12 @@ fn assignments_of_a_generation_that_is_over_are_not_given_to_the_next() {
 fn a_rebalance_waits_for_a_newcomer_that_has_its_id() {
     let mut world = World::quick();
     let leader = world.flush_alone(consumer("a"));
-    let ticket = world.ask(Request::Join(consumer("b")));
+    let ticket = world.send_request(Request::Join(consumer("b")));
     let Err(GroupError::MemberIdRequired(id)) = world.joined(ticket) else { panic!("no id") };
-    let again = world.ask(Request::Join(JoinGroup { member: leader.member.to_string(), ..consumer("a") }));
+    let again =
+        world.send_request(Request::Join(JoinGroup { member: leader.member.to_string(), ..consumer("a") }));
     assert!(world.take(again).is_none());
-    world.ask(Request::Join(JoinGroup { member: id.to_string(), ..consumer("b") }));
+    world.send_request(Request::Join(JoinGroup { member: id.to_string(), ..consumer("b") }));
     assert_eq!(world.joined(again).unwrap().members.len(), 2);
 }
 
@@ -136,7 +137,7 @@ fn waiters_are_notified_on_shutdown_and_pending_writes_complete() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.is_slow = true;
-    let committed = world.ask(super::world::commit(caller(&joined), 0, 7));
+    let committed = world.send_request(super::world::commit(caller(&joined), 0, 7));
     let waits = world.join(consumer("b"));
     world.coordinator.dismiss(world.now);
     world.poll();
@@ -211,7 +212,7 @@ fn returning_static_member_keeps_its_assignment_and_its_old_instance_is_fenced()
     let joined = world.flush_alone(static_consumer("one"));
     world.wait(30 * SECOND);
     world.is_slow = true;
-    let ticket = world.ask(Request::Join(static_consumer("one")));
+    let ticket = world.send_request(Request::Join(static_consumer("one")));
     assert!(world.take(ticket).is_none(), "the new id is not durable yet");
     world.is_slow = false;
     world.write(Ok(()));
@@ -227,7 +228,7 @@ fn returning_static_member_keeps_its_assignment_and_its_old_instance_is_fenced()
     assert_eq!(heartbeat(&mut world, zombie), Err(GroupError::FencedInstance));
 
     let older = JoinGroup { can_skip_assignment: false, ..static_consumer("one") };
-    let ticket = world.ask(Request::Join(older));
+    let ticket = world.send_request(Request::Join(older));
     let older = world.joined(ticket).unwrap();
     assert_ne!(older.leader, older.member, "a client that cannot skip assigning is not asked to");
 }
@@ -237,7 +238,7 @@ fn a_static_member_that_comes_back_for_other_topics_has_them_assigned() {
     let mut world = World::quick();
     world.flush_alone(static_consumer("one"));
     let protocols = vec![Protocol { name: "range".into(), metadata: subscription(&["payments"]) }];
-    let ticket = world.ask(Request::Join(JoinGroup { protocols, ..static_consumer("one") }));
+    let ticket = world.send_request(Request::Join(JoinGroup { protocols, ..static_consumer("one") }));
     let joined = world.joined(ticket).unwrap();
     assert_eq!((joined.generation, joined.skip_assignment), (2, false));
 }
@@ -266,7 +267,7 @@ fn members_leave_together_and_operators_name_them_by_instance() {
 fn a_newcomer_that_never_joins_disturbs_nobody_and_leaves_nothing() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
-    world.ask(Request::Join(consumer("newcomer")));
+    world.send_request(Request::Join(consumer("newcomer")));
     for _ in 0..50 {
         world.wait(SECOND);
         assert_eq!(heartbeat(&mut world, caller(&joined)), Ok(()));
@@ -274,7 +275,7 @@ fn a_newcomer_that_never_joins_disturbs_nobody_and_leaves_nothing() {
     assert_eq!(describe(&mut world).newcomers, 0);
 
     let mut world = World::quick();
-    world.ask(Request::Join(consumer("newcomer")));
+    world.send_request(Request::Join(consumer("newcomer")));
     assert_eq!(world.coordinator.groups(), 1);
     world.wait(45 * SECOND);
     assert_eq!((world.coordinator.groups(), world.coordinator.held_bytes()), (0, 0));

@@ -38,7 +38,7 @@ pub(super) struct Client {
     /// The partitions that the client reported as owned when it joined.
     had: SortedSet<u32>,
     /// When the client sent its last request.
-    asked: Mono,
+    requested: Mono,
     /// When the client sent the last request that got a response.
     heard: Mono,
     heartbeat: Option<Ticket>,
@@ -57,7 +57,7 @@ impl Client {
             is_cooperative: false,
             has: SortedSet::new(),
             had: SortedSet::new(),
-            asked: Mono(0),
+            requested: Mono(0),
             heard: Mono(0),
             heartbeat: None,
             heartbeat_at: Mono(0),
@@ -92,7 +92,7 @@ impl Client {
     pub(super) fn stop(&mut self, world: &mut World) {
         if self.join.instance.is_none() && !self.join.member.is_empty() {
             let members = vec![Leaving { member: self.join.member.clone(), instance: None }];
-            world.ask(Request::Leave(LeaveGroup { group: self.join.group.clone(), members }));
+            world.send_request(Request::Leave(LeaveGroup { group: self.join.group.clone(), members }));
         }
         self.crash();
     }
@@ -128,7 +128,7 @@ impl Client {
             State::Syncing(joined, ticket) => match world.take(ticket) {
                 None => State::Syncing(joined, ticket),
                 Some(GroupReply::Sync(Ok(synced))) => {
-                    (self.heard, self.heartbeat_at) = (self.asked, world.now.mono + HEARTBEAT_EVERY);
+                    (self.heard, self.heartbeat_at) = (self.requested, world.now.mono + HEARTBEAT_EVERY);
                     self.has = decode(&synced.assignment);
                     // Other members get the revoked partitions once this one has rejoined without them.
                     if self.had.is_subset(&self.has) { State::Reading(joined) } else { State::Outside }
@@ -147,7 +147,7 @@ impl Client {
         if self.commit.is_some() {
             return None;
         }
-        let ticket = world.ask(commit(self.caller()?, partition, offset));
+        let ticket = world.send_request(commit(self.caller()?, partition, offset));
         self.commit = Some((ticket, partition, offset));
         Some(partition)
     }
@@ -168,8 +168,8 @@ impl Client {
             self.join.protocols = vec![Protocol { name: "range".to_owned(), metadata }];
         }
         self.had.clone_from(&self.has);
-        self.asked = now;
-        State::Joining(world.ask(Request::Join(self.join.clone())))
+        self.requested = now;
+        State::Joining(world.send_request(Request::Join(self.join.clone())))
     }
 
     fn sync(&mut self, world: &mut World, joined: Joined) -> State {
@@ -177,8 +177,9 @@ impl Client {
         let is_leader = joined.leader == joined.member && !joined.skip_assignment;
         let assignments = if is_leader { assign(&joined.members, PARTITIONS) } else { Vec::new() };
         let from = Caller { instance: self.join.instance.clone(), ..caller(&joined) };
-        (self.heard, self.asked) = (self.asked, world.now.mono);
-        let ticket = world.ask(Request::Sync(SyncGroup { from, assignments, ..SyncGroup::default() }));
+        (self.heard, self.requested) = (self.requested, world.now.mono);
+        let ticket =
+            world.send_request(Request::Sync(SyncGroup { from, assignments, ..SyncGroup::default() }));
         State::Syncing(joined, ticket)
     }
 
@@ -197,13 +198,13 @@ impl Client {
                 (self.heartbeat, self.commit) = (None, None);
                 return self.start_over(&error);
             }
-            Some(Some(_)) => (self.heartbeat, self.heard) = (None, self.asked),
+            Some(Some(_)) => (self.heartbeat, self.heard) = (None, self.requested),
             Some(None) => {}
             None if self.heartbeat_at <= world.now.mono => {
                 let from = Caller { instance: self.join.instance.clone(), ..caller(&joined) };
-                self.heartbeat = Some(world.ask(Request::Heartbeat(from)));
-                self.asked = world.now.mono;
-                self.heartbeat_at = self.asked + HEARTBEAT_EVERY;
+                self.heartbeat = Some(world.send_request(Request::Heartbeat(from)));
+                self.requested = world.now.mono;
+                self.heartbeat_at = self.requested + HEARTBEAT_EVERY;
             }
             None => {}
         }

@@ -205,7 +205,7 @@ fn offsets_stay_for_a_week_after_the_last_member_also_under_the_other_protocol()
     world.wait(8 * DAY);
     world.reported(beat("a", -1));
     // A classic member requests an id and then dies.
-    world.ask(Request::Join(consumer("old")));
+    world.send_request(Request::Join(consumer("old")));
     world.wait(DAY);
     world.restart();
     world.wait(DAY);
@@ -282,7 +282,7 @@ fn heartbeat_response_waits_until_the_state_it_depends_on_is_durable() {
     let mut world = world(&[(TOPIC, 2)]);
     world.is_slow = true;
     // The client retries, as after a lost connection. Only the first batch contains the data it joined with.
-    let tickets = [(); 2].map(|()| world.ask(Request::ConsumerHeartbeat(join("a"))));
+    let tickets = [(); 2].map(|()| world.send_request(Request::ConsumerHeartbeat(join("a"))));
     world.write(Err(GroupError::Unavailable));
     world.write(Ok(()));
     world.is_slow = false;
@@ -301,7 +301,7 @@ fn members_are_removed_when_that_is_durable() {
     world.is_slow = true;
     let members = vec![Leaving { member: "a".into(), instance: None }];
     let remove = Request::Leave(LeaveGroup { group: GROUP.into(), members });
-    let ticket = world.ask(remove.clone());
+    let ticket = world.send_request(remove.clone());
     assert_eq!(world.take(ticket), None);
     world.write(Err(GroupError::Unavailable));
     world.poll();
@@ -317,7 +317,7 @@ fn deleted_group_leaves_no_member_in_the_log() {
     let mut world = world(&[(TOPIC, 2)]);
     world.reported(join("a"));
     world.is_slow = true;
-    world.ask(Request::ConsumerHeartbeat(beat("a", -1)));
+    world.send_request(Request::ConsumerHeartbeat(beat("a", -1)));
     world.write(Err(GroupError::Unavailable));
     world.is_slow = false;
     assert_eq!(world.response_to(Request::Delete(GROUP.into())), GroupReply::Delete(Ok(())));
@@ -332,8 +332,8 @@ fn instance_id_belongs_to_the_member_that_had_it_last() {
     let one = |beat: ConsumerHeartbeat| ConsumerHeartbeat { instance: Some("1".into()), ..beat };
     world.reported(one(join("a")));
     world.is_slow = true;
-    world.ask(Request::ConsumerHeartbeat(one(beat("a", -1))));
-    let ticket = world.ask(Request::ConsumerHeartbeat(one(join("b"))));
+    world.send_request(Request::ConsumerHeartbeat(one(beat("a", -1))));
+    let ticket = world.send_request(Request::ConsumerHeartbeat(one(join("b"))));
     world.write(Err(GroupError::Unavailable));
     world.write(Ok(()));
     world.is_slow = false;
@@ -364,7 +364,7 @@ fn offsets_do_not_expire_before_patterns_are_resolved() {
     world.wait(Duration::from_secs(595));
     // The coordinator has no time for anything but requests.
     world.steps = 0;
-    world.ask(Request::ConsumerHeartbeat(ConsumerHeartbeat {
+    world.send_request(Request::ConsumerHeartbeat(ConsumerHeartbeat {
         topics: None,
         pattern: Some("ord.*".into()),
         ..join("a")
@@ -394,7 +394,7 @@ fn members_joining_during_target_computation_share_the_next_round() {
     world.steps = 1;
     let members: Vec<String> = (0..100).map(|number| format!("{number:02}")).collect();
     let tickets: Vec<_> =
-        members.iter().map(|member| world.ask(Request::ConsumerHeartbeat(join(member)))).collect();
+        members.iter().map(|member| world.send_request(Request::ConsumerHeartbeat(join(member)))).collect();
     assert_eq!(world.take(tickets[99]), None);
     world.steps = usize::MAX;
     world.poll();
@@ -410,8 +410,8 @@ fn members_joining_during_target_computation_share_the_next_round() {
 fn member_waiting_for_a_target_always_gets_a_response() {
     let mut world = world(&[(TOPIC, 1_000)]);
     world.steps = 1;
-    let [gone, stays] = ["a", "b"].map(|member| world.ask(Request::ConsumerHeartbeat(join(member))));
-    world.ask(Request::ConsumerHeartbeat(beat("a", -1)));
+    let [gone, stays] = ["a", "b"].map(|member| world.send_request(Request::ConsumerHeartbeat(join(member))));
+    world.send_request(Request::ConsumerHeartbeat(beat("a", -1)));
     world.steps = usize::MAX;
     world.poll();
     assert_eq!(world.take(gone), Some(GroupReply::ConsumerHeartbeat(Err(GroupError::UnknownMember))));
@@ -422,7 +422,7 @@ fn member_waiting_for_a_target_always_gets_a_response() {
         "also what the other one was to have"
     );
     world.steps = 1;
-    let waits = world.ask(Request::ConsumerHeartbeat(join("c")));
+    let waits = world.send_request(Request::ConsumerHeartbeat(join("c")));
     world.restart();
     assert_eq!(world.take(waits), Some(GroupReply::ConsumerHeartbeat(Err(GroupError::NotCoordinator))));
 }

@@ -24,14 +24,17 @@ fn grow(world: &mut World, partitions: u32) {
 
 /// Joins the member and, if it has to compute the assignment, assigns `partitions` partitions.
 fn start(world: &mut World, join: JoinGroup, partitions: u32) -> Joined {
-    let ticket = world.ask(Request::Join(join));
+    let ticket = world.send_request(Request::Join(join));
     let joined = world.joined(ticket).unwrap();
     let all: Vec<PartitionIndex> = (0..partitions).map(PartitionIndex).collect();
     let assignment = Bytes::from(encode_assignment([(TOPIC, &all[..])].into_iter()));
     let leads = joined.leader == joined.member && !joined.skip_assignment;
     let assignments = if leads { vec![(joined.member.to_string(), assignment)] } else { Vec::new() };
-    let ticket =
-        world.ask(Request::Sync(SyncGroup { from: caller(&joined), assignments, ..SyncGroup::default() }));
+    let ticket = world.send_request(Request::Sync(SyncGroup {
+        from: caller(&joined),
+        assignments,
+        ..SyncGroup::default()
+    }));
     world.synced(ticket).unwrap();
     joined
 }

@@ -83,7 +83,7 @@ fn commit_concurrent_with_an_offset_fetch_is_not_reverted() {
     world.commit(nobody(), 0, 7).unwrap();
     world.wait(3 * DAY);
     world.is_slow = true;
-    world.ask(commit(nobody(), 0, 8));
+    world.send_request(commit(nobody(), 0, 8));
     go_on(&mut world, 0);
     world.is_slow = false;
     world.poll();

@@ -42,8 +42,8 @@ fn groups_in_log(world: &mut World) -> usize {
 fn commit_is_acknowledged_and_visible_once_durable() {
     let mut world = World::quick();
     world.is_slow = true;
-    let first = world.ask(commit(nobody(), 0, 7));
-    let second = world.ask(commit(nobody(), 0, 8));
+    let first = world.send_request(commit(nobody(), 0, 7));
+    let second = world.send_request(commit(nobody(), 0, 8));
     assert_eq!((world.take(first), world.committed(0)), (None, None));
     // The log completes the later commit first.
     let later = world.writing.pop_back().unwrap();
@@ -63,7 +63,7 @@ fn a_commit_that_has_failed_does_not_come_back_though_the_log_has_it() {
     let mut world = World::quick();
     world.commit(nobody(), 0, 5).unwrap();
     world.is_slow = true;
-    for ticket in [0, 1, 2].map(|partition| world.ask(commit(nobody(), partition, 9))) {
+    for ticket in [0, 1, 2].map(|partition| world.send_request(commit(nobody(), partition, 9))) {
         // As when the disk is full for a while.
         let late = world.writing.pop_front().unwrap();
         world.log.push(late.batch);
@@ -74,7 +74,7 @@ fn a_commit_that_has_failed_does_not_come_back_though_the_log_has_it() {
     let committed = |world: &mut World| [0, 1, 2].map(|partition| world.committed(partition));
     assert_eq!(committed(&mut world), [Some(5), None, None]);
     // Another commit is in flight when that is written to the log.
-    world.ask(commit(nobody(), 2, 7));
+    world.send_request(commit(nobody(), 2, 7));
     world.wait(Duration::from_secs(10));
     world.set_slow(false);
     world.wait(Duration::from_secs(10));
@@ -117,8 +117,8 @@ fn empty_group_is_deleted_with_its_offsets_including_those_in_flight() {
     assert_eq!(delete(&mut world), GroupReply::Delete(Err(GroupError::NotEmpty)));
     world.wait(Duration::from_secs(45));
     world.is_slow = true;
-    world.ask(commit(nobody(), 1, 8));
-    let ticket = world.ask(Request::Delete(GROUP.to_owned()));
+    world.send_request(commit(nobody(), 1, 8));
+    let ticket = world.send_request(Request::Delete(GROUP.to_owned()));
     assert_eq!(world.committed(0), Some(7), "nothing is durable yet");
     world.is_slow = false;
     world.poll();
@@ -241,7 +241,7 @@ fn offset_being_recommitted_does_not_expire() {
     world.response_to(Request::Commit(old));
     world.wait(Duration::from_secs(599));
     world.is_slow = true;
-    world.ask(commit(nobody(), 0, 8));
+    world.send_request(commit(nobody(), 0, 8));
     world.wait(Duration::from_secs(2));
     world.is_slow = false;
     world.poll();
@@ -355,7 +355,7 @@ fn offset_fetch_reflects_topic_changes_however_busy_the_coordinator_is() {
 fn offset_in_flight_during_topic_deletion_does_not_apply_to_the_recreated_topic() {
     let mut world = World::quick();
     world.is_slow = true;
-    let ticket = world.ask(commit(nobody(), 0, 7));
+    let ticket = world.send_request(commit(nobody(), 0, 7));
     world.coordinator.handle_topic(world.now, deleted(None));
     world.is_slow = false;
     world.poll();
@@ -374,7 +374,7 @@ fn late_deletion_notice_keeps_the_offsets_of_the_recreated_topic() {
     world.wait(Duration::from_secs(30));
     world.commit(nobody(), 1, 3).unwrap();
     world.is_slow = true;
-    world.ask(commit(nobody(), 2, 5));
+    world.send_request(commit(nobody(), 2, 5));
     world.coordinator.handle_topic(world.now, deleted(at));
     world.is_slow = false;
     world.poll();
@@ -438,7 +438,7 @@ fn commit_to_a_new_partition_is_not_reverted_when_the_coordinator_learns_of_it()
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.is_slow = true;
-    world.ask(commit(caller(&joined), 2, 5));
+    world.send_request(commit(caller(&joined), 2, 5));
     world
         .coordinator
         .handle_topic(world.now, TopicChange::Grown { topic: TOPIC.into(), id: ID, partitions: 2..4 });
@@ -451,17 +451,18 @@ fn commit_to_a_new_partition_is_not_reverted_when_the_coordinator_learns_of_it()
 fn names_and_rebalance_history_count_as_memory() {
     let mut world = World::quick();
     let name = "n".repeat(30_000);
-    world.ask(Request::Join(JoinGroup { group: name, ..consumer("a") }));
+    world.send_request(Request::Join(JoinGroup { group: name, ..consumer("a") }));
     assert!(world.coordinator.held_bytes() > 30_000);
     world.coordinator.set_room(30_000);
-    let ticket = world.ask(Request::Join(JoinGroup { group: "m".repeat(30_000), ..consumer("a") }));
+    let ticket = world.send_request(Request::Join(JoinGroup { group: "m".repeat(30_000), ..consumer("a") }));
     assert_eq!(world.joined(ticket), Err(GroupError::Full));
 
     let joined = world.flush_alone(consumer("a"));
     let again = JoinGroup { member: joined.member.to_string(), ..consumer("a") };
     let held = world.coordinator.held_bytes();
     for _ in 0..20 {
-        let ticket = world.ask(Request::Join(JoinGroup { reason: Some("r".repeat(255)), ..again.clone() }));
+        let ticket =
+            world.send_request(Request::Join(JoinGroup { reason: Some("r".repeat(255)), ..again.clone() }));
         let joined = world.joined(ticket).unwrap();
         let ticket = world.sync(&joined, &[(&joined.member, b"all")]);
         world.synced(ticket).unwrap();

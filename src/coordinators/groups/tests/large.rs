@@ -35,14 +35,14 @@ fn commit_many(offset_of_all: i64) -> Request {
 fn very_many_offsets_are_checked_in_chunks_and_stored_together() {
     let mut world = World::quick();
     world.steps = 1;
-    let first = world.ask(commit_many(1));
-    let second = world.ask(commit(nobody(), 7, 2));
+    let first = world.send_request(commit_many(1));
+    let second = world.send_request(commit(nobody(), 7, 2));
     assert_eq!((world.take(first), world.log.len()), (None, 0));
     while world.log.is_empty() {
         world.poll();
     }
     let fetch = FetchOffsets { group: nobody().group, topics: None, member: None, wants_stable: false };
-    let seen = world.ask(Request::FetchOffsets(fetch));
+    let seen = world.send_request(Request::FetchOffsets(fetch));
     assert_eq!((world.take(first), world.take(seen)), (None, None), "nobody sees some of them");
     while world.coordinator.has_work() {
         world.poll();
@@ -77,8 +77,8 @@ fn a_long_batch_is_loaded_some_records_at_a_time() {
 fn no_offset_is_kept_for_a_topic_deleted_during_the_check() {
     let mut world = World::quick();
     world.steps = 1;
-    let ticket = world.ask(commit_many(1));
-    let behind = world.ask(commit(nobody(), 7, 2));
+    let ticket = world.send_request(commit_many(1));
+    let behind = world.send_request(commit(nobody(), 7, 2));
     world.coordinator.handle_topic(world.now, deleted());
     world.poll();
     assert_eq!(world.take(ticket), Some(GroupReply::Commit(Err(GroupError::Loading))));

@@ -158,7 +158,7 @@ impl Run {
             return;
         };
         self.offset += 1;
-        let ticket = self.world.ask(commit(from, partition, self.offset));
+        let ticket = self.world.send_request(commit(from, partition, self.offset));
         self.commits.push((ticket, partition, self.offset));
     }
 

@@ -29,7 +29,7 @@ fn by(names: &[&str]) -> Vec<Protocol> {
 fn lead(world: &mut World, joined: &Joined, has: &[u32]) {
     let assignments = vec![(joined.member.to_string(), encode(has.iter().copied()))];
     let sync = SyncGroup { from: caller(joined), assignments, ..SyncGroup::default() };
-    let ticket = world.ask(Request::Sync(sync));
+    let ticket = world.send_request(Request::Sync(sync));
     world.synced(ticket).unwrap();
 }
 
@@ -182,7 +182,7 @@ fn member_assigned_by_another_protocol_must_rejoin() {
     world.join(JoinGroup { protocols: by(&["roundrobin"]), ..consumer("late") });
     world.reported(join("a"));
     let sync = SyncGroup { from: caller(&old), protocol: old.protocol.clone(), ..SyncGroup::default() };
-    let ticket = world.ask(Request::Sync(sync));
+    let ticket = world.send_request(Request::Sync(sync));
     assert_eq!(world.synced(ticket), Err(GroupError::Rebalancing));
 }
 
@@ -196,7 +196,7 @@ fn sticky_assignor_user_data_does_not_prevent_the_upgrade() {
     let noted = [&plain[..plain.len() - 4], &b"\0\0\0\x01x"[..]].concat();
     let assignments = vec![(old.member.to_string(), noted.into())];
     let sync = SyncGroup { from: caller(&old), assignments, ..SyncGroup::default() };
-    let ticket = world.ask(Request::Sync(sync));
+    let ticket = world.send_request(Request::Sync(sync));
     world.synced(ticket).unwrap();
     assert_eq!(world.reported(join("a")), (3, Some(0)));
 }
@@ -207,7 +207,7 @@ fn members_stay_in_their_group_until_its_replacement_is_fully_logged() {
     settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     world.is_slow = true;
     for member in ["a", "b"] {
-        world.ask(Request::ConsumerHeartbeat(join(member)));
+        world.send_request(Request::ConsumerHeartbeat(join(member)));
     }
     world.write(Err(GroupError::Unavailable));
     world.write(Ok(()));
@@ -221,7 +221,7 @@ fn a_classic_group_whose_end_the_log_has_refused_does_not_come_back() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     world.is_slow = true;
-    world.ask(Request::ConsumerHeartbeat(join("a")));
+    world.send_request(Request::ConsumerHeartbeat(join("a")));
     world.write(Err(GroupError::Unavailable));
     world.is_slow = false;
     world.reported(join("a"));
@@ -243,7 +243,7 @@ fn member_regains_partitions_revoked_for_a_join_that_the_log_refused() {
     assert_eq!(has, [2, 3]);
     world.reported(beat("a", 3));
     world.is_slow = true;
-    world.ask(Request::ConsumerHeartbeat(join("b")));
+    world.send_request(Request::ConsumerHeartbeat(join("b")));
     world.join(JoinGroup { member: old.member.to_string(), ..consumer("old") });
     world.write(Err(GroupError::Unavailable));
     world.write(Ok(()));

@@ -21,9 +21,14 @@ fn send(world: &mut World, operation: CoordinatorOperation) -> ShareReply {
         assignment: None,
     });
     let metadata = ShareMetadata { catalog: &catalog, leader: &|_| None };
-    world.asked += 1;
-    let reply =
-        world.coordinator.handle_share(world.now, Ticket(world.asked), &GROUP.into(), operation, &metadata);
+    world.requested += 1;
+    let reply = world.coordinator.handle_share(
+        world.now,
+        Ticket(world.requested),
+        &GROUP.into(),
+        operation,
+        &metadata,
+    );
     world.poll();
     reply
 }

@@ -69,7 +69,7 @@ pub(super) struct World {
     pub(super) responses: SortedMap<Ticket, GroupReply>,
     /// Steps of long-running work done at a time, before any other event.
     pub(super) steps: usize,
-    pub(super) asked: u64,
+    pub(super) requested: u64,
     responded: u64,
     starts: u64,
 }
@@ -88,7 +88,7 @@ impl World {
             is_slow: false,
             responses: SortedMap::new(),
             steps: usize::MAX,
-            asked: 0,
+            requested: 0,
             responded: 0,
             starts: 1,
         }
@@ -99,9 +99,9 @@ impl World {
         Self::new(GroupSettings { initial_rebalance_delay: Duration::ZERO, ..GroupSettings::default() })
     }
 
-    pub(super) fn ask(&mut self, request: Request) -> Ticket {
-        self.asked += 1;
-        let ticket = Ticket(self.asked);
+    pub(super) fn send_request(&mut self, request: Request) -> Ticket {
+        self.requested += 1;
+        let ticket = Ticket(self.requested);
         self.coordinator.handle(self.now, ticket, request, &self.topics);
         self.poll();
         ticket
@@ -109,7 +109,7 @@ impl World {
 
     /// Sends a request and returns its response, which must be immediate as long as the log is not slow.
     pub(super) fn response_to(&mut self, request: Request) -> GroupReply {
-        let ticket = self.ask(request);
+        let ticket = self.send_request(request);
         self.take(ticket).expect("an answer")
     }
 
@@ -238,18 +238,18 @@ impl World {
         for (ticket, response_to) in last.close(self.now) {
             self.handle_response(ticket, response_to);
         }
-        assert_eq!(self.responded, self.asked, "everybody who asked was answered");
+        assert_eq!(self.responded, self.requested, "everybody who asked was answered");
         self.poll();
     }
 
     /// Joins with the member id that the coordinator assigns. Returns the ticket of the final request.
     pub(super) fn join(&mut self, join: JoinGroup) -> Ticket {
-        let ticket = self.ask(Request::Join(join.clone()));
+        let ticket = self.send_request(Request::Join(join.clone()));
         match self.responses.get(&ticket) {
             Some(GroupReply::Join(Err(GroupError::MemberIdRequired(id)))) => {
                 let member = id.to_string();
                 self.take(ticket);
-                self.ask(Request::Join(JoinGroup { member, ..join }))
+                self.send_request(Request::Join(JoinGroup { member, ..join }))
             }
             _ => ticket,
         }
@@ -266,7 +266,7 @@ impl World {
     pub(super) fn sync(&mut self, joined: &Joined, assignments: &[(&str, &'static [u8])]) -> Ticket {
         let assignments =
             assignments.iter().map(|&(id, assignment)| (id.to_owned(), Bytes::from_static(assignment)));
-        self.ask(Request::Sync(SyncGroup {
+        self.send_request(Request::Sync(SyncGroup {
             from: caller(joined),
             assignments: assignments.collect(),
             ..SyncGroup::default()

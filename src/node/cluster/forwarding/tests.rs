@@ -11,7 +11,7 @@ use crate::cluster::testing::grant_lease;
 use crate::host::testing::TestNode;
 
 /// Creates an isolated node, and sends it `request` once it has been isolated for `after`.
-fn ask<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, ConnectionId) {
+fn send_request<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, ConnectionId) {
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     let mut node = TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
@@ -37,15 +37,15 @@ fn response(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> 
 #[test]
 fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
     let create = CreateTopicRequest::new("orders", 1);
-    let (mut node, connection) = ask(CONTROLLER_WAIT_MAX / 2, Api::CreateTopic, &create);
+    let (mut node, connection) = send_request(CONTROLLER_WAIT_MAX / 2, Api::CreateTopic, &create);
     assert_eq!(response(&mut node, connection), None, "an election may be under way");
-    let (mut node, connection) = ask(CONTROLLER_WAIT_MAX, Api::CreateTopic, &create);
+    let (mut node, connection) = send_request(CONTROLLER_WAIT_MAX, Api::CreateTopic, &create);
     assert_eq!(response(&mut node, connection), Some(ErrorCode::NotLeader));
 }
 
 /// Returns the error that a client gets when the controller is lost after receiving its request.
 fn reported<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
-    let (mut node, connection) = ask(Duration::ZERO, api, request);
+    let (mut node, connection) = send_request(Duration::ZERO, api, request);
     let to = Peer { node: NodeId(2), shard: ShardId(0) };
     let (now, host) = (node.now.mono, node.shard_mut(0));
     let cluster = host.state.cluster.as_mut().unwrap();

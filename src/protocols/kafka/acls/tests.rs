@@ -23,7 +23,7 @@ fn creation<'a>(resource_type: i8, resource_name: &'a str, operation: i8) -> Acl
 
 /// Creates ACLs and returns the error and message of each. A missing message is returned as an empty string.
 fn create(client: &mut Client, creations: Vec<AclCreation<'_>>) -> Vec<(KafkaError, String)> {
-    let reply = client.ask(&CreateAclsRequest { creations });
+    let reply = client.send_request(&CreateAclsRequest { creations });
     let response: CreateAclsResponse<'_> = reply.read();
     let results = response.results.iter();
     results
@@ -43,7 +43,7 @@ fn any<'a>() -> DeleteAclsFilter<'a> {
 
 /// Returns the matching resource names with the operations allowed on each.
 fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, Vec<i8>)> {
-    let reply = client.ask(&DescribeAclsRequest {
+    let reply = client.send_request(&DescribeAclsRequest {
         resource_type_filter: filter.resource_type_filter,
         resource_name_filter: filter.resource_name_filter,
         pattern_type_filter: filter.pattern_type_filter,
@@ -92,7 +92,7 @@ fn acls_are_created_described_and_deleted_as_in_kafka() {
     let none = DeleteAclsFilter { principal_filter: Some("User:eve"), ..any() };
     let unknown = DeleteAclsFilter { operation: 99, ..any() };
     let filters = vec![matching(), exact.clone(), exact, none, unknown];
-    let reply = client.ask(&DeleteAclsRequest { filters });
+    let reply = client.send_request(&DeleteAclsRequest { filters });
     let response: DeleteAclsResponse<'_> = reply.read();
     let deleted =
         response.filter_results.iter().map(|result| (result.error_code, result.matching_acls.len()));
@@ -141,7 +141,7 @@ fn very_many_acls_are_described_and_deleted() {
     assert!(reported.len() == names.len() && reported.iter().all(|(code, _)| *code == KafkaError::None));
     let reported: Vec<String> = describe(&mut client, &any()).into_iter().map(|(name, _)| name).collect();
     assert_eq!(reported, names);
-    let reply = client.ask(&DeleteAclsRequest { filters: vec![any()] });
+    let reply = client.send_request(&DeleteAclsRequest { filters: vec![any()] });
     let response: DeleteAclsResponse<'_> = reply.read();
     assert_eq!(response.filter_results[0].matching_acls.len(), names.len());
     assert!(describe(&mut client, &any()).is_empty());
@@ -153,11 +153,12 @@ fn there_are_no_acls_without_authentication() {
     let off = KafkaError::SecurityDisabled;
     let reported = create(&mut client, vec![creation(2, "orders", 3)]);
     assert_eq!(reported, [(off, "No Authorizer is configured.".to_owned())]);
-    let reply = client.ask(&DescribeAclsRequest { resource_type_filter: FILTER_ANY, ..Default::default() });
+    let reply =
+        client.send_request(&DescribeAclsRequest { resource_type_filter: FILTER_ANY, ..Default::default() });
     let response: DescribeAclsResponse<'_> = reply.read();
     assert_eq!(response.error_code, off);
     assert_eq!(response.error_message.as_deref(), Some("No Authorizer is configured on the broker"));
-    let reply = client.ask(&DeleteAclsRequest { filters: vec![any()] });
+    let reply = client.send_request(&DeleteAclsRequest { filters: vec![any()] });
     assert_eq!(reply.read::<DeleteAclsResponse<'_>>().filter_results[0].error_code, off);
 }
 
@@ -169,7 +170,7 @@ fn topic_creator_sees_the_settings_only_with_permission() {
         let topic =
             CreatableTopic { name: "orders", num_partitions: 1, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
-        let reply = client.ask(&request);
+        let reply = client.send_request(&request);
         let response: CreateTopicsResponse<'_> = reply.read();
         let created = response.topics.iter().next().unwrap();
         assert_eq!(created.error_code, KafkaError::None);

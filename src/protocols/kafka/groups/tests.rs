@@ -43,7 +43,7 @@ fn commit(client: &mut Client, group: &str, topic: &str, partition_index: i32, o
         topics: vec![topic],
         ..Default::default()
     };
-    let reply = client.ask(&request);
+    let reply = client.send_request(&request);
     let response: OffsetCommitResponse<'_> = reply.read();
     response.topics[0].partitions[0].error_code
 }
@@ -52,11 +52,11 @@ fn commit(client: &mut Client, group: &str, topic: &str, partition_index: i32, o
 fn every_group_is_coordinated_where_the_client_is() {
     let mut client = Client::new(2);
     let request = FindCoordinatorRequest { coordinator_keys: vec!["a", "b"], ..Default::default() };
-    let reply = client.ask(&request);
+    let reply = client.send_request(&request);
     let response: FindCoordinatorResponse<'_> = reply.read();
     let found: Vec<_> = response.coordinators.iter().map(|found| (&*found.key, found.port)).collect();
     assert_eq!(found, [("a", 9092), ("b", 9092)]);
-    let reply = client.ask_shard(1, 2, &FindCoordinatorRequest { key: "a", ..Default::default() });
+    let reply = client.query_shard(1, 2, &FindCoordinatorRequest { key: "a", ..Default::default() });
     let response: FindCoordinatorResponse<'_> = reply.read();
     assert_eq!((response.error_code, response.port), (KafkaError::None, 9092));
 }
@@ -64,21 +64,21 @@ fn every_group_is_coordinated_where_the_client_is() {
 #[test]
 fn requesting_the_offsets_topic_before_the_first_group_returns_it() {
     let mut client = Client::new(2);
-    let mut ask = |name| {
+    let mut operation = |name| {
         let topic = MetadataRequestTopic { name: Some(name), ..Default::default() };
         let request = MetadataRequest {
             topics: Some(vec![topic]),
             allow_auto_topic_creation: true,
             ..Default::default()
         };
-        let reply = client.ask(&request);
+        let reply = client.send_request(&request);
         let response: MetadataResponse<'_> = reply.read();
         (response.topics[0].error_code, response.topics[0].partitions.len())
     };
-    assert_eq!(ask(OFFSETS_TOPIC), (KafkaError::LeaderNotAvailable, 0), "clients ask again");
-    assert_eq!(ask(OFFSETS_TOPIC), (KafkaError::None, 50));
+    assert_eq!(operation(OFFSETS_TOPIC), (KafkaError::LeaderNotAvailable, 0), "clients ask again");
+    assert_eq!(operation(OFFSETS_TOPIC), (KafkaError::None, 50));
     for others in ["__transaction_state", "__share_group_state"] {
-        assert_eq!(ask(others), (KafkaError::UnknownTopicOrPartition, 0), "{others}");
+        assert_eq!(operation(others), (KafkaError::UnknownTopicOrPartition, 0), "{others}");
     }
 }
 
@@ -93,13 +93,13 @@ fn offsets_of_nonexistent_partitions_cannot_be_deleted() {
         partitions: indexes.iter().copied().map(part).collect(),
     };
     let topics = vec![topic("none", &[0]), topic("orders", &[2, 1, -1])];
-    let reply = client.ask(&OffsetDeleteRequest { group_id: "billing", topics });
+    let reply = client.send_request(&OffsetDeleteRequest { group_id: "billing", topics });
     let response: OffsetDeleteResponse<'_> = reply.read();
     let reported = response.topics.iter().flat_map(|topic| &topic.partitions).map(|part| part.error_code);
     let unknown = KafkaError::UnknownTopicOrPartition;
     assert!(reported.eq([unknown, unknown, KafkaError::None, unknown]));
     let none = OffsetDeleteRequest { group_id: "none", topics: vec![topic("none", &[0])] };
-    let reply = client.ask(&none);
+    let reply = client.send_request(&none);
     assert_eq!(reply.read::<OffsetDeleteResponse<'_>>().error_code, KafkaError::GroupIdNotFound);
 }
 
@@ -111,7 +111,7 @@ fn committed_offsets_are_returned_in_every_version() {
     assert_eq!(commit(&mut client, "billing", "orders", 2, 42), KafkaError::UnknownTopicOrPartition);
 
     let group = OffsetFetchRequestGroup { group_id: "billing", topics: None, ..Default::default() };
-    let reply = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
+    let reply = client.send_request(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
     let response: OffsetFetchResponse<'_> = reply.read();
     let reported = &response.groups[0].topics[0].partitions[0];
     assert_eq!(
@@ -124,7 +124,7 @@ fn committed_offsets_are_returned_in_every_version() {
         let topic = OffsetFetchRequestTopic { name: "orders", partition_indexes: vec![0, 1, 0] };
         let request =
             OffsetFetchRequest { group_id: "billing", topics: Some(vec![topic]), ..Default::default() };
-        let reply = client.ask_shard(1, version, &request);
+        let reply = client.query_shard(1, version, &request);
         let response: OffsetFetchResponse<'_> = reply.read();
         let offsets = response.topics[0].partitions.iter().map(|part| part.committed_offset);
         assert_eq!(offsets.collect::<Vec<_>>(), [-1, 42], "version {version}");
@@ -145,7 +145,7 @@ fn commit_for_a_missing_group_gets_the_error_its_version_understands() {
             topics: vec![OffsetCommitRequestTopic { name: "orders", partitions: vec![partition()] }],
             ..Default::default()
         };
-        let reply = client.ask_shard(0, version, &request);
+        let reply = client.query_shard(0, version, &request);
         let response: OffsetCommitResponse<'_> = reply.read();
         assert_eq!(response.topics[0].partitions[0].error_code, code);
     }
@@ -159,7 +159,7 @@ fn groups_are_listed_described_and_deleted() {
         assert_eq!(commit(&mut client, group, "orders", 0, 1), KafkaError::None);
     }
     let mut list = |states_filter: Vec<&str>| -> Vec<String> {
-        let reply = client.ask(&ListGroupsRequest { states_filter, ..Default::default() });
+        let reply = client.send_request(&ListGroupsRequest { states_filter, ..Default::default() });
         let response: ListGroupsResponse<'_> = reply.read();
         response.groups.iter().map(|group| group.group_id.to_string()).collect()
     };
@@ -170,7 +170,7 @@ fn groups_are_listed_described_and_deleted() {
     let request =
         DescribeGroupsRequest { groups: vec!["billing", "nobody", "billing"], ..Default::default() };
     for (version, code) in [(6, KafkaError::GroupIdNotFound), (5, KafkaError::None)] {
-        let reply = client.ask_shard(0, version, &request);
+        let reply = client.query_shard(0, version, &request);
         let response: DescribeGroupsResponse<'_> = reply.read();
         let reported: Vec<_> =
             response.groups.iter().map(|group| (group.error_code, &*group.group_state)).collect();
@@ -179,7 +179,7 @@ fn groups_are_listed_described_and_deleted() {
         assert_eq!(response.groups[1].error_message.as_deref(), expected);
     }
 
-    let reply = client.ask(&DeleteGroupsRequest { groups_names: vec!["billing", "nobody"] });
+    let reply = client.send_request(&DeleteGroupsRequest { groups_names: vec!["billing", "nobody"] });
     let response: DeleteGroupsResponse<'_> = reply.read();
     let codes: Vec<_> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [KafkaError::None, KafkaError::GroupIdNotFound]);
@@ -216,7 +216,7 @@ fn node_out_of_contact_with_its_cluster_does_not_report_no_committed_offsets() {
     grant_lease(client.node.shard_mut(0));
     let fetch = |client: &mut Client| {
         let group = OffsetFetchRequestGroup { group_id: "billing", topics: None, ..Default::default() };
-        let reply = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
+        let reply = client.send_request(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
         let response: OffsetFetchResponse<'_> = reply.read();
         response.groups[0].error_code
     };

@@ -145,7 +145,7 @@ fn no_more_groups_are_queried_after_the_client_disconnects() {
 fn a_group_that_is_named_twice_is_described_once() {
     let mut client = Client::new(1);
     let request = ConsumerGroupDescribeRequest { group_ids: vec!["a", "b", "a"], ..Default::default() };
-    let reply = client.ask(&request);
+    let reply = client.send_request(&request);
     let response: ConsumerGroupDescribeResponse<'_> = reply.read();
     assert!(response.groups.iter().map(|group| &*group.group_id).eq(["a", "b"]));
 }

@@ -33,7 +33,7 @@ const KAFKA: &str = include_str!("kafka.txt");
 /// A broker with two clients: a superuser and an unauthenticated one.
 pub(super) trait Broker {
     /// Sends a request as one of the two clients and returns the response without its size prefix.
-    fn ask(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8>;
+    fn send_request(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8>;
 }
 
 /// The maximum number of attempts while a broker is starting, which amounts to a few seconds.
@@ -102,9 +102,9 @@ const PERMITTED: &[&str] = &[
 ];
 
 /// Sends a request and returns the response as text.
-macro_rules! ask {
+macro_rules! send_request {
     ($broker:expr, $is_admin:expr, $version:expr, $request:expr, $response:ty) => {{
-        let frame = $broker.ask($is_admin, &$request.encode(7, "questions", $version).into_bytes());
+        let frame = $broker.send_request($is_admin, &$request.encode(7, "questions", $version).into_bytes());
         let (_, response) = <$response>::decode(&frame, $version).expect("an answer");
         format!("{response:?}")
     }};
@@ -117,7 +117,7 @@ pub(super) fn responses(broker: &mut impl Broker) -> String {
     for permitted in PERMITTED {
         prepare(broker);
         change(broker, permitted, true);
-        let results = ask_all(broker);
+        let results = query_all(broker);
         change(broker, permitted, false);
         let title = if permitted.is_empty() { "nothing" } else { permitted };
         writeln!(text, "{title}:").expect("text takes text");
@@ -156,18 +156,23 @@ fn prepare(broker: &mut impl Broker) {
     let topic =
         |name| CreatableTopic { name, num_partitions: 1, replication_factor: 1, ..Default::default() };
     let topics = vec![topic(TOPICS[0])];
-    let _ =
-        ask!(broker, true, 7, CreateTopicsRequest { topics, ..Default::default() }, CreateTopicsResponse<'_>);
+    let _ = send_request!(
+        broker,
+        true,
+        7,
+        CreateTopicsRequest { topics, ..Default::default() },
+        CreateTopicsResponse<'_>
+    );
     let topics = vec![delete_topics::DeleteTopicState { name: Some(TOPICS[1]), ..Default::default() }];
     let delete = delete_topics::DeleteTopicsRequest { topics, timeout_ms: 5_000, ..Default::default() };
-    let _ = ask!(broker, true, 6, delete, delete_topics::DeleteTopicsResponse<'_>);
+    let _ = send_request!(broker, true, 6, delete, delete_topics::DeleteTopicsResponse<'_>);
     // Kafka can serve this request only some time after startup.
     let is_given = |broker: &mut _| producer_id(broker, true) == "None";
     assert!((0..TRIES).any(|_| is_given(broker)), "producers get ids");
     // The first FindCoordinator request creates the coordinator.
     let find =
         find_coordinator::FindCoordinatorRequest { coordinator_keys: GROUPS.to_vec(), ..Default::default() };
-    let _ = ask!(broker, true, 4, find, find_coordinator::FindCoordinatorResponse<'_>);
+    let _ = send_request!(broker, true, 4, find, find_coordinator::FindCoordinatorResponse<'_>);
     let is_committed = |broker: &mut _| commit(broker, true, TOPICS[0]) == "None";
     assert!((0..TRIES).any(|_| is_committed(broker)), "offsets can be committed");
 }
@@ -196,7 +201,7 @@ fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
                     ..Default::default()
                 };
                 let request = CreateAclsRequest { creations: vec![creation] };
-                ask!(broker, true, 3, request, CreateAclsResponse<'_>)
+                send_request!(broker, true, 3, request, CreateAclsResponse<'_>)
             } else {
                 let filter = DeleteAclsFilter {
                     resource_type_filter: resource_type,
@@ -207,7 +212,7 @@ fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
                     ..Default::default()
                 };
                 let request = DeleteAclsRequest { filters: vec![filter] };
-                ask!(broker, true, 3, request, DeleteAclsResponse<'_>)
+                send_request!(broker, true, 3, request, DeleteAclsResponse<'_>)
             };
             assert_eq!(summary(&text), "None", "{text}");
         }
@@ -232,30 +237,30 @@ fn commit(broker: &mut impl Broker, is_admin: bool, name: &str) -> String {
     let partition = OffsetCommitRequestPartition { committed_metadata: Some(""), ..Default::default() };
     let topics = vec![OffsetCommitRequestTopic { name, partitions: vec![partition] }];
     let request = OffsetCommitRequest { group_id: GROUPS[0], topics, ..Default::default() };
-    summary(&ask!(broker, is_admin, 8, request, OffsetCommitResponse<'_>))
+    summary(&send_request!(broker, is_admin, 8, request, OffsetCommitResponse<'_>))
 }
 
 fn producer_id(broker: &mut impl Broker, is_admin: bool) -> String {
     let request =
         init_producer_id::InitProducerIdRequest { transaction_timeout_ms: 5_000, ..Default::default() };
-    summary(&ask!(broker, is_admin, 4, request, init_producer_id::InitProducerIdResponse))
+    summary(&send_request!(broker, is_admin, 4, request, init_producer_id::InitProducerIdResponse))
 }
 
 /// Returns the id of the existing topic.
 fn topic_id(broker: &mut impl Broker) -> TopicId {
     let topic = MetadataRequestTopic { name: Some(TOPICS[0]), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-    let frame = broker.ask(true, &request.encode(7, "questions", 12).into_bytes());
+    let frame = broker.send_request(true, &request.encode(7, "questions", 12).into_bytes());
     let (_, response) = MetadataResponse::decode(&frame, 12).expect("an answer");
     response.topics.iter().next().expect("it was asked about").topic_id
 }
 
-fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
+fn query_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     let mut results = Vec::new();
     let id = topic_id(broker);
     macro_rules! report {
         ($label:literal, $version:literal, $request:expr, $response:ty) => {
-            results.push(($label, summary(&ask!(broker, false, $version, $request, $response))))
+            results.push(($label, summary(&send_request!(broker, false, $version, $request, $response))))
         };
     }
     let [orders, actions, none] = TOPICS;
@@ -301,8 +306,10 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     report!("Metadata, no topic", 9, by_name(none), MetadataResponse<'_>);
     report!("Metadata by id", 12, metadata(None, id), MetadataResponse<'_>);
     let all = MetadataRequest { topics: None, ..Default::default() };
-    results
-        .push(("Metadata of all", is_reported(&ask!(broker, false, 9, all, MetadataResponse<'_>), orders)));
+    results.push((
+        "Metadata of all",
+        is_reported(&send_request!(broker, false, 9, all, MetadataResponse<'_>), orders),
+    ));
 
     results.push(("OffsetCommit", commit(broker, false, orders)));
     results.push(("OffsetCommit, no topic", commit(broker, false, none)));
@@ -314,7 +321,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     };
     report!("OffsetFetch", 8, offsets(Some(orders)), offset_fetch::OffsetFetchResponse<'_>);
     report!("OffsetFetch, no topic", 8, offsets(Some(none)), offset_fetch::OffsetFetchResponse<'_>);
-    let all = ask!(broker, false, 8, offsets(None), offset_fetch::OffsetFetchResponse<'_>);
+    let all = send_request!(broker, false, 8, offsets(None), offset_fetch::OffsetFetchResponse<'_>);
     results.push(("OffsetFetch of all", format!("{} {}", summary(&all), is_reported(&all, orders))));
     let topics = vec![offset_fetch::OffsetFetchRequestTopic { name: orders, partition_indexes: vec![0] }];
     let one =
@@ -327,7 +334,8 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         ..Default::default()
     };
     report!("FindCoordinator", 4, find(billing, 0), find_coordinator::FindCoordinatorResponse<'_>);
-    let found = ask!(broker, false, 4, find(TRANSACTION, 1), find_coordinator::FindCoordinatorResponse<'_>);
+    let found =
+        send_request!(broker, false, 4, find(TRANSACTION, 1), find_coordinator::FindCoordinatorResponse<'_>);
     results.push(("FindCoordinator of a transaction", is_denied(&found)));
 
     let join = join_group::JoinGroupRequest {
@@ -357,7 +365,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         describe_groups::DescribeGroupsRequest { groups: vec![billing], include_authorized_operations: true };
     report!("DescribeGroups", 5, describe, describe_groups::DescribeGroupsResponse<'_>);
     let list = list_groups::ListGroupsRequest::default();
-    let list = ask!(broker, false, 4, list, list_groups::ListGroupsResponse<'_>);
+    let list = send_request!(broker, false, 4, list, list_groups::ListGroupsResponse<'_>);
     results.push(("ListGroups", format!("{} {}", summary(&list), is_reported(&list, billing))));
 
     let beat = |topics| consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
@@ -417,12 +425,12 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         };
         let describe =
             describe_configs::DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let reply = ask!(broker, false, 4, describe, describe_configs::DescribeConfigsResponse<'_>);
+        let reply = send_request!(broker, false, 4, describe, describe_configs::DescribeConfigsResponse<'_>);
         results.push((label, format!("DescribeConfigs {}", is_denied(&reply))));
         let resource =
             alter_configs::AlterConfigsResource { resource_type, resource_name, ..Default::default() };
         let alter = alter_configs::AlterConfigsRequest { resources: vec![resource], validate_only: true };
-        let reply = ask!(broker, false, 2, alter, alter_configs::AlterConfigsResponse<'_>);
+        let reply = send_request!(broker, false, 2, alter, alter_configs::AlterConfigsResponse<'_>);
         results.push((label, format!("AlterConfigs {}", is_denied(&reply))));
         let resource = incremental_alter_configs::AlterConfigsResource {
             resource_type,
@@ -434,7 +442,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
             validate_only: true,
         };
         type Altered<'a> = incremental_alter_configs::IncrementalAlterConfigsResponse<'a>;
-        let reply = ask!(broker, false, 1, alter, Altered<'_>);
+        let reply = send_request!(broker, false, 1, alter, Altered<'_>);
         results.push((label, format!("IncrementalAlterConfigs {}", is_denied(&reply))));
     }
     let list = list_config_resources::ListConfigResourcesRequest::default();
@@ -489,7 +497,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     let named = |name| vec![describe_topic_partitions::TopicRequest { name }];
     report!("DescribeTopicPartitions", 0, describe(named(orders)), Partitions<'_>);
     report!("DescribeTopicPartitions, no topic", 0, describe(named(none)), Partitions<'_>);
-    let all = ask!(broker, false, 0, describe(vec![]), Partitions<'_>);
+    let all = send_request!(broker, false, 0, describe(vec![]), Partitions<'_>);
     results.push(("DescribeTopicPartitions of all", is_reported(&all, orders)));
 
     let describe = describe_acls::DescribeAclsRequest {
@@ -520,7 +528,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
 
     // The remaining requests may create or delete resources.
     let action = MetadataRequest { allow_auto_topic_creation: true, ..by_name(actions) };
-    let requested = ask!(broker, false, 9, action, MetadataResponse<'_>);
+    let requested = send_request!(broker, false, 9, action, MetadataResponse<'_>);
     results.push(("Metadata that creates", is_denied(&requested)));
     let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 7 }];
     let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: orders, partitions }];
@@ -535,7 +543,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     };
     type Deleted<'a> = delete_topics::DeleteTopicsResponse<'a>;
     report!("DeleteTopics, no topic", 6, delete(Some(none), TopicId::default()), Deleted<'_>);
-    let deleted = ask!(broker, false, 6, delete(None, id), Deleted<'_>);
+    let deleted = send_request!(broker, false, 6, delete(None, id), Deleted<'_>);
     results.push(("DeleteTopics by id", format!("{} {}", summary(&deleted), is_reported(&deleted, orders))));
     report!("DeleteTopics", 6, delete(Some(orders), TopicId::default()), Deleted<'_>);
     results

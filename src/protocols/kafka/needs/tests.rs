@@ -22,7 +22,7 @@ struct Node {
 }
 
 impl Broker for Node {
-    fn ask(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
+    fn send_request(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
         // In trial mode, denied requests are carried out anyway.
         let trial = AlterAcls { trial: Some(is_admin), ..AlterAcls::default() };
         self.node.apply(&Record::AlterAcls(trial));
@@ -75,14 +75,18 @@ fn rights_on_the_cluster_neither_create_nor_delete_the_idempotency_keys() {
         replication_factor: 1,
         ..Default::default()
     };
-    client.ask(&create_topics::CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+    client.send_request(&create_topics::CreateTopicsRequest { topics: vec![topic], ..Default::default() });
     let topics = Some(vec![metadata::MetadataRequestTopic { name: Some(KEYS_TOPIC), ..Default::default() }]);
-    client.ask(&metadata::MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() });
+    client.send_request(&metadata::MetadataRequest {
+        topics,
+        allow_auto_topic_creation: true,
+        ..Default::default()
+    });
     assert!(client.node.shard(0).catalog().by_name(KEYS_TOPIC).is_none());
     add_topic(&mut client, KEYS_TOPIC, Vec::new());
     for (name, topic_id) in [(Some(KEYS_TOPIC), TopicId::default()), (None, TopicId([1; 16]))] {
         let topics = vec![delete_topics::DeleteTopicState { name, topic_id }];
-        client.ask(&delete_topics::DeleteTopicsRequest { topics, ..Default::default() });
+        client.send_request(&delete_topics::DeleteTopicsRequest { topics, ..Default::default() });
         assert!(client.node.shard(0).catalog().by_name(KEYS_TOPIC).is_some(), "{name:?}");
     }
 }
@@ -101,8 +105,10 @@ fn rights_on_the_offsets_topic_neither_show_nor_change_the_settings_of_groups() 
         resource_name,
         configuration_keys: None,
     };
-    let described = client
-        .ask(&describe_configs::DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
+    let described = client.send_request(&describe_configs::DescribeConfigsRequest {
+        resources: vec![resource],
+        ..Default::default()
+    });
     let described = format!("{:?}", described.read::<describe_configs::DescribeConfigsResponse<'_>>());
     assert!(described.contains("retention.ms") && !described.contains("billing"), "{described}");
     let configs = vec![incremental_alter_configs::AlterableConfig {
@@ -115,7 +121,9 @@ fn rights_on_the_offsets_topic_neither_show_nor_change_the_settings_of_groups() 
         resource_name,
         configs,
     }];
-    client
-        .ask(&incremental_alter_configs::IncrementalAlterConfigsRequest { resources, validate_only: false });
+    client.send_request(&incremental_alter_configs::IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    });
     assert_eq!(client.node.shard(0).catalog().by_name(OFFSETS_TOPIC).unwrap().configs[key], "50000");
 }

@@ -161,7 +161,7 @@ impl AuditedNode {
         self.expect(&init, &[r#"transactional id "payer" taken over"#]);
         let describe =
             describe_transactions::DescribeTransactionsRequest { transactional_ids: vec![transactional_id] };
-        let response = self.client.ask(&describe);
+        let response = self.client.send_request(&describe);
         let response: describe_transactions::DescribeTransactionsResponse<'_> = response.read();
         let (producer_id, producer_epoch) =
             (response.transaction_states[0].producer_id, response.transaction_states[0].producer_epoch);

@@ -57,7 +57,7 @@ impl Producer {
         producer
     }
 
-    fn ask<'a>(&mut self, version: i16, request: &impl Request<'a>) -> Frame {
+    fn send_request<'a>(&mut self, version: i16, request: &impl Request<'a>) -> Frame {
         let connection = self.client.connection(1);
         self.client.send(connection, version, request);
         self.client.node.pass(Duration::from_millis(20));
@@ -74,7 +74,7 @@ impl Producer {
             transaction_timeout_ms: 10_000,
             ..Default::default()
         };
-        let response: InitProducerIdResponse = self.ask(version, &request).read();
+        let response: InitProducerIdResponse = self.send_request(version, &request).read();
         (self.id, self.epoch) = (response.producer_id, response.producer_epoch);
         response.error_code
     }
@@ -87,7 +87,7 @@ impl Producer {
             v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: TOPIC, partitions }],
             ..Default::default()
         };
-        let reply = self.ask(3, &request);
+        let reply = self.send_request(3, &request);
         let response: AddPartitionsToTxnResponse<'_> = reply.read();
         response.results_by_topic_v3_and_below[0]
             .results_by_partition
@@ -107,7 +107,7 @@ impl Producer {
     /// Sends a batch, whether or not its partition was added to the transaction.
     fn send(&mut self, version: i16, index: i32, sequence: i32) -> KafkaError {
         let batch = self.batch(sequence);
-        let response = self.ask(version, &produce(index, &batch));
+        let response = self.send_request(version, &produce(index, &batch));
         response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code
     }
 
@@ -122,7 +122,7 @@ impl Producer {
         let (transactional_id, producer_id, producer_epoch, group_id) = (ID, self.id, self.epoch, GROUP);
         if !self.is_new {
             let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
-            let code = self.ask(4, &request).read::<AddOffsetsToTxnResponse>().error_code;
+            let code = self.send_request(4, &request).read::<AddOffsetsToTxnResponse>().error_code;
             if code != FINE {
                 return code;
             }
@@ -137,7 +137,7 @@ impl Producer {
             topics,
             ..Default::default()
         };
-        let response = self.ask(if self.is_new { 5 } else { 4 }, &request);
+        let response = self.send_request(if self.is_new { 5 } else { 4 }, &request);
         response.read::<TxnOffsetCommitResponse<'_>>().topics[0].partitions[0].error_code
     }
 
@@ -148,7 +148,7 @@ impl Producer {
             producer_epoch: self.epoch,
             committed,
         };
-        let response: EndTxnResponse = self.ask(if self.is_new { 5 } else { 4 }, &request).read();
+        let response: EndTxnResponse = self.send_request(if self.is_new { 5 } else { 4 }, &request).read();
         if self.is_new && response.error_code == FINE {
             (self.id, self.epoch) = (response.producer_id, response.producer_epoch);
         }
@@ -160,7 +160,7 @@ impl Producer {
         let partitions =
             vec![FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() }];
         let topics = vec![FetchTopic { topic: TOPIC, partitions, ..Default::default() }];
-        let reply = self.ask(12, &FetchRequest { isolation_level: 1, topics, ..Default::default() });
+        let reply = self.send_request(12, &FetchRequest { isolation_level: 1, topics, ..Default::default() });
         let response: FetchResponse<'_> = reply.read();
         let part = &response.responses[0].partitions[0];
         let Records::Within(records) = part.records else { panic!("{part:?}") };
@@ -170,15 +170,17 @@ impl Producer {
 
     fn offset(&mut self, require_stable: bool) -> (KafkaError, i64) {
         let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC, partition_indexes: vec![0] }]);
-        let reply = self
-            .ask(7, &OffsetFetchRequest { group_id: GROUP, topics, require_stable, ..Default::default() });
+        let reply = self.send_request(
+            7,
+            &OffsetFetchRequest { group_id: GROUP, topics, require_stable, ..Default::default() },
+        );
         let response: OffsetFetchResponse<'_> = reply.read();
         let part = &response.topics[0].partitions[0];
         (part.error_code, part.committed_offset)
     }
 
     fn state(&mut self) -> String {
-        let response = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID] });
+        let response = self.send_request(0, &DescribeTransactionsRequest { transactional_ids: vec![ID] });
         response.read::<DescribeTransactionsResponse<'_>>().transaction_states[0]
             .transaction_state
             .to_string()
@@ -239,7 +241,8 @@ fn a_batch_outside_its_transaction_opens_none() {
     assert_eq!(producer.end(false), FINE);
     assert_eq!(producer.send(11, 0, 1), KafkaError::TransactionAbortable);
     let batch = producer.batch(1);
-    let response = producer.ask(12, &ProduceRequest { transactional_id: None, ..produce(0, &batch) });
+    let response =
+        producer.send_request(12, &ProduceRequest { transactional_id: None, ..produce(0, &batch) });
     assert_eq!(
         response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
         KafkaError::InvalidTxnState
@@ -278,8 +281,8 @@ fn abandoned_transaction_times_out_and_its_producer_is_fenced() {
         let latest = |producer: &mut Producer, isolation_level| {
             let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
             let topics = vec![ListOffsetsTopic { name: TOPIC, partitions }];
-            let response =
-                producer.ask(7, &ListOffsetsRequest { isolation_level, topics, ..Default::default() });
+            let response = producer
+                .send_request(7, &ListOffsetsRequest { isolation_level, topics, ..Default::default() });
             let listed = response.read::<ListOffsetsResponse<'_>>().topics[0].partitions[0].clone();
             assert_eq!(listed.timestamp, -1);
             listed.offset
@@ -313,7 +316,7 @@ fn tools_list_transactions_and_abort_one_in_a_partition() {
             transactional_id_pattern: Some(pattern),
             ..Default::default()
         };
-        let reply = producer.ask(2, &request);
+        let reply = producer.send_request(2, &request);
         let response: ListTransactionsResponse<'_> = reply.read();
         assert_eq!(
             (response.transaction_states.len(), response.unknown_state_filters),
@@ -327,7 +330,7 @@ fn tools_list_transactions_and_abort_one_in_a_partition() {
         topics,
         ..Default::default()
     };
-    let reply = producer.ask(1, &WriteTxnMarkersRequest { markers: vec![marker] });
+    let reply = producer.send_request(1, &WriteTxnMarkersRequest { markers: vec![marker] });
     let response: WriteTxnMarkersResponse<'_> = reply.read();
     let codes: Vec<KafkaError> =
         response.markers[0].topics[0].partitions.iter().map(|part| part.error_code).collect();
@@ -339,21 +342,21 @@ fn a_transactional_id_takes_permission() {
     let mut client = Client::permitted(1, &[(Operation::Write, Resource::transactional_id("another"))]);
     let request =
         InitProducerIdRequest { transactional_id: Some(ID), transaction_timeout_ms: 1, ..Default::default() };
-    assert_eq!(client.ask(&request).read::<InitProducerIdResponse>().error_code, ID_DENIED);
+    assert_eq!(client.send_request(&request).read::<InitProducerIdResponse>().error_code, ID_DENIED);
     assert_eq!(
         client
-            .ask(&EndTxnRequest { transactional_id: ID, ..Default::default() })
+            .send_request(&EndTxnRequest { transactional_id: ID, ..Default::default() })
             .read::<EndTxnResponse>()
             .error_code,
         ID_DENIED
     );
-    let response = client.ask(&DescribeTransactionsRequest { transactional_ids: vec![ID] });
+    let response = client.send_request(&DescribeTransactionsRequest { transactional_ids: vec![ID] });
     assert_eq!(
         response.read::<DescribeTransactionsResponse<'_>>().transaction_states[0].error_code,
         ID_DENIED
     );
     client.permit(&[(Operation::Write, Resource::topic(TOPIC))], None);
-    let response = client.ask(&produce(0, &[]));
+    let response = client.send_request(&produce(0, &[]));
     assert_eq!(
         response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
         ID_DENIED
@@ -370,7 +373,7 @@ fn the_longest_timeout_is_a_setting_and_is_honoured() {
             transaction_timeout_ms,
             ..Default::default()
         };
-        let response: InitProducerIdResponse = producer.ask(5, &request).read();
+        let response: InitProducerIdResponse = producer.send_request(5, &request).read();
         (producer.id, producer.epoch) = (response.producer_id, response.producer_epoch);
         response.error_code
     };

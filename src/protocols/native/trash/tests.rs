@@ -53,27 +53,32 @@ impl Client {
         }
     }
 
-    fn ask<T: Body>(&mut self, api: Api, body: &impl Body) -> Result<T, u16> {
+    fn send_request<T: Body>(&mut self, api: Api, body: &impl Body) -> Result<T, u16> {
         self.node.send(self.connection, &request(api, body, &[]));
         self.response()
     }
 
     fn create(&mut self) -> TopicId {
-        self.ask::<TopicDescription>(Api::CreateTopic, &CreateTopicRequest::new("orders", 1)).unwrap().id
+        self.send_request::<TopicDescription>(Api::CreateTopic, &CreateTopicRequest::new("orders", 1))
+            .unwrap()
+            .id
     }
 
     fn delete(&mut self) {
-        self.ask::<DeleteTopicResponse>(Api::DeleteTopic, &DeleteTopicRequest { name: "orders".to_owned() })
-            .unwrap();
+        self.send_request::<DeleteTopicResponse>(
+            Api::DeleteTopic,
+            &DeleteTopicRequest { name: "orders".to_owned() },
+        )
+        .unwrap();
     }
 
     fn undelete(&mut self, name: &str) -> Result<(), u16> {
         let undelete = UndeleteTopicRequest { id: self.id, name: name.to_owned() };
-        self.ask::<TopicDescription>(Api::UndeleteTopic, &undelete).map(drop)
+        self.send_request::<TopicDescription>(Api::UndeleteTopic, &undelete).map(drop)
     }
 
     fn trash(&mut self) -> Vec<TopicId> {
-        let response: DeletedTopicsResponse = self.ask(Api::ListDeletedTopics, &()).unwrap();
+        let response: DeletedTopicsResponse = self.send_request(Api::ListDeletedTopics, &()).unwrap();
         response.topics.iter().map(|deleted| deleted.topic.id).collect()
     }
 
@@ -104,7 +109,7 @@ impl Client {
 
     /// Returns the error, and whether there were records.
     fn fetch(&mut self) -> (u16, bool) {
-        let response: FetchResponse = self.ask(Api::Fetch, &self.fetch_request(Offset(0))).unwrap();
+        let response: FetchResponse = self.send_request(Api::Fetch, &self.fetch_request(Offset(0))).unwrap();
         (response.parts[0].error, response.parts[0].length > 0)
     }
 
@@ -122,7 +127,7 @@ impl Client {
 
     fn has_offset(&mut self) -> bool {
         let all = CommittedOffsetsRequest { group: "billing".to_owned(), partitions: None };
-        let response: CommittedOffsetsResponse = self.ask(Api::CommittedOffsets, &all).unwrap();
+        let response: CommittedOffsetsResponse = self.send_request(Api::CommittedOffsets, &all).unwrap();
         assert_eq!(response.error, 0);
         !response.offsets.is_empty()
     }
@@ -132,7 +137,7 @@ impl Client {
         let id = self.node.shard(0).catalog().by_name(OFFSETS_TOPIC).unwrap().id;
         self.node.apply(&Record::Storage(StorageChange::Trash { id, at: TimestampMs(i64::MAX) }));
         (0..2).for_each(|shard| self.node.shard_mut(shard).groups.note_moved());
-        self.ask::<DeletedTopicsResponse>(Api::ListDeletedTopics, &()).unwrap();
+        self.send_request::<DeletedTopicsResponse>(Api::ListDeletedTopics, &()).unwrap();
         self.node.apply(&Record::Storage(StorageChange::Reveal { id, name: OFFSETS_TOPIC.to_owned() }));
         self.node.pass(Duration::from_secs(1));
     }
@@ -188,7 +193,9 @@ fn a_topic_is_purged_on_expiry_on_request_or_for_space() {
     let purges: [fn(&mut Client); 3] = [
         |client| client.node.pass(KEEP),
         |client| {
-            client.ask::<DeleteTopicResponse>(Api::PurgeTopic, &PurgeTopicRequest { id: client.id }).unwrap();
+            client
+                .send_request::<DeleteTopicResponse>(Api::PurgeTopic, &PurgeTopicRequest { id: client.id })
+                .unwrap();
         },
         |client| {
             client.node.shard(0).kafka.disk.report(1_000, 10);

@@ -128,7 +128,7 @@ impl World {
                 configs: self.retention_configs().into_iter().chain(in_sync_min).collect(),
                 ..CreateTopicRequest::new(TOPIC, self.plan.partitions)
             };
-            self.clients[index].creation = Some(self.ask(index, Request::CreateTopic(request)));
+            self.clients[index].creation = Some(self.send_request(index, Request::CreateTopic(request)));
         } else if !is_known {
             client.core.refresh_topic(TOPIC);
         } else if index == OPERATOR {
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Sends a client's request to the cluster.
-    pub(super) fn ask(&mut self, index: usize, request: Request) -> RequestId {
+    pub(super) fn send_request(&mut self, index: usize, request: Request) -> RequestId {
         self.clients[index].core.ask(Duration::from_nanos(self.now), request, 4 * RESPONSE_TIMEOUT)
     }
 
@@ -207,8 +207,8 @@ impl World {
                 timestamp: TIMESTAMP_END,
             };
             let client = &mut self.clients[READER];
-            let asked = client.core.ask(now, request, RESPONSE_TIMEOUT);
-            client.ends.insert(asked, (partition, least));
+            let requested = client.core.ask(now, request, RESPONSE_TIMEOUT);
+            client.ends.insert(requested, (partition, least));
         }
         Ok(())
     }

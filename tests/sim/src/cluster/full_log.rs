@@ -57,9 +57,11 @@ impl World {
     /// Creates a topic with two replicas: it has no majority while one of them is down.
     pub(super) fn create_pair(&mut self) {
         let request = CreateTopicRequest::new(name_of(self.topics.len()), 1);
-        let asked =
-            self.ask(OPERATOR, Request::CreateTopic(CreateTopicRequest { replication_factor: 2, ..request }));
-        self.topics.push(Fate::Asked(asked));
+        let requested = self.send_request(
+            OPERATOR,
+            Request::CreateTopic(CreateTopicRequest { replication_factor: 2, ..request }),
+        );
+        self.topics.push(Fate::Requested(requested));
         self.wake_client(OPERATOR, 0);
     }
 

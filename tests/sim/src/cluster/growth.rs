@@ -21,7 +21,7 @@ use crate::random::Random;
 use crate::{MILLISECOND, SECOND};
 
 /// Timeout of the operator's requests.
-const ASKED_FOR: Duration = Duration::from_secs(2);
+const REQUEST_PERIOD: Duration = Duration::from_secs(2);
 /// The situations that runs must cover.
 pub(super) const WANTED: [&str; 8] = [
     super::replacement::REPAIRED,
@@ -53,7 +53,7 @@ pub(super) struct Changes {
     /// The node being decommissioned. There is only one, because clients know only three nodes.
     leaver: Option<usize>,
     /// The time by which the operator's last request has completed or timed out.
-    asks_until: u64,
+    requests_until: u64,
     /// Replicas that nodes have removed from their current disks, with the layout edition at the time.
     removed: BTreeMap<(usize, PartitionId), u64>,
 }
@@ -145,7 +145,7 @@ impl World {
                 self.reassign(Some(target));
             }
         }
-        self.changes.asks_until = self.now + 2 * ASKED_FOR.as_secs() * SECOND;
+        self.changes.requests_until = self.now + 2 * REQUEST_PERIOD.as_secs() * SECOND;
         self.wake_client(OPERATOR, 0);
         let gap = self.random.between(20 * MILLISECOND, growth.action_gap_max);
         self.after(gap, SimEvent::Change);
@@ -159,7 +159,7 @@ impl World {
             vec![PartitionMove { topic: TOPIC.to_owned(), index: PartitionIndex(index as u32), nodes }];
         let throttle = self.random.chance(200).then(|| *self.random.pick(&[0, 1 << 20, 8 << 20]));
         let now = Duration::from_nanos(self.now);
-        self.clients[OPERATOR].core.reassign(now, ReassignRequest { moves, throttle }, ASKED_FOR);
+        self.clients[OPERATOR].core.reassign(now, ReassignRequest { moves, throttle }, REQUEST_PERIOD);
     }
 
     /// Decommissions a node, which may first die permanently, or cancels the decommissioning.
@@ -175,7 +175,7 @@ impl World {
         }
         self.report(if stays { "node is to stay" } else { "node is to leave" }, [node as u64 + 1, 0, 0]);
         let request = DecommissionRequest { node: id_of(node), stays, throttle: None };
-        self.clients[OPERATOR].core.decommission(Duration::from_nanos(self.now), request, ASKED_FOR);
+        self.clients[OPERATOR].core.decommission(Duration::from_nanos(self.now), request, REQUEST_PERIOD);
     }
 
     /// Handles a replica that a shard removed in its last iteration.
@@ -243,7 +243,7 @@ impl World {
             self.nodes[node].is_given_up = true;
             self.nodes[node].entry_mode = EntryMode::Unborn;
             self.changes.leaver = None;
-        } else if !is_leaving && self.now > self.changes.asks_until && self.nodes[node].is_given_up {
+        } else if !is_leaving && self.now > self.changes.requests_until && self.nodes[node].is_given_up {
             self.nodes[node].is_given_up = false;
             self.after(0, SimEvent::Boot { node });
         }
@@ -254,7 +254,9 @@ impl World {
         self.plan.growth?;
         let Some(catalog) = newest(&self.nodes) else { return Some("no node runs".to_owned()) };
         let layout = catalog.layout();
-        if self.now <= self.changes.asks_until || !layout.moving().is_empty() || !layout.leaving().is_empty()
+        if self.now <= self.changes.requests_until
+            || !layout.moving().is_empty()
+            || !layout.leaving().is_empty()
         {
             let places = layout.moving().iter().map(|&id| (id, catalog.settled(id), catalog.target(id)));
             let (places, leaving) = (places.collect::<Vec<_>>(), layout.leaving());

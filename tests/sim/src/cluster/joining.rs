@@ -20,7 +20,7 @@ use crate::{MILLISECOND, SECOND};
 /// On wires, a joining node appears as the client whose number is this value plus the node's own.
 pub(super) const APPLICANTS: usize = 100;
 /// Time after which the next member is tried.
-const ASKED_EVERY: u64 = 700 * MILLISECOND;
+const REQUEST_INTERVAL: u64 = 700 * MILLISECOND;
 
 /// How a node enters the cluster.
 #[derive(Debug)]
@@ -72,12 +72,12 @@ impl World {
     pub(super) fn must_request_join_again(&mut self, node: usize, booted: &Booted) -> bool {
         let disk =
             ReplicaId { node: booted.superblock.node_id, copy: replica_id_of(booted.superblock.disk_id) };
-        let asks =
+        let requests =
             !booted.catalog.shows_the_way(disk) && matches!(self.nodes[node].entry_mode, EntryMode::Joiner);
-        if asks {
+        if requests {
             self.apply(node, booted.superblock.disk_id);
         }
-        asks
+        requests
     }
 
     /// Requests to join as a new node, always under an id that is stored on its disk.
@@ -108,11 +108,11 @@ impl World {
             self.cut(wire);
         }
         let others = self.cluster_size() - 1;
-        let asked = (node + 1 + self.random.below(others as u64) as usize) % self.cluster_size();
+        let requested = (node + 1 + self.random.below(others as u64) as usize) % self.cluster_size();
         let from = Who::Client { client: APPLICANTS + node, name: ConnectionId(0) };
-        self.dial(Dial { from, token: DialToken(0), node: asked, port: PEER_PORT }, SECOND / 2);
-        let is_there = !self.nodes[asked].is_down();
-        self.after(if is_there { ASKED_EVERY } else { 20 * MILLISECOND }, SimEvent::Apply { node });
+        self.dial(Dial { from, token: DialToken(0), node: requested, port: PEER_PORT }, SECOND / 2);
+        let is_there = !self.nodes[requested].is_down();
+        self.after(if is_there { REQUEST_INTERVAL } else { 20 * MILLISECOND }, SimEvent::Apply { node });
     }
 
     pub(super) fn applicant_connected(&mut self, node: usize, made: u64) {

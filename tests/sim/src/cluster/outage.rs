@@ -104,7 +104,7 @@ impl World {
             outage.next_request_at = self.now + SECOND;
             if let Some(id) = id {
                 self.agreement.let_go(id);
-                self.ask(0, Request::DeleteTopic(DeleteTopicRequest { name: TOPIC.to_owned() }));
+                self.send_request(0, Request::DeleteTopic(DeleteTopicRequest { name: TOPIC.to_owned() }));
             } else {
                 outage.requested_at.get_or_insert(self.now);
                 self.request_topic();

@@ -14,8 +14,8 @@ use crate::disk::Disk;
 use crate::{MILLISECOND, SECOND};
 
 /// The operator's retry interval and maximum number of attempts.
-const ASKED_EVERY: u64 = SECOND;
-const ASKED_TIMES: u64 = 60;
+const REQUEST_INTERVAL: u64 = SECOND;
+const REQUEST_COUNT: u64 = 60;
 
 /// The state of a run that loses a majority of its disks.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(super) struct Recovery {
     has_flag: bool,
     /// The client that runs `cluster recover`, or `None` if the operator uses the flag.
     operator: Option<usize>,
-    asked: u64,
+    requested: u64,
 }
 
 impl Recovery {
@@ -105,8 +105,8 @@ impl World {
             self.after(0, SimEvent::Scene { number: scene });
             return Ok(());
         };
-        self.recovery.asked += 1;
-        if self.recovery.asked > ASKED_TIMES {
+        self.recovery.requested += 1;
+        if self.recovery.requested > REQUEST_COUNT {
             return Err(stuck(format!("a minute after the loss was accepted: {differs}")));
         }
         let survivor = self.nodes[self.recovery.survivor].shards.first().map(|shard| shard.host.inner());
@@ -115,10 +115,10 @@ impl World {
         if let Some((operator, host)) = self.recovery.operator.zip(survivor).filter(|_| !has_controller) {
             let request = RecoverRequest { cluster_id: host.catalog().cluster() };
             let now = Duration::from_nanos(self.now);
-            self.clients[operator].core.recover(now, request, Duration::from_nanos(ASKED_EVERY));
+            self.clients[operator].core.recover(now, request, Duration::from_nanos(REQUEST_INTERVAL));
             self.wake_client(operator, 0);
         }
-        self.after(ASKED_EVERY, SimEvent::Recover { scene });
+        self.after(REQUEST_INTERVAL, SimEvent::Recover { scene });
         Ok(())
     }
 

@@ -34,7 +34,7 @@ const CHANGES: u64 = 200;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     /// A request to create or delete the topic is pending.
-    Asked(RequestId),
+    Requested(RequestId),
     /// The topic was created.
     There(TopicId),
     /// The topic was deleted.
@@ -68,7 +68,7 @@ impl World {
             return;
         }
         let there: Vec<(usize, TopicId)> = self.live_transient_topics().collect();
-        let is_waiting = self.topics.iter().any(|fate| matches!(fate, Fate::Asked(_)));
+        let is_waiting = self.topics.iter().any(|fate| matches!(fate, Fate::Requested(_)));
         if !is_waiting && self.random.chance(CHANGES) {
             self.change_topics(&there);
         } else if !there.is_empty() {
@@ -95,23 +95,25 @@ impl World {
             let set = vec![ConfigEntry { key: "min.insync.replicas".to_owned(), value }];
             let request = AlterTopicRequest { name: TOPIC.to_owned(), set, unset: Vec::new() };
             // Records are safe with either value.
-            self.ask(OPERATOR, Request::AlterTopic(request));
+            self.send_request(OPERATOR, Request::AlterTopic(request));
         } else if may_create && (there.is_empty() || self.random.chance(500)) {
             let request = CreateTopicRequest::new(name_of(self.topics.len()), 1);
-            let asked = self.ask(OPERATOR, Request::CreateTopic(request));
-            self.topics.push(Fate::Asked(asked));
+            let requested = self.send_request(OPERATOR, Request::CreateTopic(request));
+            self.topics.push(Fate::Requested(requested));
         } else if !there.is_empty() {
             let (number, id) = *self.random.pick(there);
             self.agreement.let_go(id);
-            let asked =
-                self.ask(OPERATOR, Request::DeleteTopic(DeleteTopicRequest { name: name_of(number) }));
-            self.topics[number] = Fate::Asked(asked);
+            let requested = self
+                .send_request(OPERATOR, Request::DeleteTopic(DeleteTopicRequest { name: name_of(number) }));
+            self.topics[number] = Fate::Requested(requested);
         }
     }
 
     /// Handles the response to an operator request, or its timeout.
     pub(super) fn administered(&mut self, request: RequestId, outcome: &Result<Answer, ClientError>) {
-        let Some(number) = self.topics.iter().position(|fate| *fate == Fate::Asked(request)) else { return };
+        let Some(number) = self.topics.iter().position(|fate| *fate == Fate::Requested(request)) else {
+            return;
+        };
         let (fate, what) = match outcome {
             Ok(Answer::Topic(topic)) => (Fate::There(topic.id), "topic created"),
             Ok(Answer::Deleted(gone)) => (Fate::Gone(gone.id), "topic deleted"),
@@ -151,7 +153,7 @@ impl World {
 
     /// Describes any node whose topics lag behind what was acknowledged to the operator.
     pub(super) fn describe_topic_mismatch(&self) -> Option<String> {
-        if let Some(number) = self.topics.iter().position(|fate| matches!(fate, Fate::Asked(_))) {
+        if let Some(number) = self.topics.iter().position(|fate| matches!(fate, Fate::Requested(_))) {
             return Some(format!("the operator has no answer about topic {number}"));
         }
         for (node, found) in self.nodes.iter().enumerate() {
@@ -164,7 +166,7 @@ impl World {
                         catalog.by_id(id).is_some()
                             || store.partitions().any(|replica| replica.id().topic == id)
                     }
-                    Fate::Asked(_) | Fate::Unknown => false,
+                    Fate::Requested(_) | Fate::Unknown => false,
                 };
                 if let Some(number) = self.topics.iter().position(is_wrong) {
                     let fate = self.topics[number];

@@ -214,16 +214,16 @@ mod tests {
         let mut refused = history(&[]);
         refused.handle_refused(Value(0));
         assert_eq!(evaluated(refused, &[(0, 0)]), [Unsent]);
-        let mut asked = history(&all);
-        let least = asked.acknowledged_end(0);
-        asked.handle_end(0, least, 2);
-        assert_eq!(asked.findings()[0].anomaly, StaleEnd);
-        let mut asked_twice = history(&[]);
+        let mut requested = history(&all);
+        let least = requested.acknowledged_end(0);
+        requested.handle_end(0, least, 2);
+        assert_eq!(requested.findings()[0].anomaly, StaleEnd);
+        let mut requested_twice = history(&[]);
         for end in [2, 3, 2] {
-            let least = asked_twice.acknowledged_end(0);
-            asked_twice.handle_end(0, least, end);
+            let least = requested_twice.acknowledged_end(0);
+            requested_twice.handle_end(0, least, end);
         }
-        assert_eq!(asked_twice.findings().len(), 1, "it was longer before");
+        assert_eq!(requested_twice.findings().len(), 1, "it was longer before");
         let mut read = history(&[]);
         read.handle_read(1, 0, 0, Value(0));
         assert_eq!(read.acknowledged_end(0), 1);

@@ -7,7 +7,7 @@ use ringmain_wire::ids::{
 use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset};
 use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::{
-    AskTransaction, EnrolledCommit, PeerTransactionResponse, TransactionOperation, TransactionReply,
+    EnrolledCommit, PeerTransactionRequest, PeerTransactionResponse, TransactionOperation, TransactionReply,
     TransactionalIdAction,
 };
 
@@ -77,7 +77,7 @@ samples! {
     }
 }
 
-impl Sample for AskTransaction {
+impl Sample for PeerTransactionRequest {
     fn sample() -> Self {
         let action = TransactionalIdAction::Enrol { holder: HOLDER, topics: topics(), only_checks: true };
         Self { request: 8, partition: PARTITION, question: TransactionOperation::About(id(), action) }

@@ -175,7 +175,7 @@ impl<'a> Lane<'a> {
         let command =
             json!({"do": "read", "topics": [self.kind.output], "count": self.fed, "committed": true});
         let program = self.programs.start_one(client.expect("it was looked for"), &self.brokers);
-        let records = program.and_then(|mut program| read(&program.ask(&command)?));
+        let records = program.and_then(|mut program| read(&program.send_request(&command)?));
         let text = |bytes: Option<String>| {
             let bytes = BASE64_STANDARD.decode(bytes.unwrap_or_default()).unwrap_or_default();
             String::from_utf8_lossy(&bytes).into_owned()

@@ -85,7 +85,7 @@ pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
     let counts = counts?;
     let cores = Process::of(broker.process_id()).core_times()?.since(cores_before);
     let healthy = healthy.finish()?;
-    let memory = watch.finish(&Process::of(broker.process_id()), &Owners::ask(&mut session)?)?;
+    let memory = watch.finish(&Process::of(broker.process_id()), &Owners::send_request(&mut session)?)?;
     let report = FramesReport { seed: options.seed, counts, elapsed, memory, cores, healthy };
     options.reporting.report(&report);
     report.memory.check()?;
@@ -141,11 +141,11 @@ impl FramesReport {
     /// Returns the figures for the effect on other clients.
     fn figures(&self) -> Figures {
         let mut figures = Figures::of("frames: others meanwhile, times that before".to_owned());
-        let Seen { parts, asked, .. } = &self.healthy;
+        let Seen { parts, requested, .. } = &self.healthy;
         figures.add("p99 of producing", ratio(&parts[0], &parts[1]), "x", Goal::BelowWhenQuiet(2.0));
         figures.add(
             "p99 of asking for metadata",
-            ratio(&asked[0], &asked[1]),
+            ratio(&requested[0], &requested[1]),
             "x",
             Goal::BelowWhenQuiet(2.0),
         );
@@ -165,7 +165,9 @@ impl fmt::Display for FramesReport {
         writeln!(out, "  {}", self.memory)?;
         let each = self.cores.ran.as_secs_f64() * 1e6 / frames as f64;
         writeln!(out, "  the broker {}: {each:.0} us a frame", self.cores)?;
-        for (what, parts) in [("produces", &self.healthy.parts), ("asks for metadata", &self.healthy.asked)] {
+        for (what, parts) in
+            [("produces", &self.healthy.parts), ("asks for metadata", &self.healthy.requested)]
+        {
             let [before, during] = [0, 1].map(|part| &parts[part]);
             writeln!(out, "  healthy client {what}, before: {before}")?;
             writeln!(out, "    during: {during}")?;

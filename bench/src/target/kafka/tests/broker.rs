@@ -113,12 +113,12 @@ impl State {
             RequestKind::Metadata(request) => ResponseKind::Metadata(self.describe(&request)),
             RequestKind::ListOffsets(request) => {
                 let code = if self.refuses() { NOT_LEADER } else { 0 };
-                let asked = &request.topics[0];
-                let partitions = asked.partitions.iter().map(|partition| {
+                let requested = &request.topics[0];
+                let partitions = requested.partitions.iter().map(|partition| {
                     let index = partition.partition_index;
                     ListOffsetsPartitionResponse::default().with_partition_index(index).with_error_code(code)
                 });
-                let topic = ListOffsetsTopicResponse::default().with_name(asked.name.clone());
+                let topic = ListOffsetsTopicResponse::default().with_name(requested.name.clone());
                 let topics = vec![topic.with_partitions(partitions.collect())];
                 ResponseKind::ListOffsets(ListOffsetsResponse::default().with_topics(topics))
             }
@@ -197,12 +197,13 @@ impl State {
     fn read(&mut self, request: &FetchRequest) -> FetchResponse {
         let topics = request.topics.iter().map(|topic| {
             let logs = &self.topics[topic.topic.as_str()];
-            let partitions = topic.partitions.iter().map(|asked| {
-                let batches = Batches::new(&logs[asked.partition as usize]).map(Result::unwrap);
-                let wanted = batches.filter(|(header, _)| header.next_offset().get() > asked.fetch_offset);
+            let partitions = topic.partitions.iter().map(|requested| {
+                let batches = Batches::new(&logs[requested.partition as usize]).map(Result::unwrap);
+                let wanted =
+                    batches.filter(|(header, _)| header.next_offset().get() > requested.fetch_offset);
                 let records: Vec<u8> = wanted.flat_map(|(_, batch)| batch.to_vec()).collect();
                 PartitionData::default()
-                    .with_partition_index(asked.partition)
+                    .with_partition_index(requested.partition)
                     .with_records(Some(records.into()))
             });
             let response = FetchableTopicResponse::default().with_topic(topic.topic.clone());

@@ -161,9 +161,10 @@ fn followers_of_a_resigning_leader_do_not_start_elections_at_the_same_moment() {
         member.replicas.handle_message(now, peer(0), message, &mut member.store, &mut effects);
         cluster.turn(node);
     }
-    let asks = |message: &Message| matches!(message.body, Body::RequestVote { .. });
-    let asking = cluster.under_way.iter().filter(|(_, _, message)| asks(message)).map(|(node, ..)| *node);
-    assert_eq!(asking.collect::<SortedSet<usize>>(), SortedSet::from([1]));
+    let requests = |message: &Message| matches!(message.body, Body::RequestVote { .. });
+    let requesting =
+        cluster.under_way.iter().filter(|(_, _, message)| requests(message)).map(|(node, ..)| *node);
+    assert_eq!(requesting.collect::<SortedSet<usize>>(), SortedSet::from([1]));
 }
 
 #[test]
@@ -531,15 +532,15 @@ fn a_candidate_asks_for_votes_when_its_own_is_durable() {
     while cluster.members[1].replicas.epoch(ID) == epoch {
         assert!(cluster.deliver(false), "the next one is to stand");
     }
-    let asked = |cluster: &Cluster| {
-        let asks = |message: &Message| matches!(message.body, Body::RequestVote { is_real: true, .. });
-        cluster.under_way.iter().filter(|(_, _, message)| asks(message)).count()
+    let requested = |cluster: &Cluster| {
+        let requests = |message: &Message| matches!(message.body, Body::RequestVote { is_real: true, .. });
+        cluster.under_way.iter().filter(|(_, _, message)| requests(message)).count()
     };
-    assert_eq!(asked(&cluster), 0, "a crash could take its vote back, and it would give another one");
+    assert_eq!(requested(&cluster), 0, "a crash could take its vote back, and it would give another one");
     for _ in 0..50 {
         cluster.step(1);
     }
-    assert_eq!(asked(&cluster), NODES - 1);
+    assert_eq!(requested(&cluster), NODES - 1);
 }
 
 #[test]

@@ -56,12 +56,12 @@ fn replica_that_votes_for_another_stops_requesting_votes() {
     report(&mut cluster, 1, epoch, Body::Voted { granted: false, is_real: false });
     cluster.under_way.clear();
     (0..40).for_each(|_| cluster.pass(10));
-    let asks = |(from, _, message): &(usize, usize, Message)| {
+    let requests = |(from, _, message): &(usize, usize, Message)| {
         *from == 2
             && message.epoch == next
             && matches!(message.body, Body::RequestVote { is_real: false, .. })
     };
-    assert!(cluster.under_way.iter().any(asks));
+    assert!(cluster.under_way.iter().any(requests));
     report(&mut cluster, 1, epoch, Body::RequestVote { position: ahead(epoch), is_real: true });
     report(&mut cluster, 1, next, Body::Voted { granted: true, is_real: false });
     assert_eq!(cluster.members[2].replicas.epoch(ID), Some(epoch), "it does not stand against that one");

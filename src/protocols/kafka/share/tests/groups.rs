@@ -75,7 +75,7 @@ fn an_invalid_offset_does_not_fail_the_others() {
 fn only_an_empty_group_loses_its_state() {
     let mut queue = Queue::new();
     let delete_group = |queue: &mut Queue| {
-        let response = queue.client.ask(&DeleteGroupsRequest { groups_names: vec![GROUP] });
+        let response = queue.client.send_request(&DeleteGroupsRequest { groups_names: vec![GROUP] });
         first_error([response.read::<DeleteGroupsResponse<'_>>().results[0].error_code])
     };
     let deletions: [fn(&mut Queue) -> _; 3] = [Queue::delete_offsets, delete_group, Queue::delete_offsets];
@@ -96,7 +96,8 @@ fn share_groups_are_listed_under_their_own_type() {
     let mut queue = Queue::new();
     queue.heartbeat("ann", 0).unwrap();
     for (kind, expected) in [("Share", Some(("share", "Stable"))), ("consumer", None)] {
-        let reply = queue.client.ask(&ListGroupsRequest { types_filter: vec![kind], ..Default::default() });
+        let reply =
+            queue.client.send_request(&ListGroupsRequest { types_filter: vec![kind], ..Default::default() });
         let response: ListGroupsResponse<'_> = reply.read();
         assert_eq!(response.groups.first().map(|it| (&*it.group_type, &*it.group_state)), expected);
     }

@@ -84,8 +84,9 @@ impl Queue {
         let configs = vec![configs::AlterableConfig { name, value: Some(value), ..Default::default() }];
         let resource_type = crate::kafka::describe_configs::GROUP;
         let resources = vec![configs::AlterConfigsResource { resource_type, resource_name: GROUP, configs }];
-        let response =
-            self.client.ask(&configs::IncrementalAlterConfigsRequest { resources, validate_only: false });
+        let response = self
+            .client
+            .send_request(&configs::IncrementalAlterConfigsRequest { resources, validate_only: false });
         assert_eq!(
             response.read::<configs::IncrementalAlterConfigsResponse<'_>>().responses[0].error_code,
             ErrorCode::None
@@ -150,7 +151,7 @@ impl Queue {
     /// Returns the member's next epoch, and the number of its partitions if they have changed.
     fn heartbeat(&mut self, member_id: &str, member_epoch: i32) -> Result<(i32, Option<usize>), ErrorCode> {
         let subscribed_topic_names = (member_epoch == 0).then(|| vec![TOPIC]);
-        let reply = self.client.ask(&ShareGroupHeartbeatRequest {
+        let reply = self.client.send_request(&ShareGroupHeartbeatRequest {
             group_id: GROUP,
             member_id,
             member_epoch,
@@ -168,8 +169,9 @@ impl Queue {
     }
 
     fn members(&mut self) -> Result<usize, ErrorCode> {
-        let response =
-            self.client.ask(&ShareGroupDescribeRequest { group_ids: vec![GROUP], ..Default::default() });
+        let response = self
+            .client
+            .send_request(&ShareGroupDescribeRequest { group_ids: vec![GROUP], ..Default::default() });
         let group = &response.read::<ShareGroupDescribeResponse<'_>>().groups[0];
         first_error([group.error_code]).map(|()| group.members.len())
     }
@@ -178,7 +180,7 @@ impl Queue {
     fn offsets(&mut self, topic: Option<&str>) -> Result<Vec<(i64, i64)>, ErrorCode> {
         let topics = topic.map(|topic_name| vec![describe::RequestTopic { topic_name, partitions: vec![0] }]);
         let groups = vec![describe::RequestGroup { group_id: GROUP, topics }];
-        let response = self.client.ask(&describe::DescribeShareGroupOffsetsRequest { groups });
+        let response = self.client.send_request(&describe::DescribeShareGroupOffsetsRequest { groups });
         let group = &response.read::<describe::DescribeShareGroupOffsetsResponse<'_>>().groups[0];
         let partitions = || group.topics.iter().flat_map(|topic| &topic.partitions);
         first_error(partitions().map(|it| it.error_code).chain([group.error_code]))?;
@@ -191,7 +193,8 @@ impl Queue {
             start_offset,
         });
         let topics = vec![alter::RequestTopic { topic_name: TOPIC, partitions: partitions.collect() }];
-        let reply = self.client.ask(&alter::AlterShareGroupOffsetsRequest { group_id: GROUP, topics });
+        let reply =
+            self.client.send_request(&alter::AlterShareGroupOffsetsRequest { group_id: GROUP, topics });
         let response: alter::AlterShareGroupOffsetsResponse<'_> = reply.read();
         first_error([response.error_code])?;
         first_error(response.responses[0].partitions.iter().map(|it| it.error_code))
@@ -199,7 +202,8 @@ impl Queue {
 
     fn delete_offsets(&mut self) -> Result<(), ErrorCode> {
         let topics = vec![delete::RequestTopic { topic_name: TOPIC }];
-        let reply = self.client.ask(&delete::DeleteShareGroupOffsetsRequest { group_id: GROUP, topics });
+        let reply =
+            self.client.send_request(&delete::DeleteShareGroupOffsetsRequest { group_id: GROUP, topics });
         let response: delete::DeleteShareGroupOffsetsResponse<'_> = reply.read();
         first_error([response.error_code])?;
         first_error([response.responses[0].error_code])

@@ -168,7 +168,7 @@ fn a_throttled_fetch_acknowledges_but_acquires_nothing() {
     let entity = vec![quotas::EntityData { entity_type: "client-id", entity_name: Some("test") }];
     let ops = vec![quotas::OpData { key: "consumer_byte_rate", value: 10_000.0, remove: false }];
     let entries = vec![quotas::AlteredEntry { entity, ops }];
-    queue.client.ask(&quotas::AlterClientQuotasRequest { entries, validate_only: false });
+    queue.client.send_request(&quotas::AlterClientQuotasRequest { entries, validate_only: false });
     queue.client.produce(TOPIC, 0, &batch(PRODUCED_AT, &[&"x".repeat(200_000), "job"]));
     queue.alter(&[(0, 6)]).unwrap();
     let mut ann = queue.worker("ann", 0);

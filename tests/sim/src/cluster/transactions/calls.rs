@@ -49,7 +49,7 @@ pub(super) struct Holder {
 
 /// A request, independent of the protocol.
 #[derive(Clone, Debug)]
-pub(super) enum Ask {
+pub(super) enum Operation {
     CreateTopic(Vec<ConfigEntry>),
     /// An encoded request whose response is ignored.
     Encoded(Vec<Bytes>),
@@ -147,7 +147,7 @@ pub(super) enum Caller {
 pub(super) struct Call {
     pub(super) caller: Caller,
     pub(super) dialect: Dialect,
-    pub(super) ask: Ask,
+    pub(super) request: Operation,
     /// The node and port to use, if a specific one is required.
     pub(super) at: Option<(usize, u16)>,
     /// Whether no duplicate of this request exists.
@@ -157,8 +157,8 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) const fn new(caller: Caller, dialect: Dialect, ask: Ask) -> Self {
-        Self { caller, dialect, ask, at: None, is_only: true, floor: None }
+    pub(super) const fn new(caller: Caller, dialect: Dialect, request: Operation) -> Self {
+        Self { caller, dialect, request, at: None, is_only: true, floor: None }
     }
 }
 
@@ -196,7 +196,7 @@ impl World {
     pub(in super::super) fn send_and_forget(&mut self, to: (usize, u16), request: Vec<Bytes>) {
         self.call(
             0,
-            Call { at: Some(to), ..Call::new(Caller::Nobody, Dialect::Native, Ask::Encoded(request)) },
+            Call { at: Some(to), ..Call::new(Caller::Nobody, Dialect::Native, Operation::Encoded(request)) },
         );
     }
 
@@ -207,13 +207,13 @@ impl World {
         {
             return;
         }
-        if let Ask::Committed { id } = call.ask {
+        if let Operation::Committed { id } = call.request {
             call.floor = self.transactions.ledger.last_acknowledged_with_offsets(id);
         }
         let to = call.at.unwrap_or_else(|| self.choose_call_target(&call));
         let request = match call.dialect {
-            Dialect::Native => native::request(&call.ask, &self.transactions),
-            dialect => vec![kafka::request(&call.ask, dialect)],
+            Dialect::Native => native::request(&call.request, &self.transactions),
+            dialect => vec![kafka::request(&call.request, dialect)],
         };
         self.note("question", [number, to.0 as u64 + 1, u64::from(to.1)]);
         self.transactions.calls.open.insert(number, (call, reply));
@@ -231,7 +231,7 @@ impl World {
             return (any, CLIENT_PORT);
         }
         let replicas = self
-            .partition_for(&call.ask)
+            .partition_for(&call.request)
             .into_iter()
             .flat_map(|id| evaluation::replica_statuses(&self.nodes, id));
         let leaders: Vec<usize> =
@@ -241,27 +241,29 @@ impl World {
     }
 
     /// Returns the partition whose leader handles the request.
-    fn partition_for(&self, ask: &Ask) -> Option<PartitionId> {
+    fn partition_for(&self, request: &Operation) -> Option<PartitionId> {
         let keeping = |topic: &str, name: String, rule: fn(&str, u32) -> u32| {
             let topic = self.topic_named(topic)?;
             Some(PartitionId::new(topic.id, PartitionIndex(rule(&name, topic.partitions))))
         };
-        match *ask {
-            Ask::Produce { partition, .. } | Ask::Fetch { partition, .. } => {
+        match *request {
+            Operation::Produce { partition, .. } | Operation::Fetch { partition, .. } => {
                 Some(self.transactions.partition(partition))
             }
-            Ask::Offsets { by: Holder { id, .. }, .. } | Ask::Committed { id } => {
+            Operation::Offsets { by: Holder { id, .. }, .. } | Operation::Committed { id } => {
                 keeping(OFFSETS_TOPIC, group_name(id), groups::partition_of)
             }
-            Ask::Init { id, .. }
-            | Ask::Enrol { by: Holder { id, .. }, .. }
-            | Ask::EnrolGroup { by: Holder { id, .. } }
-            | Ask::End { by: Holder { id, .. }, .. } => {
+            Operation::Init { id, .. }
+            | Operation::Enrol { by: Holder { id, .. }, .. }
+            | Operation::EnrolGroup { by: Holder { id, .. } }
+            | Operation::End { by: Holder { id, .. }, .. } => {
                 keeping(TRANSACTIONS_TOPIC, id_name(id), transactions::partition_of)
             }
-            Ask::CreateTopic(_) | Ask::Encoded(_) | Ask::Describe { .. } | Ask::Abort { .. } | Ask::Open => {
-                None
-            }
+            Operation::CreateTopic(_)
+            | Operation::Encoded(_)
+            | Operation::Describe { .. }
+            | Operation::Abort { .. }
+            | Operation::Open => None,
         }
     }
 
@@ -323,9 +325,9 @@ impl World {
         let number = link.call.take().expect("nodes answer only what they are asked");
         let Some((call, reply)) = open.get_mut(&number) else { return };
         *reply = match call.dialect {
-            _ if matches!(call.ask, Ask::Encoded(_)) => Reply::Done,
-            Dialect::Native => native::reply(&call.ask, &response),
-            dialect => kafka::reply(&call.ask, dialect, &response),
+            _ if matches!(call.request, Operation::Encoded(_)) => Reply::Done,
+            Dialect::Native => native::reply(&call.request, &response),
+            dialect => kafka::reply(&call.request, dialect, &response),
         };
         self.after(MICROSECOND, SimEvent::Transact(Happening::Return { call: number }));
     }

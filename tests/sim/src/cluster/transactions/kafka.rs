@@ -19,26 +19,26 @@ use ringmain_wire::kafka::txn_offset_commit::{
 use ringmain_wire::kafka::{ErrorCode, Records, Request, Response, frame};
 use ringmain_wire::native::transactions::Incarnation;
 
-use super::calls::{Ask, Dialect, Holder, Reply};
+use super::calls::{Dialect, Holder, Operation, Reply};
 use super::readers::{OFFSETS_IN, WAIT_MS};
 use super::{TOPIC, group_name, id_name};
 
 /// Returns the version that the Java client uses for a request.
-fn version_of(ask: &Ask, dialect: Dialect) -> i16 {
+fn version_of(request: &Operation, dialect: Dialect) -> i16 {
     let newer = i16::from(dialect == Dialect::Kafka);
-    match ask {
-        Ask::Init { .. } => 5,
-        Ask::Enrol { .. } => 3,
-        Ask::EnrolGroup { .. } => 4,
-        Ask::Produce { .. } => 11 + newer,
-        Ask::Offsets { .. } | Ask::End { .. } => 4 + newer,
-        Ask::Fetch { .. } => 12,
-        Ask::CreateTopic(_)
-        | Ask::Encoded(_)
-        | Ask::Describe { .. }
-        | Ask::Abort { .. }
-        | Ask::Committed { .. }
-        | Ask::Open => {
+    match request {
+        Operation::Init { .. } => 5,
+        Operation::Enrol { .. } => 3,
+        Operation::EnrolGroup { .. } => 4,
+        Operation::Produce { .. } => 11 + newer,
+        Operation::Offsets { .. } | Operation::End { .. } => 4 + newer,
+        Operation::Fetch { .. } => 12,
+        Operation::CreateTopic(_)
+        | Operation::Encoded(_)
+        | Operation::Describe { .. }
+        | Operation::Abort { .. }
+        | Operation::Committed { .. }
+        | Operation::Open => {
             unreachable!("native clients ask that")
         }
     }
@@ -52,10 +52,10 @@ pub(in super::super) fn framed<'a>(request: &impl Request<'a>, version: i16) -> 
     request.encode(0, "simulated", version).into_bytes()
 }
 
-pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
-    let version = version_of(ask, dialect);
-    match *ask {
-        Ask::Init { id, timeout_ms, held } => {
+pub(super) fn request(operation: &Operation, dialect: Dialect) -> Bytes {
+    let version = version_of(operation, dialect);
+    match *operation {
+        Operation::Init { id, timeout_ms, held } => {
             let (id, transaction_timeout_ms) = (id_name(id), timeout_ms.cast_signed());
             let request = InitProducerIdRequest {
                 transactional_id: Some(&id),
@@ -65,7 +65,7 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
             };
             framed(&request, version)
         }
-        Ask::Enrol { by, ref partitions } => {
+        Operation::Enrol { by, ref partitions } => {
             let (id, producer, epoch) = named(by);
             let partitions = partitions.iter().map(|index| index.cast_signed()).collect();
             let request = AddPartitionsToTxnRequest {
@@ -77,7 +77,7 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
             };
             framed(&request, version)
         }
-        Ask::EnrolGroup { by } => {
+        Operation::EnrolGroup { by } => {
             let ((id, producer_id, producer_epoch), group) = (named(by), group_name(by.id));
             framed(
                 &AddOffsetsToTxnRequest {
@@ -89,7 +89,7 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
                 version,
             )
         }
-        Ask::Produce { by, partition, ref batch, .. } => {
+        Operation::Produce { by, partition, ref batch, .. } => {
             let part =
                 PartitionProduceData { index: partition.cast_signed(), records: Records::Within(batch) };
             let topic_data =
@@ -100,7 +100,7 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
                 version,
             )
         }
-        Ask::Offsets { by, transaction } => {
+        Operation::Offsets { by, transaction } => {
             let ((id, producer_id, producer_epoch), group) = (named(by), group_name(by.id));
             let offset = |index: u32| TxnOffsetCommitRequestPartition {
                 partition_index: index.cast_signed(),
@@ -120,14 +120,14 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
             };
             framed(&request, version)
         }
-        Ask::End { by, commits, .. } => {
+        Operation::End { by, commits, .. } => {
             let (id, producer_id, producer_epoch) = named(by);
             framed(
                 &EndTxnRequest { transactional_id: &id, producer_id, producer_epoch, committed: commits },
                 version,
             )
         }
-        Ask::Fetch { partition, offset, bytes_max } => {
+        Operation::Fetch { partition, offset, bytes_max } => {
             let part = FetchPartition {
                 partition: partition.cast_signed(),
                 fetch_offset: offset.get(),
@@ -143,12 +143,12 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
             };
             framed(&request, version)
         }
-        Ask::CreateTopic(_)
-        | Ask::Encoded(_)
-        | Ask::Describe { .. }
-        | Ask::Abort { .. }
-        | Ask::Committed { .. }
-        | Ask::Open => {
+        Operation::CreateTopic(_)
+        | Operation::Encoded(_)
+        | Operation::Describe { .. }
+        | Operation::Abort { .. }
+        | Operation::Committed { .. }
+        | Operation::Open => {
             unreachable!("it has no version")
         }
     }
@@ -164,34 +164,34 @@ pub(in super::super) fn body<'a, T: Response<'a>>(response: &'a [u8], version: i
     T::decode(response, version).expect("nodes say what can be read").1
 }
 
-pub(super) fn reply(ask: &Ask, dialect: Dialect, response: &[u8]) -> Reply {
-    let version = version_of(ask, dialect);
+pub(super) fn reply(request: &Operation, dialect: Dialect, response: &[u8]) -> Reply {
+    let version = version_of(request, dialect);
     let holder = |producer, epoch| {
         Reply::Holder(Incarnation { producer: ProducerId(producer), epoch: ProducerEpoch(epoch) })
     };
-    match ask {
-        Ask::Init { .. } => {
+    match request {
+        Operation::Init { .. } => {
             let said: InitProducerIdResponse = body(response, version);
             refusal(said.error_code).unwrap_or(holder(said.producer_id, said.producer_epoch))
         }
-        Ask::Enrol { .. } => {
+        Operation::Enrol { .. } => {
             let said: AddPartitionsToTxnResponse<'_> = body(response, version);
             let mut parts = said.results_by_topic_v3_and_below[0].results_by_partition.iter();
             parts.find_map(|part| refusal(part.partition_error_code)).unwrap_or(Reply::Done)
         }
-        Ask::EnrolGroup { .. } => {
+        Operation::EnrolGroup { .. } => {
             refusal(body::<AddOffsetsToTxnResponse>(response, version).error_code).unwrap_or(Reply::Done)
         }
-        Ask::Produce { .. } => {
+        Operation::Produce { .. } => {
             let said: ProduceResponse<'_> = body(response, version);
             let part = &said.responses[0].partition_responses[0];
             refusal(part.error_code).unwrap_or(Reply::Stored(Offset(part.base_offset)))
         }
-        Ask::Offsets { .. } => {
+        Operation::Offsets { .. } => {
             let said: TxnOffsetCommitResponse<'_> = body(response, version);
             said.topics[0].partitions.iter().find_map(|part| refusal(part.error_code)).unwrap_or(Reply::Done)
         }
-        Ask::End { by, .. } => {
+        Operation::End { by, .. } => {
             let said: EndTxnResponse = body(response, version);
             let is_raised = dialect == Dialect::Kafka;
             let next = if is_raised {
@@ -201,7 +201,7 @@ pub(super) fn reply(ask: &Ask, dialect: Dialect, response: &[u8]) -> Reply {
             };
             refusal(said.error_code).unwrap_or(next)
         }
-        Ask::Fetch { .. } => {
+        Operation::Fetch { .. } => {
             let said: FetchResponse<'_> = body(response, version);
             let part = said.responses.first().and_then(|topic| topic.partitions.first());
             let Some(part) = part.filter(|part| part.error_code == ErrorCode::None) else {
@@ -214,12 +214,12 @@ pub(super) fn reply(ask: &Ask, dialect: Dialect, response: &[u8]) -> Reply {
                 aborted.map(|it| (ProducerId(it.producer_id), Offset(it.first_offset))).collect(),
             )
         }
-        Ask::CreateTopic(_)
-        | Ask::Encoded(_)
-        | Ask::Describe { .. }
-        | Ask::Abort { .. }
-        | Ask::Committed { .. }
-        | Ask::Open => {
+        Operation::CreateTopic(_)
+        | Operation::Encoded(_)
+        | Operation::Describe { .. }
+        | Operation::Abort { .. }
+        | Operation::Committed { .. }
+        | Operation::Open => {
             unreachable!("it has no version")
         }
     }

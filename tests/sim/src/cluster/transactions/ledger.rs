@@ -130,7 +130,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn handle_commit_asked(&mut self, transaction: u32) {
+    pub(super) fn handle_commit_request(&mut self, transaction: u32) {
         let found = &mut self.transactions[transaction as usize];
         found.may_commit |=
             self.newest.get(&found.by.id).is_none_or(|newest| *newest <= found.by.incarnation);

@@ -21,7 +21,7 @@ use ringmain_metadata::controller::Command;
 use ringmain_node::host::mail::Mail;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 
-use calls::{Ask, Call, Caller, Calls, Dialect, Holder};
+use calls::{Call, Caller, Calls, Dialect, Holder, Operation};
 use ledger::Ledger;
 use producers::Producer;
 use readers::Readers;
@@ -151,14 +151,14 @@ impl World {
     /// Requests the missing topics. Once all exist, starts the producers and readers.
     fn prepare_transactions(&mut self) {
         let needs = [
-            (TOPIC, Ask::CreateTopic(self.retention_configs())),
-            (TRANSACTIONS_TOPIC, Ask::Init { id: 0, timeout_ms: 1_000, held: None }),
-            (OFFSETS_TOPIC, Ask::Offsets { by: Holder::default(), transaction: 0 }),
+            (TOPIC, Operation::CreateTopic(self.retention_configs())),
+            (TRANSACTIONS_TOPIC, Operation::Init { id: 0, timeout_ms: 1_000, held: None }),
+            (OFFSETS_TOPIC, Operation::Offsets { by: Holder::default(), transaction: 0 }),
         ];
-        let missing: Vec<Ask> = needs
+        let missing: Vec<Operation> = needs
             .into_iter()
             .filter(|(name, _)| self.topic_named(name).is_none())
-            .map(|(_, ask)| ask)
+            .map(|(_, request)| request)
             .collect();
         if let Some(id) = self.topic_named(TOPIC).map(|topic| topic.id).filter(|_| missing.is_empty()) {
             self.transactions.topic = Some(id);
@@ -169,8 +169,8 @@ impl World {
         // Use a second shard, which forwards the request to the first by cross-shard message. See `lessen_partitions`.
         let second =
             self.nodes.iter().position(|node| node.shards.len() > 1).map(|node| (node, SHARD_PORT + 1));
-        for ask in missing {
-            self.call(0, Call { at: second, ..Call::new(Caller::Nobody, Dialect::Native, ask) });
+        for request in missing {
+            self.call(0, Call { at: second, ..Call::new(Caller::Nobody, Dialect::Native, request) });
         }
         self.after(100 * MILLISECOND, SimEvent::Transact(Happening::Prepare));
     }

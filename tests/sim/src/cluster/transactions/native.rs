@@ -17,7 +17,7 @@ use ringmain_wire::native::transactions::{
     TransactionErrorCode as Code, TransactionResponse,
 };
 
-use super::calls::{Ask, Reply};
+use super::calls::{Operation, Reply};
 use super::readers::{OFFSETS_IN, WAIT_MS};
 use super::{TOPIC, Transactions, group_name, id_name};
 
@@ -31,38 +31,40 @@ pub(in super::super) fn hello() -> Bytes {
     framed(Api::Hello, &HelloRequest { version_min, version_max, ..HelloRequest::default() })
 }
 
-pub(super) fn request(ask: &Ask, all: &Transactions) -> Vec<Bytes> {
-    vec![match *ask {
-        Ask::Encoded(ref request) => return request.clone(),
-        Ask::CreateTopic(ref configs) => {
+pub(super) fn request(operation: &Operation, all: &Transactions) -> Vec<Bytes> {
+    vec![match *operation {
+        Operation::Encoded(ref request) => return request.clone(),
+        Operation::CreateTopic(ref configs) => {
             let request = CreateTopicRequest {
                 configs: configs.clone(),
                 ..CreateTopicRequest::new(TOPIC, all.habits.partitions)
             };
             framed(Api::CreateTopic, &request)
         }
-        Ask::Describe { id } => framed(
+        Operation::Describe { id } => framed(
             Api::ListTransactions,
             &ListTransactionsRequest { id: Some(id_name(id)), only_open: false },
         ),
-        Ask::Abort { id, target, .. } => {
+        Operation::Abort { id, target, .. } => {
             let (request, target) = (AbortTransactionRequest { id: id_name(id) }, target.encode());
             let head =
                 frame::encode(Api::AbortTransaction.number(), false, 0, 0, &request, target.len() as u32);
             return vec![head, target.into()];
         }
-        Ask::Init { id, timeout_ms, .. } => {
+        Operation::Init { id, timeout_ms, .. } => {
             framed(Api::InitTransactions, &InitTransactionsRequest { id: id_name(id), timeout_ms })
         }
-        Ask::Enrol { .. } | Ask::EnrolGroup { .. } => unreachable!("the broker enrols for native clients"),
-        Ask::Produce { by, partition, ref batch, .. } => {
+        Operation::Enrol { .. } | Operation::EnrolGroup { .. } => {
+            unreachable!("the broker enrols for native clients")
+        }
+        Operation::Produce { by, partition, ref batch, .. } => {
             let request =
                 ProduceInTransactionRequest { id: id_name(by.id), partition: all.partition(partition) };
             let head =
                 frame::encode(Api::ProduceInTransaction.number(), false, 0, 0, &request, batch.len() as u32);
             return vec![head, batch.clone()];
         }
-        Ask::Offsets { by, transaction } => {
+        Operation::Offsets { by, transaction } => {
             let offset = |partition| GroupOffset {
                 topic: TOPIC.to_owned(),
                 partition: PartitionIndex(partition),
@@ -75,11 +77,11 @@ pub(super) fn request(ask: &Ask, all: &Transactions) -> Vec<Bytes> {
             let request = CommitInTransactionRequest { id: id_name(by.id), holder: by.incarnation, commit };
             framed(Api::CommitInTransaction, &request)
         }
-        Ask::End { by, commits, .. } => framed(
+        Operation::End { by, commits, .. } => framed(
             Api::EndTransaction,
             &EndTransactionRequest { id: id_name(by.id), holder: by.incarnation, commits },
         ),
-        Ask::Fetch { partition, offset, bytes_max } => {
+        Operation::Fetch { partition, offset, bytes_max } => {
             let id = all.partition(partition);
             let part = FetchPart {
                 topic: id.topic,
@@ -93,13 +95,15 @@ pub(super) fn request(ask: &Ask, all: &Transactions) -> Vec<Bytes> {
                 &FetchRequest { wait_ms_max: WAIT_MS, bytes_min: 1, bytes_max, parts: vec![part] },
             )
         }
-        Ask::Committed { id } => {
+        Operation::Committed { id } => {
             let partition =
                 |index| GroupPartition { topic: TOPIC.to_owned(), partition: PartitionIndex(index) };
             let partitions = Some(OFFSETS_IN.map(partition).into());
             framed(Api::CommittedOffsets, &CommittedOffsetsRequest { group: group_name(id), partitions })
         }
-        Ask::Open => framed(Api::ListTransactions, &ListTransactionsRequest { id: None, only_open: true }),
+        Operation::Open => {
+            framed(Api::ListTransactions, &ListTransactionsRequest { id: None, only_open: true })
+        }
     }]
 }
 
@@ -123,41 +127,47 @@ pub(in super::super) fn body<T: Body>(frame: &Frame<'_>) -> T {
     frame::decode(frame.body).expect("nodes say what can be read")
 }
 
-pub(super) fn reply(ask: &Ask, response: &[u8]) -> Reply {
+pub(super) fn reply(request: &Operation, response: &[u8]) -> Reply {
     let (frame, _) = split(response).expect("it is whole");
     if frame.header.error != 0 {
         let is_passing =
             ErrorCode::from_number(frame.header.error).is_some_and(|code| code.blame() == Blame::Retry);
         return if is_passing { Reply::Again } else { Reply::Refused(body::<ErrorBody>(&frame).message) };
     }
-    match ask {
-        Ask::CreateTopic(_) | Ask::Encoded(_) | Ask::Enrol { .. } | Ask::EnrolGroup { .. } => Reply::Done,
-        Ask::Describe { .. } => {
+    match request {
+        Operation::CreateTopic(_)
+        | Operation::Encoded(_)
+        | Operation::Enrol { .. }
+        | Operation::EnrolGroup { .. } => Reply::Done,
+        Operation::Describe { .. } => {
             let ListTransactionsResponse { transactions, .. } = body(&frame);
             transactions.first().and_then(AbortTarget::of).map_or(Reply::Done, Reply::Ongoing)
         }
-        Ask::Init { .. } | Ask::Abort { .. } | Ask::End { .. } | Ask::Produce { .. } => {
+        Operation::Init { .. }
+        | Operation::Abort { .. }
+        | Operation::End { .. }
+        | Operation::Produce { .. } => {
             let TransactionResponse { error, message, holder, base_offset } = body(&frame);
-            let is_batch = matches!(ask, Ask::Produce { .. });
+            let is_batch = matches!(request, Operation::Produce { .. });
             refusal(error, message).unwrap_or(if is_batch {
                 Reply::Stored(base_offset)
             } else {
                 Reply::Holder(holder)
             })
         }
-        Ask::Offsets { .. } => {
+        Operation::Offsets { .. } => {
             let GroupResults { error, results } = body(&frame);
             [error].into_iter().chain(results).find_map(|code| refusal(code, None)).unwrap_or(Reply::Done)
         }
-        Ask::Fetch { .. } => match body::<FetchResponse>(&frame).parts[0].error {
+        Operation::Fetch { .. } => match body::<FetchResponse>(&frame).parts[0].error {
             0 => Reply::Batches(frame.payload.to_vec(), Vec::new()),
             _ => Reply::Again,
         },
-        Ask::Committed { .. } => {
+        Operation::Committed { .. } => {
             let CommittedOffsetsResponse { error, offsets } = body(&frame);
             refusal(error, None).unwrap_or(Reply::Offsets(offsets.iter().map(|found| found.offset).collect()))
         }
-        Ask::Open => {
+        Operation::Open => {
             let ListTransactionsResponse { error, transactions } = body(&frame);
             refusal(error, None).unwrap_or(if transactions.is_empty() { Reply::Done } else { Reply::Again })
         }

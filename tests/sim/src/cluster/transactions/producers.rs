@@ -12,7 +12,7 @@ use ringmain_wire::ids::{ProducerSequence, TimestampMs};
 use super::super::node::WALL_BEGINS;
 use super::super::{Step, World};
 use super::broken;
-use super::calls::{Ask, Call, Caller, Dialect, Holder, Reply};
+use super::calls::{Call, Caller, Dialect, Holder, Operation, Reply};
 use crate::MILLISECOND;
 
 /// Transaction timeout for producers that start after the faults end. It is long enough for the slowest network.
@@ -28,7 +28,7 @@ pub(super) struct Producer {
     /// The next sequence number for each partition.
     sequences: BTreeMap<u32, i32>,
     /// The remaining rounds of requests in this transaction.
-    rounds: VecDeque<Vec<Ask>>,
+    rounds: VecDeque<Vec<Operation>>,
     round: u64,
     /// Number of this round's requests without a response, and the last failure received instead of one.
     pending: usize,
@@ -73,7 +73,7 @@ impl World {
             return self.retire(index);
         }
         let held = core::mem::take(&mut producer.has_strays).then_some(producer.holder.incarnation);
-        producer.rounds = [vec![Ask::Init { id: producer.holder.id, timeout_ms, held }]].into();
+        producer.rounds = [vec![Operation::Init { id: producer.holder.id, timeout_ms, held }]].into();
         self.next_round(index);
     }
 
@@ -85,14 +85,14 @@ impl World {
 
     fn next_round(&mut self, index: usize) {
         let producer = &mut self.transactions.producers[index];
-        let Some(asks) = producer.rounds.pop_front() else { return self.plan_transaction(index) };
+        let Some(requests) = producer.rounds.pop_front() else { return self.plan_transaction(index) };
         producer.round += 1;
-        producer.pending = asks.len();
+        producer.pending = requests.len();
         let (caller, dialect) = (Caller::Producer { index, round: producer.round }, producer.dialect);
         let pause_max =
             if self.random.chance(300) { self.transactions.habits.pause_max } else { MILLISECOND };
         let pause = self.random.below(pause_max);
-        asks.into_iter().for_each(|ask| self.call(pause, Call::new(caller, dialect, ask)));
+        requests.into_iter().for_each(|request| self.call(pause, Call::new(caller, dialect, request)));
     }
 
     /// Continues a producer after a round has completed.
@@ -137,7 +137,7 @@ impl World {
         let is_older = dialect == Dialect::OlderKafka;
         let (commits, has_offsets) = (!self.is_active() || self.random.chance(700), self.random.chance(600));
         let transaction = self.transactions.ledger.begin(by, has_offsets);
-        let mut rounds: VecDeque<Vec<Ask>> = VecDeque::new();
+        let mut rounds: VecDeque<Vec<Operation>> = VecDeque::new();
         let rounds_min = u64::from(!has_offsets || self.random.chance(900));
         for _ in 0..self.random.between(rounds_min, 2) {
             let count = self.transactions.habits.partitions;
@@ -146,29 +146,29 @@ impl World {
                 (0..count).filter(|&it| it == first || self.random.chance(500)).collect();
             let batches =
                 partitions.iter().map(|&partition| self.batch(index, transaction, partition)).collect();
-            rounds.extend(is_older.then(|| vec![Ask::Enrol { by, partitions }]));
+            rounds.extend(is_older.then(|| vec![Operation::Enrol { by, partitions }]));
             rounds.push_back(batches);
         }
         if has_offsets {
-            rounds.extend(is_older.then(|| vec![Ask::EnrolGroup { by }]));
+            rounds.extend(is_older.then(|| vec![Operation::EnrolGroup { by }]));
             match rounds.back_mut().filter(|_| !is_older && self.random.chance(500)) {
-                Some(last) => last.push(Ask::Offsets { by, transaction }),
-                None => rounds.push_back(vec![Ask::Offsets { by, transaction }]),
+                Some(last) => last.push(Operation::Offsets { by, transaction }),
+                None => rounds.push_back(vec![Operation::Offsets { by, transaction }]),
             }
         }
         // Abort without waiting for the last requests, which may arrive before or after the abort.
         if !commits && !is_older && self.random.chance(400) {
-            for ask in rounds.pop_back().unwrap_or_default() {
+            for request in rounds.pop_back().unwrap_or_default() {
                 let delay = self.random.below(4 * self.plan.delay_max + 4 * self.plan.disk_latency_max);
-                self.call(delay, Call::new(Caller::Nobody, dialect, ask));
+                self.call(delay, Call::new(Caller::Nobody, dialect, request));
             }
         }
-        rounds.push_back(vec![Ask::End { by, transaction, commits }]);
+        rounds.push_back(vec![Operation::End { by, transaction, commits }]);
         self.transactions.producers[index].rounds = rounds;
         self.next_round(index);
     }
 
-    fn batch(&mut self, index: usize, transaction: u32, partition: u32) -> Ask {
+    fn batch(&mut self, index: usize, transaction: u32, partition: u32) -> Operation {
         let records = self.random.between(1, 3) as u32;
         let value = vec![index as u8; self.random.between(8, self.plan.value_bytes_max as u64) as usize];
         let first = self.transactions.ledger.add_records(transaction, partition, records);
@@ -181,7 +181,7 @@ impl World {
         let time = TimestampMs(WALL_BEGINS + (self.now / MILLISECOND) as i64);
         (0..records)
             .for_each(|place| builder.append(time, Some(&first.plus(place).key()), Some(&value), &[]));
-        Ask::Produce { by: *by, partition, first, batch: builder.finish().expect("it is small") }
+        Operation::Produce { by: *by, partition, first, batch: builder.finish().expect("it is small") }
     }
 
     /// Called before a request is sent. Returns whether its producer still needs it.
@@ -189,11 +189,14 @@ impl World {
         if self.transactions.producers[index].round != round {
             return false;
         }
-        if let Ask::End { transaction, commits: true, .. } = call.ask {
-            self.transactions.ledger.handle_commit_asked(transaction);
+        if let Operation::End { transaction, commits: true, .. } = call.request {
+            self.transactions.ledger.handle_commit_request(transaction);
         }
         // The producer dies before the response arrives.
-        if matches!(call.ask, Ask::End { .. }) && self.may_be_replaced(index) && self.random.chance(30) {
+        if matches!(call.request, Operation::End { .. })
+            && self.may_be_replaced(index)
+            && self.random.chance(30)
+        {
             self.walk_away(index);
         }
         let may_echo = self.transactions.habits.is_careless || !could_apply_to_next_transaction(call);
@@ -214,7 +217,7 @@ impl World {
             return Ok(());
         }
         let (id, is_zombie) = (producer.holder.id, producer.is_zombie);
-        match (&call.ask, reply) {
+        match (&call.request, reply) {
             (_, reply @ (Reply::Lost | Reply::Again)) => {
                 producer.has_strays |= matches!(reply, Reply::Lost) && could_apply_to_next_transaction(&call);
                 producer.last_heard = format!("{reply:?} to {}", describe(&call));
@@ -222,8 +225,8 @@ impl World {
                 self.call(pause, Call { is_only: false, ..call });
                 return Ok(());
             }
-            (ask, Reply::Fenced) => {
-                if let (&Ask::End { transaction, .. }, true) = (ask, call.is_only) {
+            (request, Reply::Fenced) => {
+                if let (&Operation::End { transaction, .. }, true) = (request, call.is_only) {
                     self.transactions.ledger.settle(
                         transaction,
                         false,
@@ -234,13 +237,13 @@ impl World {
                 self.start_over(index);
                 return Ok(());
             }
-            (ask, Reply::Holder(incarnation)) => {
+            (request, Reply::Holder(incarnation)) => {
                 if producer.holder.incarnation != incarnation {
                     producer.sequences.clear();
                 }
                 producer.holder.incarnation = incarnation;
                 self.transactions.ledger.handle_granted(index, producer.holder)?;
-                if let &Ask::End { transaction, commits, .. } = ask {
+                if let &Operation::End { transaction, commits, .. } = request {
                     self.transactions.ledger.handle_ended(transaction, commits)?;
                     self.count(if commits { "transaction committed" } else { "transaction aborted" });
                     if commits && self.random.chance(500) {
@@ -252,7 +255,7 @@ impl World {
                     }
                 }
             }
-            (&Ask::Produce { first, .. }, Reply::Stored(offset)) => {
+            (&Operation::Produce { first, .. }, Reply::Stored(offset)) => {
                 self.transactions.ledger.handle_stored(first, offset)?;
             }
             (_, Reply::Done) => {}
@@ -279,14 +282,15 @@ impl World {
 
 /// Returns whether a late request would apply to the next transaction.
 fn could_apply_to_next_transaction(call: &Call) -> bool {
-    call.dialect == Dialect::OlderKafka && matches!(call.ask, Ask::End { .. } | Ask::Offsets { .. })
+    call.dialect == Dialect::OlderKafka
+        && matches!(call.request, Operation::End { .. } | Operation::Offsets { .. })
 }
 
-fn describe(Call { dialect, ask, .. }: &Call) -> String {
-    match ask {
-        Ask::Produce { by, partition, first, .. } => {
+fn describe(Call { dialect, request, .. }: &Call) -> String {
+    match request {
+        Operation::Produce { by, partition, first, .. } => {
             format!("{dialect:?} {first:?} of {by:?} for partition {partition}")
         }
-        ask => format!("{dialect:?} {ask:?}"),
+        request => format!("{dialect:?} {request:?}"),
     }
 }

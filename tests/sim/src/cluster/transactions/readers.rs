@@ -9,7 +9,7 @@ use ringmain_wire::ids::{Offset, ProducerId};
 use super::super::node::CLIENT_PORT;
 use super::super::{Phase, Step, World};
 use super::broken;
-use super::calls::{Ask, Call, Caller, Dialect, Reply};
+use super::calls::{Call, Caller, Dialect, Operation, Reply};
 use super::ledger::Tag;
 use crate::MILLISECOND;
 use crate::checker::Violation;
@@ -34,7 +34,7 @@ impl World {
         let partitions = self.transactions.habits.partitions;
         self.transactions.readers.next = vec![Offset::ZERO; partitions as usize];
         (0..partitions).for_each(|partition| self.fetch_next(partition));
-        self.ask_for_offsets();
+        self.request_offsets();
     }
 
     /// Fetches from a partition, usually at the current position. Sometimes it seeks back, into the middle of transactions and into
@@ -48,37 +48,37 @@ impl World {
             0
         };
         let bytes_max = *self.random.pick(&[1, 600, 64 << 10, 64 << 10]);
-        let ask = Ask::Fetch { partition, offset: Offset(next.get() - back as i64), bytes_max };
+        let request = Operation::Fetch { partition, offset: Offset(next.get() - back as i64), bytes_max };
         let dialect = *self.random.pick(&[Dialect::Native, Dialect::Kafka]);
         let pause = self.random.between(1, 100) * MILLISECOND;
-        self.call(pause, Call::new(Caller::Reader, dialect, ask));
+        self.call(pause, Call::new(Caller::Reader, dialect, request));
     }
 
-    fn ask_for_offsets(&mut self) {
+    fn request_offsets(&mut self) {
         let id = self.random.between(1, self.transactions.ids as u64) as usize;
         let pause = self.random.between(1, 60) * MILLISECOND;
-        self.call(pause, Call::new(Caller::Reader, Dialect::Native, Ask::Committed { id }));
+        self.call(pause, Call::new(Caller::Reader, Dialect::Native, Operation::Committed { id }));
     }
 
     /// Reads a group's offsets right after a commit was acknowledged. A consumer that takes over the group must not get the earlier
     /// offsets.
     pub(super) fn check_offsets(&mut self, id: usize) {
-        self.call(0, Call::new(Caller::Checker, Dialect::Native, Ask::Committed { id }));
+        self.call(0, Call::new(Caller::Checker, Dialect::Native, Operation::Committed { id }));
     }
 
     /// Starts the audit. All replicas must have converged.
     pub(super) fn begin_audit(&mut self) {
-        let mut calls = vec![Call::new(Caller::Auditor, Dialect::Native, Ask::Open)];
-        let groups = (1..=self.transactions.ids).map(|id| Ask::Committed { id });
-        calls.extend(groups.map(|ask| Call::new(Caller::Auditor, Dialect::Native, ask)));
+        let mut calls = vec![Call::new(Caller::Auditor, Dialect::Native, Operation::Open)];
+        let groups = (1..=self.transactions.ids).map(|id| Operation::Committed { id });
+        calls.extend(groups.map(|request| Call::new(Caller::Auditor, Dialect::Native, request)));
         for partition in 0..self.transactions.habits.partitions {
             let offset = self.readable_from(self.transactions.partition(partition));
-            let ask = Ask::Fetch { partition, offset, bytes_max: 64 << 10 };
+            let request = Operation::Fetch { partition, offset, bytes_max: 64 << 10 };
             for node in (0..self.nodes.len()).filter(|&node| !self.nodes[node].is_given_up) {
                 let at = Some((node, CLIENT_PORT));
-                calls.push(Call { at, ..Call::new(Caller::Auditor, Dialect::Native, ask.clone()) });
+                calls.push(Call { at, ..Call::new(Caller::Auditor, Dialect::Native, request.clone()) });
             }
-            calls.push(Call::new(Caller::Auditor, Dialect::Kafka, ask));
+            calls.push(Call::new(Caller::Auditor, Dialect::Kafka, request));
         }
         self.transactions.readers.audits = Some(calls.len());
         calls.into_iter().for_each(|call| self.call(0, call));
@@ -86,11 +86,11 @@ impl World {
 
     pub(super) fn reader_hears(&mut self, mut call: Call, reply: Reply) -> Step {
         let mut is_complete = !matches!(reply, Reply::Lost | Reply::Again);
-        match (&mut call.ask, &reply) {
-            (Ask::Fetch { partition, offset, .. }, Reply::Batches(batches, aborted)) => {
+        match (&mut call.request, &reply) {
+            (Operation::Fetch { partition, offset, .. }, Reply::Batches(batches, aborted)) => {
                 *offset = self.read_batches(*partition, *offset, batches, aborted)?;
             }
-            (&mut Ask::Committed { id }, Reply::Offsets(offsets)) => {
+            (&mut Operation::Committed { id }, Reply::Offsets(offsets)) => {
                 let ledger = &mut self.transactions.ledger;
                 let floor = if call.caller == Caller::Auditor {
                     ledger.last_committed_with_offsets(id)
@@ -101,26 +101,26 @@ impl World {
                 self.count("stable offsets read");
             }
             (_, Reply::Lost | Reply::Again | Reply::Done) => {}
-            (ask, reply) => return Err(broken(format!("{ask:?} is answered with {reply:?}"))),
+            (request, reply) => return Err(broken(format!("{request:?} is answered with {reply:?}"))),
         }
-        if let Ask::Fetch { partition, offset, .. } = &mut call.ask {
+        if let Operation::Fetch { partition, offset, .. } = &mut call.request {
             *offset = self.readable_from(self.transactions.partition(*partition)).max(*offset);
             is_complete = *offset >= self.transactions.ledger.end_of(*partition);
         }
         let readers = &mut self.transactions.readers;
-        match (call.caller, &call.ask) {
+        match (call.caller, &call.request) {
             (Caller::Auditor, _) if is_complete => readers.audits = readers.audits.map(|audits| audits - 1),
-            (Caller::Auditor, ask) => {
-                readers.last_heard = format!("{:?} {ask:?} at {:?}", call.dialect, call.at);
+            (Caller::Auditor, request) => {
+                readers.last_heard = format!("{:?} {request:?} at {:?}", call.dialect, call.at);
                 let pause = if matches!(reply, Reply::Batches(..)) { 0 } else { 50 * MILLISECOND };
                 self.call(pause, call);
             }
-            (Caller::Reader, &Ask::Fetch { partition, offset, .. }) => {
+            (Caller::Reader, &Operation::Fetch { partition, offset, .. }) => {
                 let next = &mut readers.next[partition as usize];
                 *next = offset.max(*next);
                 self.fetch_next(partition);
             }
-            (Caller::Reader, _) => self.ask_for_offsets(),
+            (Caller::Reader, _) => self.request_offsets(),
             _ => {}
         }
         Ok(())
