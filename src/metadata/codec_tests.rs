@@ -186,12 +186,12 @@ fn forwarded_commands_have_their_released_bytes() {
 
 #[test]
 fn a_command_about_a_topic_is_never_forwarded_as_another_command() {
-    use ringmain_wire::peer::Question;
+    use ringmain_wire::peer::ControllerOperation;
 
     for (name, sent) in commands() {
         // What a client would have to ask for, so that the controller receives these bytes.
         let imitation = match codec::encode(sent.clone()) {
-            Ok(Forwarded::Topics(Question::Create {
+            Ok(Forwarded::Topics(ControllerOperation::Create {
                 name,
                 partitions,
                 replication_factor,
@@ -205,10 +205,10 @@ fn a_command_about_a_topic_is_never_forwarded_as_another_command() {
                 assignment: None,
                 validate_only,
             }),
-            Ok(Forwarded::Topics(Question::Alter { name, set, unset, lists, replaces_all })) => {
+            Ok(Forwarded::Topics(ControllerOperation::Alter { name, set, unset, lists, replaces_all })) => {
                 Command::Alter(AlterTopic { name, set, unset, lists, replaces_all })
             }
-            Ok(Forwarded::Topics(Question::AddPartitions { name, partitions })) => {
+            Ok(Forwarded::Topics(ControllerOperation::AddPartitions { name, partitions })) => {
                 Command::AddPartitions(AddPartitions { name, partitions, assignment: None })
             }
             _ => continue,

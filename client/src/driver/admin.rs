@@ -44,7 +44,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_topics(&self, internal: bool) -> Result<Vec<TopicSummary>, ClientError> {
-        match self.question(Request::ListTopics(ListTopicsRequest { internal })).await? {
+        match self.query(Request::ListTopics(ListTopicsRequest { internal })).await? {
             Answer::Topics(topics) => Ok(topics.topics),
             other => unreachable!("the core has matched {other:?} to its request"),
         }
@@ -55,7 +55,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn stats(&self) -> Result<StatsResponse, ClientError> {
-        match self.question(Request::Stats(StatsRequest { shards: None })).await? {
+        match self.query(Request::Stats(StatsRequest { shards: None })).await? {
             Answer::Stats(stats) => Ok(stats),
             other => unreachable!("the core has matched {other:?} to its request"),
         }
@@ -66,7 +66,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn stages(&self) -> Result<StagesResponse, ClientError> {
-        match self.question(Request::Stages(StatsRequest { shards: None })).await? {
+        match self.query(Request::Stages(StatsRequest { shards: None })).await? {
             Answer::Stages(stages) => Ok(stages),
             other => unreachable!("the core has matched {other:?} to its request"),
         }
@@ -102,7 +102,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn delete_topic(&self, name: &str) -> Result<TopicId, ClientError> {
-        match self.question(Request::DeleteTopic(DeleteTopicRequest { name: name.to_owned() })).await? {
+        match self.query(Request::DeleteTopic(DeleteTopicRequest { name: name.to_owned() })).await? {
             Answer::Deleted(deleted) => Ok(deleted.id),
             other => unreachable!("the core has matched {other:?} to its request"),
         }
@@ -113,7 +113,7 @@ impl Client {
     /// # Errors
     /// As above. A topic that does not exist is reported in its own error field.
     pub async fn metadata(&self, topics: Option<Vec<String>>) -> Result<Vec<TopicMetadata>, ClientError> {
-        match self.question(Request::Metadata(MetadataRequest { topics })).await? {
+        match self.query(Request::Metadata(MetadataRequest { topics })).await? {
             Answer::Metadata(metadata) => Ok(metadata.topics),
             other => unreachable!("the core has matched {other:?} to its request"),
         }
@@ -129,7 +129,7 @@ impl Client {
         partition: PartitionIndex,
         timestamp: TimestampMs,
     ) -> Result<ListedOffset, ClientError> {
-        match self.question(Request::ListOffsets { topic: topic.to_owned(), partition, timestamp }).await? {
+        match self.query(Request::ListOffsets { topic: topic.to_owned(), partition, timestamp }).await? {
             Answer::Offset(found) => Ok(found),
             other => unreachable!("the core has matched {other:?} to its request"),
         }
@@ -177,10 +177,10 @@ impl Client {
     }
 
     async fn describe(&self, request: Request) -> Result<TopicDescription, ClientError> {
-        topic_of(self.question(request).await?)
+        topic_of(self.query(request).await?)
     }
 
-    async fn question(&self, request: Request) -> Result<Answer, ClientError> {
+    async fn query(&self, request: Request) -> Result<Answer, ClientError> {
         self.ask(request, self.shared().request_timeout).await
     }
 }

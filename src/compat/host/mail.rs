@@ -241,8 +241,8 @@ macro_rules! convert_mail {
 impl Mail {
     pub(super) fn of(mail: internal::Mail) -> Self {
         convert_mail! { mail, internal::Mail => Mail;
-            internal::Mail::StatsRequest { request, question } => {
-                Self::AskStats { request, question: convert_question!(question, internal::Question => Question) }
+            internal::Mail::StatsRequest { request, query } => {
+                Self::AskStats { request, question: convert_question!(query, internal::ShardQuery => Question) }
             }
             internal::Mail::Stats { request, report } => {
                 Self::Stats { request, report: convert_report!(report, internal::ShardReport => ShardReport) }
@@ -261,7 +261,7 @@ impl Mail {
     pub(super) fn into_internal(self) -> internal::Mail {
         convert_mail! { self, Mail => internal::Mail;
             Self::AskStats { request, question } => {
-                internal::Mail::StatsRequest { request, question: convert_question!(question, Question => internal::Question) }
+                internal::Mail::StatsRequest { request, query: convert_question!(question, Question => internal::ShardQuery) }
             }
             Self::Stats { request, report } => {
                 internal::Mail::Stats { request, report: convert_report!(report, ShardReport => internal::ShardReport) }

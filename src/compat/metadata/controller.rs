@@ -16,7 +16,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::peer::Question;
+use ringmain_wire::peer::ControllerOperation;
 
 use super::catalog::{Catalog, Change};
 
@@ -144,18 +144,26 @@ impl Command {
             Forwarded::Quota(alter) => Self::AlterQuota(alter),
             Forwarded::Layout(change) => Self::Layout(change),
             Forwarded::Topics(request) => match request {
-                Question::Create { name, partitions, replication_factor, configs, validate_only } => {
+                ControllerOperation::Create {
+                    name,
+                    partitions,
+                    replication_factor,
+                    configs,
+                    validate_only,
+                } => {
                     Self::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only })
                 }
-                Question::Alter { name, set, unset, lists, replaces_all } => {
+                ControllerOperation::Alter { name, set, unset, lists, replaces_all } => {
                     Self::Alter(AlterTopic { name, set, unset, lists, replaces_all })
                 }
-                Question::AddPartitions { name, partitions } => {
+                ControllerOperation::AddPartitions { name, partitions } => {
                     Self::AddPartitions(AddPartitions { name, partitions })
                 }
-                Question::Delete { name } => Self::Delete(DeleteTopic { name, id: None }),
-                Question::DeleteById { name, id } => Self::Delete(DeleteTopic { name, id: Some(id) }),
-                Question::ProducerIds { count } => Self::ProducerIds { count },
+                ControllerOperation::Delete { name } => Self::Delete(DeleteTopic { name, id: None }),
+                ControllerOperation::DeleteById { name, id } => {
+                    Self::Delete(DeleteTopic { name, id: Some(id) })
+                }
+                ControllerOperation::ProducerIds { count } => Self::ProducerIds { count },
             },
         })
     }
@@ -163,7 +171,7 @@ impl Command {
     pub(crate) fn into_internal(self) -> internal::Command {
         match self {
             Self::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only }) => {
-                codec::decode(Question::Create {
+                codec::decode(ControllerOperation::Create {
                     name,
                     partitions,
                     replication_factor,
@@ -172,10 +180,10 @@ impl Command {
                 })
             }
             Self::Alter(AlterTopic { name, set, unset, lists, replaces_all }) => {
-                codec::decode(Question::Alter { name, set, unset, lists, replaces_all })
+                codec::decode(ControllerOperation::Alter { name, set, unset, lists, replaces_all })
             }
             Self::AddPartitions(AddPartitions { name, partitions }) => {
-                codec::decode(Question::AddPartitions { name, partitions })
+                codec::decode(ControllerOperation::AddPartitions { name, partitions })
             }
             Self::Delete(delete) => internal::Command::Delete(delete),
             Self::ProducerIds { count } => internal::Command::ProducerIds { count },

@@ -9,7 +9,7 @@ use ringmain_access::users::AlterUser;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::frame;
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::peer::Question;
+use ringmain_wire::peer::ControllerOperation;
 
 use super::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic, Refusal, unknown_topic};
 use crate::codec::{self, archive, decode_update, encode_update};
@@ -26,7 +26,7 @@ const SEPARATOR: char = '/';
 #[derive(Debug)]
 pub enum Forwarded {
     /// The frame for topics and producer ids.
-    Topics(Question),
+    Topics(ControllerOperation),
     /// The frame for users.
     User(AlterUser),
     /// The frame for ACLs.
@@ -43,7 +43,7 @@ pub enum Forwarded {
 /// Refuses, as a controller on this node would, a command whose name or settings would be decoded as something else. A client could
 /// otherwise send a command that it has no permission for.
 pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
-    let alter = |name: &str, set, replaces_all| Question::Alter {
+    let alter = |name: &str, set, replaces_all| ControllerOperation::Alter {
         name: name.to_owned(),
         set,
         unset: Vec::new(),
@@ -73,20 +73,20 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
             validate_only,
         }) => {
             configs.extend(assignment.as_ref().map(codec::assignment_setting));
-            Question::Create { name, partitions, replication_factor, configs, validate_only }
+            ControllerOperation::Create { name, partitions, replication_factor, configs, validate_only }
         }
         Command::Alter(AlterTopic { name, set, unset, lists, replaces_all }) => {
-            Question::Alter { name, set, unset, lists, replaces_all }
+            ControllerOperation::Alter { name, set, unset, lists, replaces_all }
         }
         Command::AddPartitions(AddPartitions { name, partitions, assignment: None }) => {
-            Question::AddPartitions { name, partitions }
+            ControllerOperation::AddPartitions { name, partitions }
         }
         Command::AddPartitions(AddPartitions { name, partitions, assignment: Some(assignment) }) => {
-            Question::AddPartitions { name: format!("{name}{SEPARATOR}{assignment}"), partitions }
+            ControllerOperation::AddPartitions { name: format!("{name}{SEPARATOR}{assignment}"), partitions }
         }
-        Command::Delete(DeleteTopic { name, id: None }) => Question::Delete { name },
-        Command::Delete(DeleteTopic { name, id: Some(id) }) => Question::DeleteById { name, id },
-        Command::ProducerIds { count } => Question::ProducerIds { count },
+        Command::Delete(DeleteTopic { name, id: None }) => ControllerOperation::Delete { name },
+        Command::Delete(DeleteTopic { name, id: Some(id) }) => ControllerOperation::DeleteById { name, id },
+        Command::ProducerIds { count } => ControllerOperation::ProducerIds { count },
         Command::Settings(updates) => alter(SETTINGS, updates.iter().map(encode_update).collect(), true),
         Command::Storage(change) => {
             let value = BASE64_STANDARD.encode(archive(&change));
@@ -96,9 +96,9 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
 }
 
 /// Decodes the frame for topics. A malformed later command stays a command about a topic, which the controller refuses.
-pub fn decode(request: Question) -> Command {
+pub fn decode(request: ControllerOperation) -> Command {
     match request {
-        Question::Create { name, partitions, replication_factor, mut configs, validate_only } => {
+        ControllerOperation::Create { name, partitions, replication_factor, mut configs, validate_only } => {
             let assignment = codec::take_assignment(&mut configs).unwrap_or_default();
             Command::Create(CreateTopic {
                 name,
@@ -109,20 +109,20 @@ pub fn decode(request: Question) -> Command {
                 validate_only,
             })
         }
-        Question::Alter { name, set, unset, lists, replaces_all } => {
+        ControllerOperation::Alter { name, set, unset, lists, replaces_all } => {
             let alter = AlterTopic { name, set, unset, lists, replaces_all };
             decode_reserved(&alter).unwrap_or(Command::Alter(alter))
         }
-        Question::AddPartitions { name, partitions } => {
+        ControllerOperation::AddPartitions { name, partitions } => {
             let assigned = name
                 .split_once(SEPARATOR)
                 .and_then(|(topic, text)| Some((topic.to_owned(), Some(text.parse().ok()?))));
             let (name, assignment) = assigned.unwrap_or((name, None));
             Command::AddPartitions(AddPartitions { name, partitions, assignment })
         }
-        Question::Delete { name } => Command::Delete(DeleteTopic { name, id: None }),
-        Question::DeleteById { name, id } => Command::Delete(DeleteTopic { name, id: Some(id) }),
-        Question::ProducerIds { count } => Command::ProducerIds { count },
+        ControllerOperation::Delete { name } => Command::Delete(DeleteTopic { name, id: None }),
+        ControllerOperation::DeleteById { name, id } => Command::Delete(DeleteTopic { name, id: Some(id) }),
+        ControllerOperation::ProducerIds { count } => Command::ProducerIds { count },
     }
 }
 

@@ -224,8 +224,8 @@ impl ShardHost {
 
     /// Handles a command that another node has forwarded to this node's controller.
     pub(super) fn handle_decide(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(Decide { request, question }) = frame::decode(frame.body) else { return };
-        self.decide_for(from, request, codec::decode(question));
+        let Ok(Decide { request, operation }) = frame::decode(frame.body) else { return };
+        self.decide_for(from, request, codec::decode(operation));
     }
 
     /// Handles a forwarded command that alters a user.
@@ -477,7 +477,7 @@ fn position_of(sought: Sought) -> Position {
 /// Encodes a command for the controller of another node.
 fn frame_of(request: u64, command: Forwarded) -> Vec<Bytes> {
     match command {
-        Forwarded::Topics(question) => encode(Kind::Decide, &Decide { request, question }, []),
+        Forwarded::Topics(operation) => encode(Kind::Decide, &Decide { request, operation }, []),
         Forwarded::User(alter) => {
             let chance = alter.chance.clone();
             encode(Kind::DecideUser, &DecideUser { request, user: alter.request(), chance }, [])

@@ -64,19 +64,19 @@ impl ShardHost {
         can
     }
 
-    /// Sends each peer the frame that `question` builds from a new request number, and tracks it as `awaited`. Returns how many were sent.
+    /// Sends each peer the frame that `encode_request` builds from a new request number, and tracks it as `awaited`. Returns how many were sent.
     pub(super) fn query_peers(
         &mut self,
         peers: Vec<Peer>,
         within: Duration,
-        question: impl Fn(u64) -> Vec<Bytes>,
+        encode_request: impl Fn(u64) -> Vec<Bytes>,
         awaited: impl Fn() -> RemoteRequest,
     ) -> usize {
         let mut sent = 0;
         for peer in peers {
             let Some(cluster) = &mut self.state.cluster else { break };
             let (request, due) = (cluster.remote.next_number(), cluster.now + within);
-            if self.send_to_any(peer, Some((request, due)), question(request))
+            if self.send_to_any(peer, Some((request, due)), encode_request(request))
                 && let Some(cluster) = &mut self.state.cluster
             {
                 cluster.remote.insert(request, peer, due, awaited());

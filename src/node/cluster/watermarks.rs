@@ -63,8 +63,8 @@ impl ShardState {
             let replica = self.store.partition(partition).filter(|replica| !replica.is_led_here());
             let Some((replica, epoch)) = replica.zip(cluster.replicas.epoch(partition)) else { continue };
             let offset = replica.high_watermark();
-            let question = WatermarkQuery { epoch, offset, requested_at: cluster.now };
-            if cluster.watermarks.has_requested(partition, &question) {
+            let query = WatermarkQuery { epoch, offset, requested_at: cluster.now };
+            if cluster.watermarks.has_requested(partition, &query) {
                 continue;
             }
             let Ok(Some(leader)) = self.remote_leader(partition) else { continue };
@@ -74,7 +74,7 @@ impl ShardState {
             let body = ReadOn { request, partition, offset, bytes_max, leader_epoch, wait_ms };
             // A leader that cannot be queried now still notifies its followers later.
             if links.send(leader, encode(Kind::Read, &body, [])).is_ok() {
-                if let Some((last, _)) = cluster.watermarks.queries.insert(partition, (request, question)) {
+                if let Some((last, _)) = cluster.watermarks.queries.insert(partition, (request, query)) {
                     cluster.remote.respond(last, |_| true);
                 }
                 let due = cluster.now + QUERY_TIMEOUT;
@@ -87,8 +87,8 @@ impl ShardState {
     pub(super) fn handle_watermark(&mut self, request: u64, fetched: &FetchedPart) -> bool {
         let Some(cluster) = &mut self.cluster else { return false };
         let Some(&RemoteRequest::Watermark(partition)) = cluster.remote.get(request) else { return false };
-        let Some(&(_, question)) = cluster.watermarks.queries.get(&partition) else { return false };
-        let WatermarkQuery { epoch, offset, requested_at } = question;
+        let Some(&(_, query)) = cluster.watermarks.queries.get(&partition) else { return false };
+        let WatermarkQuery { epoch, offset, requested_at } = query;
         if fetched.error.is_none() && fetched.high_watermark > offset {
             cluster.replicas.handle_committed(partition, epoch, fetched.high_watermark, &mut self.store);
         } else if cluster.now >= requested_at + RENEWED_AFTER && self.store.is_watched(partition) {
@@ -140,15 +140,15 @@ mod tests {
     }
 
     /// Returns the requests sent to node 2 since the last call.
-    fn questions(node: &mut TestNode) -> Vec<ReadOn> {
-        let (sent, mut consumed, mut questions) = (node.take_sent(LINK), 0, Vec::new());
+    fn read_requests(node: &mut TestNode) -> Vec<ReadOn> {
+        let (sent, mut consumed, mut reads) = (node.take_sent(LINK), 0, Vec::new());
         while let Some((found, length)) = frame::split(&sent[consumed..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
             if found.header.api == Kind::Read.number() {
-                questions.push(frame::decode(found.body).unwrap());
+                reads.push(frame::decode(found.body).unwrap());
             }
             consumed += length;
         }
-        questions
+        reads
     }
 
     /// Creates node 1, whose replica has a record that is not known to be committed.
@@ -199,7 +199,7 @@ mod tests {
         let mut node = follower_of_a_record();
         let client = fetch(&mut node, 0, 1);
         assert!(node.take_sent(client).is_empty(), "its record may not be committed");
-        let queries = questions(&mut node);
+        let queries = read_requests(&mut node);
         let wanted =
             queries.iter().map(|read| (read.partition, read.offset, read.bytes_max, read.leader_epoch));
         assert_eq!(wanted.collect::<Vec<_>>(), [(ID, Offset::ZERO, 0, LeaderEpoch(4))]);
@@ -212,29 +212,29 @@ mod tests {
     fn leader_is_not_queried_again_for_records_the_replica_lacks_or_for_each_record() {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1_000);
-        let queries = questions(&mut node);
+        let queries = read_requests(&mut node);
         respond(&mut node, &queries[0], 1);
-        assert!(questions(&mut node).is_empty(), "one record is not enough for who waits");
+        assert!(read_requests(&mut node).is_empty(), "one record is not enough for who waits");
 
         fetch(&mut node, 1, 1);
-        let queries = questions(&mut node);
+        let queries = read_requests(&mut node);
         assert_eq!(queries.len(), 1);
         respond(&mut node, &queries[0], 9);
         fetch(&mut node, 1, 1);
-        assert!(questions(&mut node).is_empty(), "the copy is behind");
+        assert!(read_requests(&mut node).is_empty(), "the copy is behind");
     }
 
     #[test]
     fn leader_is_queried_again_when_a_reader_waits_longer_than_the_leader() {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1);
-        let queries = questions(&mut node);
+        let queries = read_requests(&mut node);
         respond(&mut node, &queries[0], 0);
-        assert!(questions(&mut node).is_empty(), "it answers at once while it stops");
+        assert!(read_requests(&mut node).is_empty(), "it answers at once while it stops");
         let cluster = node.shard_mut(0).state.cluster.as_mut().unwrap();
         cluster.now = cluster.now + RENEWED_AFTER;
         respond(&mut node, &queries[0], 0);
-        assert_eq!(questions(&mut node).len(), 1);
+        assert_eq!(read_requests(&mut node).len(), 1);
     }
 
     #[test]

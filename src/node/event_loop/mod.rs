@@ -214,8 +214,8 @@ impl ShardHost {
                 self.peers.handle_request_completed(from, RequestKind::Request);
                 self.handle_tasks_done(request, parts);
             }
-            Mail::StatsRequest { request, question } => {
-                let mail = Mail::Stats { request, report: self.report(question) };
+            Mail::StatsRequest { request, query: operation } => {
+                let mail = Mail::Stats { request, report: self.report(operation) };
                 effects.push(Effect::Mail { to: from, mail });
             }
             Mail::Stats { request, report } => {

@@ -41,7 +41,7 @@ pub const QUEUE_ROOM: usize =
 
 /// A query for a shard's own state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum ShardQuery {
     /// The shard's statistics.
     Stats,
     /// How long produce requests spend in each of their stages.
@@ -85,29 +85,29 @@ pub enum Question {
 /// A shard's response to a query about its state.
 #[derive(Debug)]
 pub enum ShardReport {
-    /// The response to [`Question::Stats`].
+    /// The response to [`ShardQuery::Stats`].
     Stats(ShardStats),
-    /// The response to [`Question::Stages`].
+    /// The response to [`ShardQuery::Stages`].
     Stages(ShardStages),
-    /// The response to [`Question::Replicas`], for the partitions that the shard leads.
+    /// The response to [`ShardQuery::Replicas`], for the partitions that the shard leads.
     Replicas(Vec<PartitionReplicas>),
-    /// The response to [`Question::Cluster`].
+    /// The response to [`ShardQuery::Cluster`].
     Cluster(ClusterDescription),
-    /// The response to [`Question::Drivers`].
+    /// The response to [`ShardQuery::Drivers`].
     Drivers(DriversResponse),
-    /// The response to [`Question::Sizes`], in bytes of batches.
+    /// The response to [`ShardQuery::Sizes`], in bytes of batches.
     Sizes(Vec<(PartitionId, u64)>),
-    /// The response to [`Question::Quorum`].
+    /// The response to [`ShardQuery::Quorum`].
     Quorum(MetadataLog),
-    /// The response to [`Question::Layout`].
+    /// The response to [`ShardQuery::Layout`].
     Layout(Box<LayoutResponse>),
-    /// The response to [`Question::Loss`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
+    /// The response to [`ShardQuery::Loss`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
     Loss(Box<RecoverResponse>, bool),
-    /// The response to [`Question::Drain`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
+    /// The response to [`ShardQuery::Drain`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
     Drain(Box<DrainResponse>, bool),
-    /// The response to [`Question::Heat`]; `None` for a shard of another node that did not respond.
+    /// The response to [`ShardQuery::Heat`]; `None` for a shard of another node that did not respond.
     Heat(Option<ShardHeat>),
-    /// The response to [`Question::Status`]; `None` for a shard of another node that did not respond.
+    /// The response to [`ShardQuery::Status`]; `None` for a shard of another node that did not respond.
     Status(Option<Box<ShardStatus>>),
 }
 
@@ -185,7 +185,7 @@ pub enum Mail {
         /// The sender's request.
         request: RequestNumber,
         /// What to report.
-        question: Question,
+        query: ShardQuery,
     },
     /// The response to `StatsRequest`.
     Stats {

@@ -20,7 +20,7 @@ use ringmain_wire::peer::TransactionReply;
 use super::ShardHost;
 use super::components::ShardState;
 use super::connection::{ResponseKey, Segment};
-use super::mail::Question;
+use super::mail::ShardQuery;
 use super::permissions::AclEvaluator;
 use super::stats::ShardReports;
 use super::views::Authorizer;
@@ -76,7 +76,7 @@ pub enum Response<'a> {
     /// A password was checked at this time: the user, or the reason for the rejection.
     Password(Mono, Result<Arc<str>, scram::Refusal>),
     /// A query, and the shards' responses to it.
-    Reports(Question, Box<ShardReports>),
+    Reports(ShardQuery, Box<ShardReports>),
 }
 
 /// A protocol's side of a pending request.

@@ -13,7 +13,7 @@ use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStat
 use ringmain_wire::peer::ShardStatus;
 
 use super::ShardHost;
-use super::mail::{Mail, MetadataLog, Question, RequestNumber, ShardReport};
+use super::mail::{Mail, MetadataLog, RequestNumber, ShardQuery, ShardReport};
 use super::peers::RequestKind;
 use super::protocol::Flow;
 use super::reply::{Reply, ResponseContext};
@@ -29,7 +29,7 @@ use crate::hot::{heat_counters, local_heat};
 #[derive(Debug)]
 pub(crate) struct StatsGather {
     reply: Reply,
-    question: Question,
+    query: ShardQuery,
     reports: ShardReports,
     missing: usize,
 }
@@ -93,7 +93,7 @@ impl ShardHost {
         &mut self,
         from: &Requester,
         context: ResponseContext,
-        request: Question,
+        request: ShardQuery,
         wanted: &[ShardId],
         effects: &mut Effects<Mail>,
     ) -> Flow {
@@ -110,16 +110,16 @@ impl ShardHost {
         }
         let number = self.requests.next_number();
         let elsewhere = match request {
-            Question::Replicas(topic) => self.query_remote_replicas(number, topic),
-            Question::Quorum => self.query_remote_replicas(number, TopicId::METADATA),
-            Question::Heat { this_node_only: false } => self.query_remote_heat(number),
-            Question::Status { .. } => shard_status::query(self, number),
+            ShardQuery::Replicas(topic) => self.query_remote_replicas(number, topic),
+            ShardQuery::Quorum => self.query_remote_replicas(number, TopicId::METADATA),
+            ShardQuery::Heat { this_node_only: false } => self.query_remote_heat(number),
+            ShardQuery::Status { .. } => shard_status::query(self, number),
             _ => 0,
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         self.requests.insert(Waiting::Stats(StatsGather {
             reply: Reply { key: connection.reserve_response(), context },
-            question: request,
+            query: request,
             reports: ShardReports::default(),
             missing: wanted.len() + elsewhere,
         }));
@@ -127,7 +127,7 @@ impl ShardHost {
             self.peers.handle_request_sent(shard, RequestKind::Request);
             effects.push(Effect::Mail {
                 to: shard,
-                mail: Mail::StatsRequest { request: number, question: request },
+                mail: Mail::StatsRequest { request: number, query: request },
             });
         }
         if others.len() < wanted.len() {
@@ -171,7 +171,7 @@ impl ShardHost {
             return;
         }
         if let Some(Waiting::Stats(gather)) = self.requests.remove(number) {
-            let StatsGather { reply, question: request, mut reports, .. } = gather;
+            let StatsGather { reply, query: request, mut reports, .. } = gather;
             reports.stats.sort_by_key(|stats| stats.shard);
             reports.stages.sort_by_key(|stages| stages.shard);
             reply.respond(self, Response::Reports(request, Box::new(reports)));
@@ -179,27 +179,27 @@ impl ShardHost {
     }
 
     /// Returns this shard's report for a query.
-    pub(crate) fn report(&mut self, request: Question) -> ShardReport {
+    pub(crate) fn report(&mut self, request: ShardQuery) -> ShardReport {
         match request {
-            Question::Stats => ShardReport::Stats(self.local_stats()),
-            Question::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
-            Question::Status { .. } => ShardReport::Status(Some(Box::new(shard_status::local(self)))),
-            Question::Sizes => ShardReport::Sizes(self.state.sizes()),
-            Question::Stages => {
+            ShardQuery::Stats => ShardReport::Stats(self.local_stats()),
+            ShardQuery::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
+            ShardQuery::Status { .. } => ShardReport::Status(Some(Box::new(shard_status::local(self)))),
+            ShardQuery::Sizes => ShardReport::Sizes(self.state.sizes()),
+            ShardQuery::Stages => {
                 ShardReport::Stages(self.stages.report(self.state.identity.shard, self.state.store.stages()))
             }
-            Question::Replicas(topic) => ShardReport::Replicas(self.state.led_partition_replicas(topic)),
-            Question::Cluster => ShardReport::Cluster(self.describe_cluster()),
-            Question::Drivers => ShardReport::Drivers(self.state.describe_drivers()),
-            Question::Quorum => ShardReport::Quorum(metadata_log(&self.state)),
-            Question::Layout { with_topics } => {
+            ShardQuery::Replicas(topic) => ShardReport::Replicas(self.state.led_partition_replicas(topic)),
+            ShardQuery::Cluster => ShardReport::Cluster(self.describe_cluster()),
+            ShardQuery::Drivers => ShardReport::Drivers(self.state.describe_drivers()),
+            ShardQuery::Quorum => ShardReport::Quorum(metadata_log(&self.state)),
+            ShardQuery::Layout { with_topics } => {
                 ShardReport::Layout(Box::new(self.state.describe_layout(with_topics)))
             }
-            Question::Drain { node, is_drained } => ShardReport::Drain(
+            ShardQuery::Drain { node, is_drained } => ShardReport::Drain(
                 Box::new(drain::handle_request(&mut self.state, node, is_drained)),
                 self.state.identity.shard == ShardId(0),
             ),
-            Question::Loss => ShardReport::Loss(
+            ShardQuery::Loss => ShardReport::Loss(
                 Box::new(self.state.describe_loss()),
                 self.state.identity.shard == ShardId(0),
             ),

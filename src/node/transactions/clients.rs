@@ -15,7 +15,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::groups::CommitOffsetsRequest;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
 use ringmain_wire::peer::{
-    EnrolledCommit, TransactionOperation as Question, TransactionReply, TransactionalIdAction as Action,
+    EnrolledCommit, TransactionOperation, TransactionReply, TransactionalIdAction as Action,
 };
 
 use super::{ForwardScope, LeaderRequest, Origin, Task, audit};
@@ -61,7 +61,12 @@ pub struct OffsetsToCommit {
 impl LeaderRequest {
     /// Creates an operator's request to end a transaction in a partition that this node leads.
     pub fn mark(partition: PartitionId, marker: Marker) -> Self {
-        Self { partition, reach: ForwardScope::Node, question: Question::Mark(marker), batch: Bytes::new() }
+        Self {
+            partition,
+            reach: ForwardScope::Node,
+            operation: TransactionOperation::Mark(marker),
+            batch: Bytes::new(),
+        }
     }
 
     /// Creates a request to append a batch of the transaction of `id`, wherever its partition is led.
@@ -77,7 +82,7 @@ impl LeaderRequest {
         Ok(Self {
             partition,
             reach: ForwardScope::Cluster,
-            question: Question::Append(id),
+            operation: TransactionOperation::Append(id),
             batch: Bytes::copy_from_slice(batch),
         })
     }
@@ -104,7 +109,7 @@ impl ShardHost {
         Ok(LeaderRequest {
             partition,
             reach,
-            question: Question::About(id.to_owned(), action),
+            operation: TransactionOperation::About(id.to_owned(), action),
             batch: Bytes::new(),
         })
     }
@@ -142,7 +147,7 @@ impl ShardHost {
         if addressed_requests
             .iter()
             .flatten()
-            .any(|leader_request| matches!(leader_request.question, Question::List { .. }))
+            .any(|leader_request| matches!(leader_request.operation, TransactionOperation::List { .. }))
         {
             // A listing is held in memory in full until it is sent, so allow only one per connection.
             connection.wait_for(reply.key);
@@ -245,7 +250,7 @@ impl ShardState {
         let leader_request = |partition| LeaderRequest {
             partition,
             reach,
-            question: Question::List { only_open },
+            operation: TransactionOperation::List { only_open },
             batch: Bytes::new(),
         };
         topic.partition_ids().map(leader_request).map(Ok).collect()

@@ -26,7 +26,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
-use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply};
+use ringmain_wire::peer::{TransactionOperation, TransactionReply};
 
 pub use self::clients::{OffsetsToCommit, RequestKind, RoutedRequest};
 pub use self::gate::Sender;
@@ -74,7 +74,7 @@ pub enum ForwardScope {
 pub struct LeaderRequest {
     partition: PartitionId,
     reach: ForwardScope,
-    question: Question,
+    operation: TransactionOperation,
     /// The batch to append, if any.
     batch: Bytes,
 }
@@ -184,11 +184,11 @@ impl Transactions {
         origin: Origin,
         partition: PartitionId,
         reach: ForwardScope,
-        request: Question,
+        request: TransactionOperation,
     ) {
         self.tasks.push_back(Task::Request(
             origin,
-            LeaderRequest { partition, reach, question: request, batch: Bytes::new() },
+            LeaderRequest { partition, reach, operation: request, batch: Bytes::new() },
         ));
     }
 

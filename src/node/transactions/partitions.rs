@@ -11,7 +11,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply};
+use ringmain_wire::peer::{TransactionOperation, TransactionReply};
 
 use super::{ForwardScope, Origin, Sender, SlotId, StoreOperation, Task};
 use crate::data::{Acks, Order, PartError};
@@ -34,7 +34,7 @@ impl ShardHost {
                 origin,
                 partition,
                 ForwardScope::Cluster,
-                Question::Mark(marker),
+                TransactionOperation::Mark(marker),
             );
         }
         let is_gone = self.state.cluster.is_none()

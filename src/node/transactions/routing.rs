@@ -12,7 +12,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
     PeerTransactionRequest, PeerTransactionResponse, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION,
-    TransactionOperation as Question, TransactionReply, TransactionalIdAction as Action,
+    TransactionOperation, TransactionReply, TransactionalIdAction as Action,
 };
 
 use super::{ForwardScope, LeaderRequest, Origin, Slot, Task};
@@ -51,11 +51,11 @@ impl ShardHost {
         }
         self.create_queued_partitions([partition]);
         match (self.state.remote_leader(partition), leader_request.reach) {
-            (Ok(None), _) => match leader_request.question {
-                Question::About(id, action) => {
+            (Ok(None), _) => match leader_request.operation {
+                TransactionOperation::About(id, action) => {
                     self.submit_to_transaction_slot(now, origin, partition, (&id, action), effects);
                 }
-                Question::List { only_open } => {
+                TransactionOperation::List { only_open } => {
                     let listed =
                         self.serving_slot(now, partition, effects).map(|it| it.list(now.wall, only_open));
                     self.transactions.respond(
@@ -63,8 +63,8 @@ impl ShardHost {
                         listed.map_or_else(TransactionReply::from, TransactionReply::Described),
                     );
                 }
-                Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
-                Question::Append(id) => {
+                TransactionOperation::Mark(marker) => self.write_marker(now, origin, partition, marker),
+                TransactionOperation::Append(id) => {
                     self.append_native_batch(now, origin, partition, &id, &leader_request.batch);
                 }
             },
@@ -79,9 +79,9 @@ impl ShardHost {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
             return self.transactions.respond(origin, Code::NotLeader);
         };
-        let (request, LeaderRequest { partition, question, batch, .. }) =
+        let (request, LeaderRequest { partition, operation, batch, .. }) =
             (cluster.remote.next_number(), leader_request);
-        if matches!(question, Question::About(_, Action::AbortOnly(_)))
+        if matches!(operation, TransactionOperation::About(_, Action::AbortOnly(_)))
             && (TRANSACTIONS_VERSION..SAFEGUARDS_VERSION).contains(&links.version(peer.node))
         {
             // During a rolling upgrade. The client then sends an abort without a target, once.
@@ -92,7 +92,7 @@ impl ShardHost {
         }
         let frame = encode(
             Kind::PeerTransactionRequest,
-            &PeerTransactionRequest { request, partition, question },
+            &PeerTransactionRequest { request, partition, operation },
             [batch],
         );
         if links.version(peer.node) >= TRANSACTIONS_VERSION && links.send(peer, frame).is_ok() {
@@ -170,13 +170,13 @@ impl ShardHost {
 
     /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
     pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(PeerTransactionRequest { request, partition, question }) = frame::decode(frame.body) else {
+        let Ok(PeerTransactionRequest { request, partition, operation }) = frame::decode(frame.body) else {
             return;
         };
         let leader_request = LeaderRequest {
             partition,
             reach: ForwardScope::Node,
-            question,
+            operation,
             batch: frame.keep(frame.payload),
         };
         self.transactions.tasks.push_back(Task::Request(Origin::Peer(from, request), leader_request));

@@ -60,8 +60,8 @@ pub(super) fn kafka_add_partitions_to_txn(
         topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
         only_checks: false,
     };
-    let question = host.address(ForwardScope::Node, id, action);
-    Ok(kafka_forward_to_transaction(host, incoming, SavedRequest::AddPartitions(topics), question))
+    let operation = host.address(ForwardScope::Node, id, action);
+    Ok(kafka_forward_to_transaction(host, incoming, SavedRequest::AddPartitions(topics), operation))
 }
 
 impl Topics {

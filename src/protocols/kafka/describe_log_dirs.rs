@@ -7,7 +7,7 @@ use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::walk::TopicCursor;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::connection::ResponseKey;
-use ringmain_node::host::mail::{Mail, Question};
+use ringmain_node::host::mail::{Mail, ShardQuery};
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -104,7 +104,7 @@ pub(super) fn kafka_describe_log_dirs(
     let wanted = Wanted(request.topics.map(|topics| topics.iter().map(of).collect()));
     let response_context = context.keep(SavedRequest::LogDirs(wanted));
     let shards: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    Ok(host.stats(context.from, response_context, Question::Sizes, &shards, effects))
+    Ok(host.stats(context.from, response_context, ShardQuery::Sizes, &shards, effects))
 }
 
 /// Sends the response once all shards have reported their partition sizes.

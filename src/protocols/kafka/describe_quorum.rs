@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::ShardState;
-use ringmain_node::host::mail::{Mail, MetadataLog, Question};
+use ringmain_node::host::mail::{Mail, MetadataLog, ShardQuery};
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::{PartitionId, ShardId};
@@ -43,7 +43,7 @@ pub(super) fn kafka_describe_quorum(
     }
     let response_context =
         context.keep(SavedRequest::Quorum(brokers(&host.state, &host.kafka, context.from)));
-    Ok(host.stats(context.from, response_context, Question::Quorum, &[ShardId(0)], effects))
+    Ok(host.stats(context.from, response_context, ShardQuery::Quorum, &[ShardId(0)], effects))
 }
 
 /// Builds the response from the log state reported by shard 0 and the other nodes.

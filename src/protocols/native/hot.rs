@@ -2,7 +2,7 @@
 
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_node::host::ShardHost;
-use ringmain_node::host::mail::{Mail, Question};
+use ringmain_node::host::mail::{Mail, ShardQuery};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::Authorizer;
@@ -33,7 +33,7 @@ fn native_hot(
     host.stats(
         from,
         response_context(NativeHeader::of(frame)),
-        Question::Heat { this_node_only },
+        ShardQuery::Heat { this_node_only },
         &all,
         effects,
     )

@@ -4,7 +4,7 @@ use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::layout::{LayoutChange, Move};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::log_change;
-use ringmain_node::host::mail::{Mail, Question};
+use ringmain_node::host::mail::{Mail, ShardQuery};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_shard::effect::Effects;
@@ -47,7 +47,7 @@ fn native_layout(
     if with_topics && is_topic_list_incomplete(&mut host.context(), from, frame) {
         return Flow::Next;
     }
-    native_query_first_shard(host, from, frame, Question::Layout { with_topics }, effects)
+    native_query_first_shard(host, from, frame, ShardQuery::Layout { with_topics }, effects)
 }
 
 fn native_reassign(
@@ -122,7 +122,7 @@ fn native_recover(
         None => {}
     }
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, response_context(NativeHeader::of(frame)), Question::Loss, &all, effects)
+    host.stats(from, response_context(NativeHeader::of(frame)), ShardQuery::Loss, &all, effects)
 }
 
 fn native_drain(
@@ -138,7 +138,7 @@ fn native_drain(
     let flow = host.stats(
         from,
         response_context(NativeHeader::of(frame)),
-        Question::Drain { node, is_drained },
+        ShardQuery::Drain { node, is_drained },
         &all,
         effects,
     );

@@ -5,7 +5,7 @@ use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::controller::Refusal;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::error_codes::code_of;
-use ringmain_node::host::mail::{Mail, Question};
+use ringmain_node::host::mail::{Mail, ShardQuery};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::stats::ShardReports;
@@ -31,8 +31,8 @@ use super::response::response_context;
 apis! {
     Stats => Cluster(Describe), ReadOnly, |host, call| native_stats(host, call.from, call.frame, call.effects);
     Stages => Cluster(Describe), ReadOnly, |host, call| native_stats(host, call.from, call.frame, call.effects);
-    DescribeCluster => Cluster(Describe), ReadOnly, |host, call| native_query_first_shard(host, call.from, call.frame, Question::Cluster, call.effects);
-    Drivers => Cluster(Describe), ReadOnly, |host, call| native_query_first_shard(host, call.from, call.frame, Question::Drivers, call.effects);
+    DescribeCluster => Cluster(Describe), ReadOnly, |host, call| native_query_first_shard(host, call.from, call.frame, ShardQuery::Cluster, call.effects);
+    Drivers => Cluster(Describe), ReadOnly, |host, call| native_query_first_shard(host, call.from, call.frame, ShardQuery::Drivers, call.effects);
     DescribeReplicas => Named, ReadOnly, |host, call| native_describe_replicas(host, call.from, call.frame, call.effects);
     TopicSizes => Named, ReadOnly, |host, call| native_topic_sizes(host, call.from, call.frame, call.effects);
 }
@@ -57,8 +57,8 @@ fn native_stats(
         return Flow::Next;
     }
     let is_stages = header.api == Api::Stages.number();
-    let question = if is_stages { Question::Stages } else { Question::Stats };
-    host.stats(from, response_context(NativeHeader::of(frame)), question, &wanted, effects)
+    let query = if is_stages { ShardQuery::Stages } else { ShardQuery::Stats };
+    host.stats(from, response_context(NativeHeader::of(frame)), query, &wanted, effects)
 }
 
 /// Serves a cluster-wide query from the first shard.
@@ -66,7 +66,7 @@ pub(super) fn native_query_first_shard(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
-    request: Question,
+    request: ShardQuery,
     effects: &mut Effects<Mail>,
 ) -> Flow {
     host.stats(from, response_context(NativeHeader::of(frame)), request, &[ShardId(0)], effects)
@@ -80,7 +80,7 @@ fn native_topic_sizes(
     effects: &mut Effects<Mail>,
 ) -> Flow {
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, response_context(NativeHeader::of(frame)), Question::Sizes, &all, effects)
+    host.stats(from, response_context(NativeHeader::of(frame)), ShardQuery::Sizes, &all, effects)
 }
 
 /// Sums the sizes by topic, for the topics that the client may see.
@@ -127,43 +127,43 @@ fn native_describe_replicas(
         return Flow::Next;
     };
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, response_context(NativeHeader::of(frame)), Question::Replicas(topic), &all, effects)
+    host.stats(from, response_context(NativeHeader::of(frame)), ShardQuery::Replicas(topic), &all, effects)
 }
 
 pub(crate) fn native_reports(
     authorizer: Authorizer<'_>,
     from: &Requester,
     header: NativeHeader,
-    request: Question,
+    request: ShardQuery,
     reports: ShardReports,
 ) -> Bytes {
     match request {
-        Question::Cluster => header.encode(&reports.cluster),
-        Question::Drivers => header.encode(&reports.drivers),
-        Question::Layout { .. } => header.encode(&*reports.layout),
-        Question::Drain { .. } => header.encode(&*reports.drain),
-        Question::Loss => header.encode(&*reports.loss),
-        Question::Replicas(topic) => match authorizer.state.catalog.visible(topic) {
+        ShardQuery::Cluster => header.encode(&reports.cluster),
+        ShardQuery::Drivers => header.encode(&reports.drivers),
+        ShardQuery::Layout { .. } => header.encode(&*reports.layout),
+        ShardQuery::Drain { .. } => header.encode(&*reports.drain),
+        ShardQuery::Loss => header.encode(&*reports.loss),
+        ShardQuery::Replicas(topic) => match authorizer.state.catalog.visible(topic) {
             Some(topic) => header.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();
                 super::encode_refusal(header, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
             }
         },
-        Question::Stats => header.encode(&StatsResponse {
+        ShardQuery::Stats => header.encode(&StatsResponse {
             cluster_id: authorizer.state.cluster_id(),
             node: authorizer.state.identity.node,
             broker_version: env!("CARGO_PKG_VERSION").to_owned(),
             shards: reports.stats,
         }),
-        Question::Stages => header.encode(&StagesResponse { shards: reports.stages }),
-        Question::Sizes => header.encode(&topic_sizes(authorizer, from, reports.sizes)),
-        Question::Heat { this_node_only } => {
+        ShardQuery::Stages => header.encode(&StagesResponse { shards: reports.stages }),
+        ShardQuery::Sizes => header.encode(&topic_sizes(authorizer, from, reports.sizes)),
+        ShardQuery::Heat { this_node_only } => {
             header.encode(&hot_partitions(authorizer, from, this_node_only, reports.heat))
         }
-        Question::Status { all_sizes } => {
+        ShardQuery::Status { all_sizes } => {
             header.encode(&super::status::merge(authorizer, from, all_sizes, &reports.status))
         }
-        Question::Quorum => unreachable!("no native client asks for that"),
+        ShardQuery::Quorum => unreachable!("no native client asks for that"),
     }
 }

@@ -6,7 +6,7 @@ use ringmain_access::permissions::Resource;
 use ringmain_node::cluster::shard_status::is_up;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::ShardState;
-use ringmain_node::host::mail::{Mail, Question};
+use ringmain_node::host::mail::{Mail, ShardQuery};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::Authorizer;
@@ -41,7 +41,13 @@ fn native_cluster_status(
         return Flow::Next;
     };
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, response_context(NativeHeader::of(frame)), Question::Status { all_sizes }, &all, effects)
+    host.stats(
+        from,
+        response_context(NativeHeader::of(frame)),
+        ShardQuery::Status { all_sizes },
+        &all,
+        effects,
+    )
 }
 
 /// Builds the response. As in Kafka, sizes need only the right to describe the cluster, and leaders that to describe their topic.

@@ -13,7 +13,7 @@ use ringmain_wire::native::messages::{
 
 use super::MICROSECOND;
 use super::checker::Intent;
-use super::client::{Question, READER, Reading, SimClient, SimProducer};
+use super::client::{PendingRequest, READER, Reading, SimClient, SimProducer};
 use super::queue::SimEvent;
 use super::records::{VALUE_BYTES_MAX, key_of, shared_key_of};
 use super::world::{Phase, Step, World};
@@ -181,14 +181,14 @@ impl World {
             configs: configs_of(&name),
             ..Default::default()
         };
-        self.send_request(index, Request::CreateTopic(request), Question::Create(name));
+        self.send_request(index, Request::CreateTopic(request), PendingRequest::Create(name));
     }
 
     fn add_partitions(&mut self, index: usize) {
         let name = (*self.random.workload.pick(TOPICS)).to_owned();
         let partitions = self.random.workload.between(2, u64::from(PARTITIONS_MAX)) as u32;
         let request = AddPartitionsRequest { name, partitions };
-        self.send_request(index, Request::AddPartitions(request), Question::AddPartitions);
+        self.send_request(index, Request::AddPartitions(request), PendingRequest::AddPartitions);
     }
 
     fn delete_topic(&mut self, index: usize) {
@@ -197,7 +197,7 @@ impl World {
         self.send_request(
             index,
             Request::DeleteTopic(DeleteTopicRequest { name: name.clone() }),
-            Question::Delete(name),
+            PendingRequest::Delete(name),
         );
     }
 
@@ -206,13 +206,17 @@ impl World {
         let partition = PartitionIndex(self.random.workload.below(u64::from(PARTITIONS_MAX)) as u32);
         let sometime = TimestampMs(self.wall().get() - self.random.workload.below(300) as i64);
         let timestamp = *self.random.workload.pick(&[TIMESTAMP_START, TIMESTAMP_END, sometime]);
-        self.send_request(index, Request::ListOffsets { topic, partition, timestamp }, Question::Offset);
+        self.send_request(
+            index,
+            Request::ListOffsets { topic, partition, timestamp },
+            PendingRequest::Offset,
+        );
     }
 
-    fn send_request(&mut self, index: usize, request: Request, question: Question) {
+    fn send_request(&mut self, index: usize, request: Request, pending: PendingRequest) {
         let client = &mut self.clients[index];
         let id = client.core.ask(Duration::from_nanos(self.now), request, Duration::from_secs(20));
-        client.questions.insert(id, question);
+        client.pending_requests.insert(id, pending);
     }
 }
 
@@ -226,9 +230,9 @@ impl World {
             for partition in (0..topic.partitions()).map(PartitionIndex) {
                 let client = &mut self.clients[index];
                 let is_requested = client
-                    .questions
+                    .pending_requests
                     .values()
-                    .any(|question| matches!(question, Question::Begin(requested, of) if (*requested, *of) == (name, partition)));
+                    .any(|pending| matches!(pending, PendingRequest::Begin(requested, of) if (*requested, *of) == (name, partition)));
                 let is_read = client
                     .reading
                     .get(&(Arc::clone(&topic.name), partition))
@@ -239,7 +243,7 @@ impl World {
                         partition,
                         timestamp: TIMESTAMP_START,
                     };
-                    self.send_request(index, request, Question::Begin(name, partition));
+                    self.send_request(index, request, PendingRequest::Begin(name, partition));
                 }
             }
         }

@@ -30,7 +30,7 @@ pub(super) struct SimClient {
     pub(super) producers_made: u64,
     pub(super) consumer: ConsumerKey,
     pub(super) reading: BTreeMap<(Arc<str>, PartitionIndex), Reading>,
-    pub(super) questions: BTreeMap<RequestId, Question>,
+    pub(super) pending_requests: BTreeMap<RequestId, PendingRequest>,
     /// The client processes nothing until this time.
     pub(super) stalled_until: u64,
     wake_at: Option<u64>,
@@ -56,7 +56,7 @@ pub(super) struct Reading {
 
 /// A client's pending request.
 #[derive(Debug)]
-pub(super) enum Question {
+pub(super) enum PendingRequest {
     Create(String),
     AddPartitions,
     Delete(String),
@@ -91,7 +91,7 @@ impl SimClient {
             producers_made: 0,
             consumer,
             reading: BTreeMap::new(),
-            questions: BTreeMap::new(),
+            pending_requests: BTreeMap::new(),
             stalled_until: 0,
             wake_at: None,
         }
@@ -107,7 +107,7 @@ impl SimClient {
 
     /// Returns whether every request has received its response.
     pub(super) fn has_response(&self) -> bool {
-        self.questions.is_empty()
+        self.pending_requests.is_empty()
     }
 
     /// Returns whether every record has an outcome.
@@ -331,27 +331,29 @@ impl World {
         request: RequestId,
         outcome: Result<Answer, ClientError>,
     ) -> Step {
-        let Some(question) = self.clients[index].questions.remove(&request) else { return Ok(()) };
-        match (question, outcome) {
-            (Question::Create(name), Ok(Answer::Topic(topic))) => {
+        let Some(pending) = self.clients[index].pending_requests.remove(&request) else { return Ok(()) };
+        match (pending, outcome) {
+            (PendingRequest::Create(name), Ok(Answer::Topic(topic))) => {
                 self.met.topics_created += 1;
                 self.met.topics_recreated += u64::from(self.checker.was_deleted(&name));
                 self.checker.handle_created(topic.id, &name)
             }
-            (Question::AddPartitions, Ok(_)) => {
+            (PendingRequest::AddPartitions, Ok(_)) => {
                 self.met.partitions_added += 1;
                 Ok(())
             }
-            (Question::Delete(name), Ok(Answer::Deleted(deleted))) => {
+            (PendingRequest::Delete(name), Ok(Answer::Deleted(deleted))) => {
                 self.met.topics_deleted += 1;
                 self.checker.handle_deletion_response(&name, Some(deleted.id));
                 Ok(())
             }
-            (Question::Delete(name), Err(error)) if error.code() == ErrorCode::UnknownTopicOrPartition => {
+            (PendingRequest::Delete(name), Err(error))
+                if error.code() == ErrorCode::UnknownTopicOrPartition =>
+            {
                 self.checker.handle_deletion_response(&name, None);
                 Ok(())
             }
-            (Question::Begin(name, partition), Ok(Answer::Offset(begin))) => {
+            (PendingRequest::Begin(name, partition), Ok(Answer::Offset(begin))) => {
                 self.read_from(index, name, partition, begin.offset);
                 Ok(())
             }

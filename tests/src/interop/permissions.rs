@@ -16,7 +16,7 @@ use super::program::Programs;
 use super::raw::exchange_on;
 
 #[path = "../../../src/protocols/kafka/needs/acl_matrix.rs"]
-mod questions;
+mod requests;
 
 /// An unauthenticated connection and a superuser connection.
 struct Clients {
@@ -24,7 +24,7 @@ struct Clients {
     admin: TcpStream,
 }
 
-impl questions::Broker for Clients {
+impl requests::Broker for Clients {
     fn send_request(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
         let connection = if is_admin { &mut self.admin } else { &mut self.anybody };
         exchange_on(connection, request).expect("Kafka answers")
@@ -47,7 +47,7 @@ fn send_request(programs: &Programs) -> Result<String, InteropError> {
     let clients =
         connect(anybody).and_then(|anybody| Ok(Clients { anybody, admin: log_in(connect(admin)?)? }));
     let mut clients = clients.map_err(InteropError::io("connecting to Kafka"))?;
-    match questions::difference(&questions::responses(&mut clients)) {
+    match requests::difference(&requests::responses(&mut clients)) {
         None => Ok("permissions: Kafka answers as it did when it was asked for the unit test".to_owned()),
         Some(difference) => {
             Err(InteropError::Wrong(format!("permissions: Kafka answers otherwise\n{difference}")))

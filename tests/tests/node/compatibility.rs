@@ -159,12 +159,9 @@ fn released_shards_exchange_commands_and_queries() {
     let claim = ringmain_metadata::storage::StorageChange::Claim { token: 1, url: String::new() };
     let forwarded =
         ringmain_metadata::controller::codec::encode(ringmain_metadata::controller::Command::Storage(claim));
-    let Ok(ringmain_metadata::controller::codec::Forwarded::Topics(ringmain_wire::peer::Question::Alter {
-        name,
-        set,
-        unset,
-        ..
-    })) = forwarded
+    let Ok(ringmain_metadata::controller::codec::Forwarded::Topics(
+        ringmain_wire::peer::ControllerOperation::Alter { name, set, unset, .. },
+    )) = forwarded
     else {
         panic!("{forwarded:?}")
     };

@@ -56,8 +56,8 @@ pub use self::replication::{
     Held, LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
 };
 pub use self::requests::{
-    Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, ListChange, Outcome,
-    PeerGroupRequest, PeerGroupResponse, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
+    ControllerOperation, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, ListChange,
+    Outcome, PeerGroupRequest, PeerGroupResponse, ProduceOn, ProducedOn, ReadOn, RecordsOn, Sought,
     ThrottleUpdate,
 };
 pub use self::transactions::{

@@ -151,7 +151,7 @@ pub struct Decide {
     /// The sender's request ID.
     pub request: u64,
     /// The requested change.
-    pub question: Question,
+    pub operation: ControllerOperation,
 }
 
 /// Body of [`Kind::DecideUser`](super::Kind::DecideUser): to the controller.
@@ -185,7 +185,7 @@ pub struct DecideQuota {
 
 /// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub enum Question {
+pub enum ControllerOperation {
     /// Create a topic.
     Create {
         /// Its name.

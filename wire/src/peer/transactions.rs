@@ -17,7 +17,7 @@ pub struct PeerTransactionRequest {
     /// The partition.
     pub partition: PartitionId,
     /// The requested operation.
-    pub question: TransactionOperation,
+    pub operation: TransactionOperation,
 }
 
 /// Response to [`PeerTransactionRequest`].

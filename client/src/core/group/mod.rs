@@ -26,7 +26,9 @@ pub(crate) use self::member::{Member, MemberSettings, PartitionCounts, SideTask,
 pub use self::positions::Uncommitted;
 pub(crate) use self::positions::{Partition, StartOffset};
 pub use self::provenance::Provenance;
-pub(crate) use self::requests::{GroupOutcome, GroupRequests, Question, RequestWithPayload, TypedRequest};
+pub(crate) use self::requests::{
+    GroupOutcome, GroupRequests, PendingRequest, RequestWithPayload, TypedRequest,
+};
 
 impl ClientCore {
     /// Sends a group request, on the connection of `member` if one is given.
@@ -34,7 +36,7 @@ impl ClientCore {
         &mut self,
         now: Duration,
         member: Option<ConsumerKey>,
-        request: Box<dyn Question>,
+        request: Box<dyn PendingRequest>,
         timeout: Duration,
     ) -> RequestId {
         let id = self.requests.next_id();

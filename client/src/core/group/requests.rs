@@ -17,7 +17,7 @@ use crate::error::ClientError;
 pub(crate) type GroupOutcome = Result<(Bytes, Bytes), ClientError>;
 
 /// A request waiting to be sent, with the type of its body erased.
-pub(crate) trait Question: fmt::Debug + Send {
+pub(crate) trait PendingRequest: fmt::Debug + Send {
     /// Returns the request's API.
     fn api(&self) -> Api;
 
@@ -32,7 +32,7 @@ pub(crate) struct TypedRequest<T> {
     pub(crate) body: T,
 }
 
-impl<T: Body + fmt::Debug + Send> Question for TypedRequest<T> {
+impl<T: Body + fmt::Debug + Send> PendingRequest for TypedRequest<T> {
     fn api(&self) -> Api {
         self.api
     }
@@ -50,7 +50,7 @@ pub(crate) struct RequestWithPayload<T> {
     pub(crate) payload: Option<Bytes>,
 }
 
-impl<T: Body + fmt::Debug + Send> Question for RequestWithPayload<T> {
+impl<T: Body + fmt::Debug + Send> PendingRequest for RequestWithPayload<T> {
     fn api(&self) -> Api {
         self.api
     }
@@ -69,7 +69,7 @@ pub(crate) struct GroupRequests {
 
 #[derive(Debug)]
 struct Pending {
-    question: Box<dyn Question>,
+    pending: Box<dyn PendingRequest>,
     lane: Lane,
     deadline: Duration,
     sent_at: Option<Duration>,
@@ -81,11 +81,11 @@ impl GroupRequests {
         &mut self,
         id: RequestId,
         member: Option<ConsumerKey>,
-        request: Box<dyn Question>,
+        request: Box<dyn PendingRequest>,
         deadline: Duration,
     ) {
         let lane = member.map_or(Lane::Control, Lane::Group);
-        self.pending.insert(id, Pending { question: request, lane, deadline, sent_at: None });
+        self.pending.insert(id, Pending { pending: request, lane, deadline, sent_at: None });
     }
 
     /// Discards a request whose response is no longer needed.
@@ -104,13 +104,13 @@ impl GroupRequests {
     pub(in crate::core) fn send(&mut self, now: Duration, id: RequestId, connection: &mut Connection) {
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.sent_at = Some(now);
-            pending.question.send(connection, pending.deadline, Purpose::Group(id));
+            pending.pending.send(connection, pending.deadline, Purpose::Group(id));
         }
     }
 
     /// Returns when a request was sent, if it is an offset commit.
     pub(in crate::core) fn commit_sent_at(&self, id: RequestId) -> Option<Duration> {
-        self.pending.get(&id).filter(|pending| pending.question.api() == Api::CommitOffsets)?.sent_at
+        self.pending.get(&id).filter(|pending| pending.pending.api() == Api::CommitOffsets)?.sent_at
     }
 
     /// Handles the broker's response.
@@ -125,7 +125,7 @@ impl GroupRequests {
     /// notified.
     pub(in crate::core) fn handle_lost(&mut self, id: RequestId) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
-        let api = pending.question.api();
+        let api = pending.pending.api();
         if matches!(api, Api::DeleteGroup | Api::EndTransaction) {
             self.handle_response(id, Err(ClientError::ConnectionLost { request: api.name() }));
         } else {
@@ -136,7 +136,7 @@ impl GroupRequests {
     /// Fails requests whose deadline has passed.
     pub(in crate::core) fn handle_timeout(&mut self, now: Duration) {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
-        let overdue: Vec<_> = overdue.map(|(&id, pending)| (id, pending.question.api())).collect();
+        let overdue: Vec<_> = overdue.map(|(&id, pending)| (id, pending.pending.api())).collect();
         for (id, api) in overdue {
             self.handle_response(id, Err(ClientError::TimedOut { waited_for: api.name().to_owned() }));
         }

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::core::ConsumerKey;
-use crate::core::group::{GroupOutcome, Question, TypedRequest};
+use crate::core::group::{GroupOutcome, PendingRequest, TypedRequest};
 use crate::driver::{CancelGuard, Client, Phase};
 use crate::error::ClientError;
 
@@ -178,7 +178,7 @@ impl Client {
     pub(in crate::driver) async fn wait_for_response(
         &self,
         member: Option<ConsumerKey>,
-        request: Box<dyn Question>,
+        request: Box<dyn PendingRequest>,
         timeout: Duration,
     ) -> Result<Bytes, ClientError> {
         Ok(self.wait_for_frame(member, request, timeout).await?.0)
@@ -188,7 +188,7 @@ impl Client {
     pub(in crate::driver) async fn wait_for_frame(
         &self,
         member: Option<ConsumerKey>,
-        request: Box<dyn Question>,
+        request: Box<dyn PendingRequest>,
         timeout: Duration,
     ) -> GroupOutcome {
         let (sender, receiver) = oneshot::channel();

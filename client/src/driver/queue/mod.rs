@@ -18,7 +18,7 @@ use tokio::time::sleep;
 pub use self::worker::{QueueConfig, QueueJob, QueueWorker};
 
 use super::{Client, Shared};
-use crate::core::group::{GroupOutcome, Question, TypedRequest};
+use crate::core::group::{GroupOutcome, PendingRequest, TypedRequest};
 use crate::core::queue::{Acknowledgements, read_acquired};
 use crate::core::{ConsumerKey, QueueRecord, Topic};
 use crate::error::ClientError;
@@ -210,7 +210,7 @@ impl Client {
     }
 
     /// Sends a request on a connection that has no other, since responses are in order and this one may take `wait` longer than usual.
-    async fn queue_request(&self, request: Box<dyn Question>, wait: Duration) -> GroupOutcome {
+    async fn queue_request(&self, request: Box<dyn PendingRequest>, wait: Duration) -> GroupOutcome {
         let shared = self.shared();
         let key = {
             let mut state = shared.lock();

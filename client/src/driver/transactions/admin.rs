@@ -78,8 +78,8 @@ impl Client {
         let id = request.id.as_deref().unwrap_or_default();
         let mut attempts = self.admin_attempts();
         loop {
-            let question = Box::new(TypedRequest { api: Api::ListTransactions, body: request.clone() });
-            let response = self.wait_for_response(None, question, self.shared().request_timeout).await;
+            let pending = Box::new(TypedRequest { api: Api::ListTransactions, body: request.clone() });
+            let response = self.wait_for_response(None, pending, self.shared().request_timeout).await;
             let response =
                 response.and_then(|response| Ok(frame::decode::<ListTransactionsResponse>(&response)?));
             match response

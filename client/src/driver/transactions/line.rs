@@ -127,8 +127,8 @@ impl Line {
         request: &CommitInTransactionRequest,
         timeout: Duration,
     ) -> Result<(), ClientError> {
-        let question = Box::new(TypedRequest { api: Api::CommitInTransaction, body: request.clone() });
-        let response = self.client.wait_for_response(Some(self.owner.key()), question, timeout).await?;
+        let pending = Box::new(TypedRequest { api: Api::CommitInTransaction, body: request.clone() });
+        let response = self.client.wait_for_response(Some(self.owner.key()), pending, timeout).await?;
         let GroupResults { error, results } = frame::decode(&response)?;
         let number = std::iter::once(error).chain(results).find(|&number| number != 0).unwrap_or(0);
         match GroupErrorCode::from_number(number) {

@@ -9,7 +9,7 @@ use ringmain_wire::peer::{Hello, VERSION, VERSION_MIN};
 
 use super::*;
 use crate::data::Order;
-use crate::host::mail::{PRODUCES_MAX, Question, ShardReport};
+use crate::host::mail::{PRODUCES_MAX, ShardQuery, ShardReport};
 use crate::host::peers::RequestKind;
 use crate::host::testing::{TestNode, config, request};
 
@@ -255,7 +255,7 @@ fn all_waiting_work_is_reported_and_bounded() {
             &mut effects,
         );
         assert_eq!(effects.len(), responses, "what came first is answered");
-        let ShardReport::Stats(stats) = host.report(Question::Stats) else { panic!("asked for them") };
+        let ShardReport::Stats(stats) = host.report(ShardQuery::Stats) else { panic!("asked for them") };
         let reported = stats.memory.into_iter().find(|held| held.owner == "waiting_batches").unwrap();
         assert_eq!(
             (reported.bytes, reported.bytes_max),

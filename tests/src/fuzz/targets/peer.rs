@@ -4,8 +4,9 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionInde
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::{
-    Decide, DecidedOn, FindOn, FoundOn, LogPosition, MembershipStatus, Outcome, ProduceOn, ProducedOn,
-    Question, ReadOn, RecordsOn, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart, Sought,
+    ControllerOperation, Decide, DecidedOn, FindOn, FoundOn, LogPosition, MembershipStatus, Outcome,
+    ProduceOn, ProducedOn, ReadOn, RecordsOn, Replication, ReplicationEntry, ReplicationMessage,
+    ReplicationPart, Sought,
 };
 
 use super::bodies::Sample;
@@ -138,18 +139,18 @@ impl Sample for RecordsOn {
 impl Sample for Decide {
     fn sample() -> Self {
         let entry = |key: &str, value: &str| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
-        let question = Question::Create {
+        let operation = ControllerOperation::Create {
             name: "payments-of-last-year".to_owned(),
             partitions: 12,
             replication_factor: 3,
             configs: vec![entry("retention.ms", "1000"), entry("x", "")],
             validate_only: true,
         };
-        Self { request: 8, question }
+        Self { request: 8, operation }
     }
 
     fn least() -> Self {
-        Self { request: 0, question: Question::ProducerIds { count: 0 } }
+        Self { request: 0, operation: ControllerOperation::ProducerIds { count: 0 } }
     }
 }
 

@@ -80,12 +80,12 @@ samples! {
 impl Sample for PeerTransactionRequest {
     fn sample() -> Self {
         let action = TransactionalIdAction::Enrol { holder: HOLDER, topics: topics(), only_checks: true };
-        Self { request: 8, partition: PARTITION, question: TransactionOperation::About(id(), action) }
+        Self { request: 8, partition: PARTITION, operation: TransactionOperation::About(id(), action) }
     }
 
     fn least() -> Self {
-        let question = TransactionOperation::List { only_open: false };
-        Self { request: 0, partition: PartitionId::default(), question }
+        let operation = TransactionOperation::List { only_open: false };
+        Self { request: 0, partition: PartitionId::default(), operation }
     }
 }
 
