@@ -119,7 +119,7 @@ fn parse_mount(line: &str, number: &str) -> Option<Mount> {
 fn write_cache(number: &str) -> String {
     ["queue/write_cache", "../queue/write_cache"]
         .iter()
-        .find_map(|place| fs::read_to_string(format!("/sys/dev/block/{number}/{place}")).ok())
+        .find_map(|position| fs::read_to_string(format!("/sys/dev/block/{number}/{position}")).ok())
         .unwrap_or_default()
 }
 

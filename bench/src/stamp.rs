@@ -33,8 +33,8 @@ impl Stamp {
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let bytes = value.first_chunk::<STAMP_BYTES>()?;
         let (words, _) = bytes.as_chunks::<8>();
-        let [run, place, sequence, due] = [0, 1, 2, 3].map(|word| u64::from_le_bytes(words[word]));
-        let (stream, value_bytes) = (place as u32, (place >> 32) as u32);
+        let [run, position, sequence, due] = [0, 1, 2, 3].map(|word| u64::from_le_bytes(words[word]));
+        let (stream, value_bytes) = (position as u32, (position >> 32) as u32);
         (value_bytes as usize == value.len()).then_some(Self { run, stream, value_bytes, sequence, due })
     }
 }

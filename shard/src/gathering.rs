@@ -168,7 +168,7 @@ mod tests {
         let pieces = [(64, 5_000), (5_064, 70), (12_352, 9_000), (100_000, 30_000), (250_000, 12_144)];
         let pieces = pieces.map(|(position, length)| Piece { position, length }).to_vec();
         let part = Part { partition: PartitionId::default(), base: Offset(3), pieces };
-        let mut file: Vec<u8> = (0..FILE_BYTES).map(|place| (place % 251) as u8).collect();
+        let mut file: Vec<u8> = (0..FILE_BYTES).map(|location| (location % 251) as u8).collect();
         file.extend(Table { parts: vec![part.clone()] }.encode().unwrap());
         (file, part)
     }
@@ -191,7 +191,7 @@ mod tests {
                 panic!("it waits for nothing")
             };
             let end = position + u64::from(length);
-            let within = |place: u64| file.len().min(place as usize);
+            let within = |index: u64| file.len().min(index as usize);
             let outcome = match bad {
                 Some(bad) if (position..end).contains(&bad) => Err(FileError::Failed(5)),
                 _ => Ok(FileOutcome::Read(file[within(position)..within(end)].to_vec().into())),

@@ -58,7 +58,7 @@ struct ReplayedBatch {
     head: EntryHead,
     bytes: Bytes,
     charge: usize,
-    place: LogPosition,
+    log_position: LogPosition,
 }
 
 impl ReplayedBatch {
@@ -67,7 +67,7 @@ impl ReplayedBatch {
     }
 
     fn append_to(self, partition: &mut Partition) {
-        partition.replayed(&self.header, self.head.leader_epoch, self.bytes, self.charge, self.place);
+        partition.replayed(&self.header, self.head.leader_epoch, self.bytes, self.charge, self.log_position);
     }
 }
 
@@ -114,54 +114,59 @@ impl Recovery {
         self.seen_since_recycle = is_recycled.then(SortedSet::new);
     }
 
-    /// Applies the entry at `place`, with its bytes, if any, and their memory charge. Entries without a partition are ignored.
-    pub fn apply(&mut self, place: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
+    /// Applies the entry at `log_position`, with its bytes, if any, and their memory charge. Entries without a partition are ignored.
+    pub fn apply(&mut self, log_position: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         if id == PartitionId::METADATA {
             self.suspect_metadata_if_lost();
         }
         self.note_seen(id);
         match head.kind {
-            EntryKind::Append => self.apply_append(place, head, bytes, charge),
-            EntryKind::Carried => self.apply_relogged(place, head, bytes, charge),
+            EntryKind::Append => self.apply_append(log_position, head, bytes, charge),
+            EntryKind::Carried => self.apply_relogged(log_position, head, bytes, charge),
             EntryKind::State
             | EntryKind::CompactedState
             | EntryKind::TransactionalState
             | EntryKind::LinkedState => {
-                self.apply_state(place, head, &bytes);
+                self.apply_state(log_position, head, &bytes);
             }
             EntryKind::Truncate => {
                 self.truncate_gap(id, head.offset);
                 // Truncate a damaged partition too, because its files may be gone.
                 if let Some(partition) = self.partitions.get_mut(&id) {
-                    partition.truncate(head.offset.min(partition.end()), place);
+                    partition.truncate(head.offset.min(partition.end()), log_position);
                 }
                 self.close_gap(id);
             }
             EntryKind::LogStart => {
                 if let Some(gap) = self.gaps.get_mut(&id) {
                     let moved = gap.log_start.map_or(head.offset, |(before, _)| before.max(head.offset));
-                    gap.log_start = Some((moved, place));
+                    gap.log_start = Some((moved, log_position));
                 } else if let Some(partition) = self.partitions.get_mut(&id) {
-                    partition.move_log_start(head.offset, place);
+                    partition.move_log_start(head.offset, log_position);
                 }
             }
             EntryKind::PartitionDrop => self.forget(id),
             EntryKind::TruncationPoint => {}
             EntryKind::Vote => {
                 let candidate = u32::try_from(head.offset.get()).ok().map(NodeId);
-                self.partition(id).voted(Vote { epoch: head.leader_epoch, candidate }, place);
+                self.partition(id).voted(Vote { epoch: head.leader_epoch, candidate }, log_position);
             }
             EntryKind::EpochStart => match Voters::decode(&bytes) {
                 Some(voters) => {
-                    self.partition(id).replayed_epoch_start(head.leader_epoch, head.offset, voters, place);
+                    self.partition(id).replayed_epoch_start(
+                        head.leader_epoch,
+                        head.offset,
+                        voters,
+                        log_position,
+                    );
                 }
                 None => self.damage(id, head.offset),
             },
             EntryKind::Restart => {
                 let before = self.partitions.remove(&id);
                 self.forget(id);
-                self.apply_state(place, head, &bytes);
+                self.apply_state(log_position, head, &bytes);
                 if let Some(before) = &before {
                     self.restore_tail(id, before);
                 }
@@ -170,7 +175,7 @@ impl Recovery {
                 self.truncate_gap(id, head.offset);
                 if let Some(partition) = self.partitions.get_mut(&id) {
                     let offset = head.offset.min(partition.end());
-                    partition.cut(Position { epoch: head.leader_epoch, offset }, place);
+                    partition.cut(Position { epoch: head.leader_epoch, offset }, log_position);
                 }
                 self.close_gap(id);
             }
@@ -206,7 +211,7 @@ impl Recovery {
     }
 
     /// Handles corrupt durable commit groups that follow the entries applied so far.
-    pub fn handle_log_corruption(&mut self, corruption: &Corruption, place: CorruptedLog) {
+    pub fn handle_log_corruption(&mut self, corruption: &Corruption, position: CorruptedLog) {
         match &corruption.lost {
             Lost::Entries(heads) => {
                 for head in heads {
@@ -221,8 +226,8 @@ impl Recovery {
             }
             Lost::Groups => {
                 self.suspects.extend(self.partitions.keys().filter(|id| **id != PartitionId::METADATA));
-                self.unseen_suspected_upto = self.unseen_suspected_upto.max(Some(place.generation));
-                if place.log == LogId::METADATA {
+                self.unseen_suspected_upto = self.unseen_suspected_upto.max(Some(position.generation));
+                if position.log == LogId::METADATA {
                     // If the oldest files are gone and the start of the remainder is also lost, any group may be the first lost one.
                     let is_beginning = self.seen_since_recycle.as_ref().is_some_and(SortedSet::is_empty);
                     let first = if is_beginning { Sequence::ZERO.next() } else { corruption.first };
@@ -247,7 +252,7 @@ impl Recovery {
         Recovered { partitions: self.partitions, unseen_suspected_upto: self.unseen_suspected_upto }
     }
 
-    fn apply_append(&mut self, place: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
+    fn apply_append(&mut self, log_position: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         let next_offset = head.offset.plus(head.records);
         let partition = self.partition(id);
@@ -255,7 +260,7 @@ impl Recovery {
             return self.damage(id, next_offset);
         };
         let is_contiguous = partition.end() == head.offset && !is_epoch_stale(partition, head.leader_epoch);
-        let batch = ReplayedBatch { header, head: *head, bytes, charge, place };
+        let batch = ReplayedBatch { header, head: *head, bytes, charge, log_position };
         if is_contiguous && !self.gaps.contains_key(&id) {
             batch.append_to(self.partition(id));
             // Votes and epoch starts take no offset, so for a replicated partition only a state proves that none was lost.
@@ -270,31 +275,31 @@ impl Recovery {
     }
 
     /// Applies a relogged batch. It is already known unless the files that first held it are gone.
-    fn apply_relogged(&mut self, place: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
+    fn apply_relogged(&mut self, log_position: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         let end = self.partition(id).end();
         if head.offset.plus(head.records) <= end {
-            self.partition(id).replayed_relog(head.offset, bytes, charge, place);
+            self.partition(id).replayed_relog(head.offset, bytes, charge, log_position);
         } else if head.offset == end
             && self.known_damaged.contains(&id)
             && let Some(header) = header_of(head, &bytes)
             && !is_epoch_stale(self.partition(id), head.leader_epoch)
         {
             // The batch existed when the damage was found, and no other replica may have it any more.
-            let batch = ReplayedBatch { header, head: *head, bytes, charge, place };
+            let batch = ReplayedBatch { header, head: *head, bytes, charge, log_position };
             batch.append_to(self.partition(id));
         } else if head.offset == end
             && let Some(gap) = self.gaps.remove(&id)
         {
-            self.apply_append(place, head, bytes, charge);
+            self.apply_append(log_position, head, bytes, charge);
             self.gaps.insert(id, gap);
             self.close_gap(id);
         } else {
-            self.apply_append(place, head, bytes, charge);
+            self.apply_append(log_position, head, bytes, charge);
         }
     }
 
-    fn apply_state(&mut self, place: LogPosition, head: &EntryHead, bytes: &[u8]) {
+    fn apply_state(&mut self, log_position: LogPosition, head: &EntryHead, bytes: &[u8]) {
         let id = head.partition;
         let Ok(state) = PartitionState::decode(bytes) else {
             return self.damage(id, head.offset);
@@ -305,14 +310,14 @@ impl Recovery {
             if state.is_compacted() {
                 // Compaction has replaced the known files, and only this state names the new ones.
                 let partition = self.partition(id);
-                partition.replayed_state(state, place);
+                partition.replayed_state(state, log_position);
                 partition.mark_damaged();
             }
             return;
         }
         let is_read_only = state.is_read_only;
         let partition = self.partition(id);
-        partition.replayed_state(state, place);
+        partition.replayed_state(state, log_position);
         let is_replicated = partition.is_replicated();
         if partition.end() < end {
             // Batches that precede this state are missing. They may be relogged after it.
@@ -340,7 +345,7 @@ impl Recovery {
             let follows = batch.base_offset == partition.end() && batch.next_offset <= gap.end;
             if follows && let Ok(header) = BatchHeader::parse(&batch.bytes) {
                 let epoch = header.leader_epoch;
-                partition.replayed(&header, epoch, batch.bytes.clone(), batch.charge, batch.place);
+                partition.replayed(&header, epoch, batch.bytes.clone(), batch.charge, batch.log_position);
             }
         }
         self.close_gap(id);
@@ -367,8 +372,8 @@ impl Recovery {
         if gap.end > partition.end() {
             return;
         }
-        if let Some((offset, place)) = gap.log_start {
-            partition.move_log_start(offset, place);
+        if let Some((offset, position)) = gap.log_start {
+            partition.move_log_start(offset, position);
         }
         if !partition.is_replicated() {
             self.suspects.remove(&id);
@@ -404,8 +409,8 @@ impl Recovery {
         let gap = self.gaps.remove(&id);
         let partition = self.partition(id);
         partition.mark_damaged();
-        if let Some((offset, place)) = gap.and_then(|gap| gap.log_start) {
-            partition.move_log_start(offset, place);
+        if let Some((offset, position)) = gap.and_then(|gap| gap.log_start) {
+            partition.move_log_start(offset, position);
         }
         self.known_damaged.remove(&id);
         let known = self.damaged_upto.entry(id).or_insert(upto);

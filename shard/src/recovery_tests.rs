@@ -8,8 +8,8 @@ use crate::partition::Admission;
 use crate::partition::producers::NewProducerPolicy;
 use crate::partition::testing::{batch, header};
 
-const PLACE_IN_LOG: LogPosition = LogPosition { generation: Generation(1), sequence: Sequence(1) };
-const PLACE: CorruptedLog = CorruptedLog { generation: Generation(1), log: LogId(1) };
+const POSITION_IN_LOG: LogPosition = LogPosition { generation: Generation(1), sequence: Sequence(1) };
+const POSITION: CorruptedLog = CorruptedLog { generation: Generation(1), log: LogId(1) };
 
 fn id(index: u32) -> PartitionId {
     PartitionId::new(TopicId([1; 16]), PartitionIndex(index))
@@ -31,7 +31,7 @@ fn head(kind: EntryKind, index: u32, offset: i64, records: u32) -> EntryHead {
 
 fn append(recovery: &mut Recovery, index: u32, offset: i64) {
     recovery.apply(
-        PLACE_IN_LOG,
+        POSITION_IN_LOG,
         &head(EntryKind::Append, index, offset, 2),
         batch(7, 0, offset as i32, 2),
         4096,
@@ -47,11 +47,11 @@ fn entries_apply_in_order() {
     let mut recovery = Recovery::default();
     append(&mut recovery, 0, 0);
     append(&mut recovery, 0, 2);
-    recovery.apply(PLACE_IN_LOG, &head(EntryKind::Truncate, 0, 2, 0), Bytes::new(), 0);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::Truncate, 0, 2, 0), Bytes::new(), 0);
     append(&mut recovery, 0, 2);
-    recovery.apply(PLACE_IN_LOG, &head(EntryKind::LogStart, 0, 2, 0), Bytes::new(), 0);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::LogStart, 0, 2, 0), Bytes::new(), 0);
     append(&mut recovery, 1, 0);
-    recovery.apply(PLACE_IN_LOG, &head(EntryKind::PartitionDrop, 1, 0, 0), Bytes::new(), 0);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::PartitionDrop, 1, 0, 0), Bytes::new(), 0);
     let recovered = recovery.finish();
     assert_eq!(recovered.partitions.len(), 1);
     let partition = &recovered.partitions[&id(0)];
@@ -67,8 +67,8 @@ fn log_start_above_a_later_truncation_is_lowered_to_it() {
     let mut recovery = Recovery::default();
     append(&mut recovery, 0, 0);
     append(&mut recovery, 0, 2);
-    recovery.apply(PLACE_IN_LOG, &head(EntryKind::LogStart, 0, 4, 0), Bytes::new(), 0);
-    recovery.apply(PLACE_IN_LOG, &head(EntryKind::Truncate, 0, 2, 0), Bytes::new(), 0);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::LogStart, 0, 4, 0), Bytes::new(), 0);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::Truncate, 0, 2, 0), Bytes::new(), 0);
     append(&mut recovery, 0, 2);
     let partition = &recovery.finish().partitions[&id(0)];
     assert_eq!(
@@ -82,8 +82,8 @@ fn producer_is_forgotten_for_batches_truncated_below_a_log_start() {
     let mut recovery = Recovery::default();
     append(&mut recovery, 0, 0);
     append(&mut recovery, 0, 2);
-    recovery.apply(PLACE_IN_LOG, &head(EntryKind::LogStart, 0, 4, 0), Bytes::new(), 0);
-    recovery.apply(PLACE_IN_LOG, &head(EntryKind::Truncate, 0, 2, 0), Bytes::new(), 0);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::LogStart, 0, 4, 0), Bytes::new(), 0);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::Truncate, 0, 2, 0), Bytes::new(), 0);
     let partition = &recovery.finish().partitions[&id(0)];
     let admitted = |sequence| partition.admit(&header(7, 0, sequence, 2), NewProducerPolicy::AtZero);
     assert!(matches!(admitted(0), Admission::Duplicate(_)));
@@ -96,7 +96,7 @@ fn after_corruption_only_partitions_without_a_gap_are_writable() {
     for index in 0..3 {
         append(&mut recovery, index, 0);
     }
-    recovery.handle_log_corruption(&rot(Lost::Groups), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Groups), POSITION);
     append(&mut recovery, 0, 2); // continues: proven
     append(&mut recovery, 1, 4); // a gap: damaged
     append(&mut recovery, 3, 0); // begins at 0: proven
@@ -111,7 +111,7 @@ fn after_corruption_only_partitions_without_a_gap_are_writable() {
 #[test]
 fn after_corruption_a_state_proves_that_an_empty_partition_lost_nothing() {
     let mut recovery = Recovery::default();
-    recovery.handle_log_corruption(&rot(Lost::Groups), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Groups), POSITION);
     put_state(&mut recovery, 0, (0, 0), false, 3);
     assert_eq!(found(recovery), (0, 0, false));
 }
@@ -121,7 +121,7 @@ fn corruption_with_a_readable_directory_affects_only_the_listed_partitions() {
     let mut recovery = Recovery::default();
     append(&mut recovery, 0, 0);
     append(&mut recovery, 1, 0);
-    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 1, 2, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 1, 2, 2)])), POSITION);
     append(&mut recovery, 1, 4);
     let mut recovered = recovery.finish();
     assert!(!recovered.take(id(0), LeaderEpoch(1)).is_damaged());
@@ -142,8 +142,8 @@ fn replica_reappearing_after_corruption_in_a_recycled_log_is_not_taken_for_new()
     ] {
         let mut recovery = Recovery::default();
         recovery.begin_log(true);
-        recovery.handle_log_corruption(&rot(lost), CorruptedLog { log: LogId(0), ..PLACE });
-        recovery.apply(place_at(3), &vote, Bytes::new(), 0);
+        recovery.handle_log_corruption(&rot(lost), CorruptedLog { log: LogId(0), ..POSITION });
+        recovery.apply(position_at(3), &vote, Bytes::new(), 0);
         let replica = &recovery.finish().partitions[&vote.partition];
         assert!(replica.is_damaged(), "it may have voted, and held records: {replica:?}");
     }
@@ -157,9 +157,9 @@ fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
     {
         let mut recovery = Recovery::default();
         let first = EntryHead { partition: PartitionId::METADATA, ..head(EntryKind::Append, 0, 0, 2) };
-        recovery.apply(PLACE_IN_LOG, &first, batch(7, 0, 0, 2), 4096);
+        recovery.apply(POSITION_IN_LOG, &first, batch(7, 0, 0, 2), 4096);
         recovery.begin_log(is_recycled);
-        recovery.handle_log_corruption(&rot(Lost::Groups), CorruptedLog { log: LogId::METADATA, ..PLACE });
+        recovery.handle_log_corruption(&rot(Lost::Groups), CorruptedLog { log: LogId::METADATA, ..POSITION });
         recovery.handle_no_metadata(Sequence(since));
         let metadata = recovery.finish().take(PartitionId::METADATA, LeaderEpoch(0));
         assert_eq!(metadata.is_damaged(), is_unverified, "{is_recycled} {since}");
@@ -171,7 +171,7 @@ fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
 fn loss_in_a_recycled_log_is_repaired_by_batches_relogged_after_a_state() {
     let mut recovery = Recovery::default();
     recovery.begin_log(true);
-    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), POSITION);
     put(&mut recovery, EntryKind::Append, 4, 3);
     put_state(&mut recovery, 0, (2, 6), false, 4);
     put(&mut recovery, EntryKind::Carried, 2, 4);
@@ -179,7 +179,7 @@ fn loss_in_a_recycled_log_is_repaired_by_batches_relogged_after_a_state() {
     assert_eq!(found(recovery), (0, 6, false));
 }
 
-fn place_at(sequence: u64) -> LogPosition {
+fn position_at(sequence: u64) -> LogPosition {
     LogPosition { generation: Generation(1), sequence: Sequence(sequence) }
 }
 
@@ -191,7 +191,7 @@ fn stamped(offset: i64) -> Bytes {
 }
 
 fn put(recovery: &mut Recovery, kind: EntryKind, offset: i64, sequence: u64) {
-    recovery.apply(place_at(sequence), &head(kind, 0, offset, 2), stamped(offset), 4096);
+    recovery.apply(position_at(sequence), &head(kind, 0, offset, 2), stamped(offset), 4096);
 }
 
 /// Adds a state entry: partition 0 starts at `log_start`, is flushed up to `flushed_end`, and ended at `end`.
@@ -203,7 +203,7 @@ fn put_state(
     sequence: u64,
 ) {
     let bytes = state(log_start, (flushed_end, end), is_read_only);
-    recovery.apply(place_at(sequence), &head(EntryKind::State, 0, flushed_end, 0), bytes, 0);
+    recovery.apply(position_at(sequence), &head(EntryKind::State, 0, flushed_end, 0), bytes, 0);
 }
 
 fn state(log_start: i64, (flushed_end, end): (i64, i64), is_read_only: bool) -> Bytes {
@@ -252,15 +252,15 @@ fn gap_is_closed_by_batches_relogged_after_a_state() {
     put(&mut recovery, EntryKind::Append, 8, 8);
     let partition = &recovery.finish().partitions[&id(0)];
     assert_eq!((partition.end(), partition.is_damaged()), (Offset(10), false));
-    let places: Vec<_> = partition.tail().batches().map(|batch| batch.place.sequence.0).collect();
-    assert_eq!(places, [6, 7, 7, 8], "carried batches rest on their newer copies");
+    let positions: Vec<_> = partition.tail().batches().map(|batch| batch.log_position.sequence.0).collect();
+    assert_eq!(positions, [6, 7, 7, 8], "carried batches rest on their newer copies");
 }
 
 #[test]
 fn truncated_gap_is_not_damage() {
     let mut recovery = Recovery::default();
     put(&mut recovery, EntryKind::Append, 4, 5);
-    recovery.apply(place_at(6), &head(EntryKind::Truncate, 0, 0, 0), Bytes::new(), 0);
+    recovery.apply(position_at(6), &head(EntryKind::Truncate, 0, 0, 0), Bytes::new(), 0);
     put(&mut recovery, EntryKind::Append, 0, 7);
     assert_eq!(found(recovery), (0, 2, false));
 }
@@ -277,7 +277,7 @@ fn a_gap_that_nothing_closes_is_damage() {
 fn a_log_start_before_its_state_is_kept() {
     let mut recovery = Recovery::default();
     put(&mut recovery, EntryKind::Append, 4, 5);
-    recovery.apply(place_at(6), &head(EntryKind::LogStart, 0, 5, 0), Bytes::new(), 0);
+    recovery.apply(position_at(6), &head(EntryKind::LogStart, 0, 5, 0), Bytes::new(), 0);
     put_state(&mut recovery, 0, (4, 6), false, 7);
     assert_eq!(found(recovery), (5, 6, false));
 }
@@ -289,12 +289,12 @@ fn log_start_after_a_gap_is_lowered_only_by_a_later_truncation() {
     {
         let mut recovery = Recovery::default();
         put(&mut recovery, EntryKind::Append, 6, 5);
-        recovery.apply(place_at(6), &head(EntryKind::LogStart, 0, 7, 0), Bytes::new(), 0);
+        recovery.apply(position_at(6), &head(EntryKind::LogStart, 0, 7, 0), Bytes::new(), 0);
         if let Some(offset) = again {
-            recovery.apply(place_at(7), &head(EntryKind::LogStart, 0, offset, 0), Bytes::new(), 0);
+            recovery.apply(position_at(7), &head(EntryKind::LogStart, 0, offset, 0), Bytes::new(), 0);
         }
         if let Some(offset) = cut {
-            recovery.apply(place_at(7), &head(EntryKind::Truncate, 0, offset, 0), Bytes::new(), 0);
+            recovery.apply(position_at(7), &head(EntryKind::Truncate, 0, offset, 0), Bytes::new(), 0);
             put(&mut recovery, EntryKind::Append, offset, 8);
             put(&mut recovery, EntryKind::Append, offset + 2, 9);
         }
@@ -314,10 +314,10 @@ fn batches_relogged_after_a_state_that_starts_above_them_are_dropped() {
     assert_eq!((partition.tail().start(), partition.flushed_end()), (Some(Offset(4)), Offset(4)));
     assert_eq!(
         partition.oldest_needed_position(),
-        Some(place_at(1)),
+        Some(position_at(1)),
         "what brought them there is needed all the same"
     );
-    recovery.apply(place_at(3), &head(EntryKind::Truncate, 0, 5, 0), Bytes::new(), 0);
+    recovery.apply(position_at(3), &head(EntryKind::Truncate, 0, 5, 0), Bytes::new(), 0);
     put(&mut recovery, EntryKind::Append, 5, 4);
     let partition = &recovery.partitions[&id(0)];
     assert_eq!((partition.tail().start(), partition.flushed_end()), (Some(Offset(5)), Offset(5)));
@@ -328,7 +328,7 @@ fn batches_relogged_after_a_state_that_starts_above_them_are_dropped() {
 fn states_before_and_after_a_truncation_determine_what_remains() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 0, (6, 6), false, 1);
-    recovery.apply(place_at(2), &head(EntryKind::Truncate, 0, 4, 0), Bytes::new(), 0);
+    recovery.apply(position_at(2), &head(EntryKind::Truncate, 0, 4, 0), Bytes::new(), 0);
     put(&mut recovery, EntryKind::Append, 4, 3);
     put_state(&mut recovery, 0, (4, 6), false, 4);
     put(&mut recovery, EntryKind::Append, 6, 5);
@@ -340,7 +340,7 @@ fn a_state_heals_only_when_it_reaches_as_far_as_what_was_lost() {
     for (flushed_end, expected) in [(2, (0, 2, true)), (4, (0, 6, false))] {
         let mut recovery = Recovery::default();
         put(&mut recovery, EntryKind::Append, 0, 1);
-        recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
+        recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), POSITION);
         put_state(&mut recovery, 0, (flushed_end, 4), false, 3);
         put(&mut recovery, EntryKind::Append, 4, 4);
         assert_eq!(found(recovery), expected, "settled to {flushed_end}");
@@ -373,10 +373,10 @@ fn damaged_partition_has_the_replacement_files_of_a_compaction() {
     let mut recovery = Recovery::default();
     let put = |recovery: &mut Recovery, kind, sequence, segment: SegmentExtent| {
         let bytes = Bytes::from(state_of(segment).encode());
-        recovery.apply(place_at(sequence), &head(kind, 0, segment.end.get(), 0), bytes, 0);
+        recovery.apply(position_at(sequence), &head(kind, 0, segment.end.get(), 0), bytes, 0);
     };
     put(&mut recovery, EntryKind::State, 1, extent(4, 0));
-    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), POSITION);
     put(&mut recovery, EntryKind::CompactedState, 3, extent(4, 1));
     let partition = &recovery.finish().partitions[&id(0)];
     assert_eq!(partition.segments().extents(), [extent(4, 1)]);
@@ -387,7 +387,7 @@ fn damaged_partition_has_the_replacement_files_of_a_compaction() {
 fn a_partition_that_its_state_calls_damaged_stays_so() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 0, (4, 4), true, 1);
-    recovery.apply(place_at(2), &head(EntryKind::LogStart, 0, 2, 0), Bytes::new(), 0);
+    recovery.apply(position_at(2), &head(EntryKind::LogStart, 0, 2, 0), Bytes::new(), 0);
     put_state(&mut recovery, 2, (4, 4), true, 3);
     assert_eq!(found(recovery), (2, 4, true));
 }
@@ -396,7 +396,7 @@ fn a_partition_that_its_state_calls_damaged_stays_so() {
 fn replica_that_lost_its_first_batch_is_damaged_and_ends_there() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 5, (4, 6), false, 1);
-    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Carried, 0, 4, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Carried, 0, 4, 2)])), POSITION);
     let mut replica = recovery.finish().take(id(0), LeaderEpoch(1));
     replica.replicate();
     replica.lead(LeaderEpoch(2));
@@ -425,8 +425,8 @@ fn rest_of_a_damaged_partition_survives_a_crash_during_relogging() {
     let mut recovery = Recovery::default();
     put(&mut recovery, EntryKind::Append, 0, 1);
     put(&mut recovery, EntryKind::Append, 2, 1);
-    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), PLACE);
-    recovery.apply(place_at(3), &head(EntryKind::Restart, 0, 0, 0), state(0, (0, 4), false), 0);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), POSITION);
+    recovery.apply(position_at(3), &head(EntryKind::Restart, 0, 0, 0), state(0, (0, 4), false), 0);
     put(&mut recovery, EntryKind::Carried, 0, 3);
     put(&mut recovery, EntryKind::Append, 4, 4);
     assert_eq!(found(recovery), (0, 6, false));

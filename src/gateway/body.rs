@@ -35,7 +35,7 @@ pub(super) struct BodyBudget {
 #[derive(Debug)]
 pub(super) struct ReservedBody<'a> {
     pub(super) bytes: Bytes,
-    place: SemaphorePermit<'a>,
+    permit: SemaphorePermit<'a>,
 }
 
 impl BodyBudget {
@@ -58,7 +58,7 @@ impl BodyBudget {
             Ok(())
         })
         .await?;
-        Ok(ReservedBody { bytes, place: permit })
+        Ok(ReservedBody { bytes, permit })
     }
 
     /// Reserves `bytes` in addition to what a body holds.
@@ -70,7 +70,7 @@ impl BodyBudget {
         body: &ReservedBody<'_>,
         bytes: usize,
     ) -> Result<SemaphorePermit<'_>, Problem> {
-        if bytes.div_ceil(UNIT_BYTES) > self.units_max - body.place.num_permits() {
+        if bytes.div_ceil(UNIT_BYTES) > self.units_max - body.permit.num_permits() {
             let detail = "the records have too many headers for one request: send fewer records at once";
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "message_too_large", detail));
         }

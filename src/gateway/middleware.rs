@@ -65,7 +65,7 @@ fn check_rate(app: &App, request: &Request) -> Result<(), Problem> {
 fn method_label(method: &Method) -> &'static str {
     let known = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
     let names = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
-    known.iter().position(|known| known == method).map_or(OTHER_METHOD, |place| names[place])
+    known.iter().position(|known| known == method).map_or(OTHER_METHOD, |index| names[index])
 }
 
 #[cfg(test)]

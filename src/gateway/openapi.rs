@@ -115,10 +115,10 @@ mod tests {
         };
         let reported = operation(&route);
         let parameters = reported["parameters"].as_array().unwrap().iter();
-        let places = parameters
+        let positions = parameters
             .map(|parameter| (parameter["name"].as_str().unwrap(), parameter["in"].as_str().unwrap()))
             .collect::<Vec<_>>();
-        assert_eq!(places, [("shelf", "path"), ("book", "path"), ("days", "query"), ("days", "header")]);
+        assert_eq!(positions, [("shelf", "path"), ("book", "path"), ("days", "query"), ("days", "header")]);
         let mut statuses: Vec<&String> = reported["responses"].as_object().unwrap().keys().collect();
         statuses.sort_unstable();
         assert_eq!(

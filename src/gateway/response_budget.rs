@@ -24,7 +24,7 @@ pub(super) struct ResponseBudget {
 
 /// A reservation in the budget, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Reservation {
     budget: ResponseBudget,
     held: Option<OwnedSemaphorePermit>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Place {
 /// Text that holds its reservation until the client has read it.
 struct ReservedText {
     text: Bytes,
-    _reservation: Place,
+    _reservation: Reservation,
 }
 
 impl ResponseBudget {
@@ -43,8 +43,8 @@ impl ResponseBudget {
     }
 
     /// Returns an empty reservation.
-    pub(super) fn place(&self) -> Place {
-        Place { budget: self.clone(), held: None }
+    pub(super) fn reserve(&self) -> Reservation {
+        Reservation { budget: self.clone(), held: None }
     }
 
     /// Charges `text` to the budget until it is dropped.
@@ -55,9 +55,9 @@ impl ResponseBudget {
         if text.len() <= SMALL_BYTES_MAX {
             return Ok(text);
         }
-        let mut place = self.place();
-        place.extend(text.len())?;
-        Ok(Bytes::from_owner(ReservedText { text, _reservation: place }))
+        let mut reservation = self.reserve();
+        reservation.extend(text.len())?;
+        Ok(Bytes::from_owner(ReservedText { text, _reservation: reservation }))
     }
 
     /// Charges a whole response to the budget, or returns a problem instead. Streams pass through, because their events are charged
@@ -76,7 +76,7 @@ impl ResponseBudget {
     }
 }
 
-impl Place {
+impl Reservation {
     /// Grows the reservation to `bytes`, unless that is too small to be charged.
     ///
     /// # Errors
@@ -119,10 +119,10 @@ mod tests {
     #[test]
     fn a_place_grows_until_others_hold_the_room() {
         let budget = ResponseBudget::of(4 * SMALL_BYTES_MAX);
-        let (mut one, mut other) = (budget.place(), budget.place());
+        let (mut one, mut other) = (budget.reserve(), budget.reserve());
         assert!(one.extend(2 * SMALL_BYTES_MAX).is_ok() && one.extend(4 * SMALL_BYTES_MAX).is_ok());
         assert!(other.extend(SMALL_BYTES_MAX).is_ok() && other.extend(SMALL_BYTES_MAX + 1).is_err());
-        let passes = |bytes| budget.place().extend(bytes).unwrap_err().is_transient();
+        let passes = |bytes| budget.reserve().extend(bytes).unwrap_err().is_transient();
         assert!(passes(4 * SMALL_BYTES_MAX) && !passes(4 * SMALL_BYTES_MAX + 1));
         drop(one);
         assert!(other.extend(4 * SMALL_BYTES_MAX).is_ok());

@@ -62,10 +62,10 @@ impl Sample {
         (self.taken, self.next) = (0, (self.random >> 8) % self.stride);
     }
 
-    /// Offers the key and value of the record at index `place` for sampling.
+    /// Offers the key and value of the record at index `position` for sampling.
     #[inline]
-    pub fn offer(&mut self, place: u32, key: Option<&[u8]>, value: Option<&[u8]>) {
-        if place == self.next
+    pub fn offer(&mut self, index: u32, key: Option<&[u8]>, value: Option<&[u8]>) {
+        if index == self.next
             && let Some(sample) = self.keys.get_mut(self.taken)
         {
             *sample =
@@ -172,8 +172,8 @@ mod tests {
         let (mut keys, mut sample) = (FrequentKeys::NONE, Sample::default());
         for batch in 0..batches {
             sample.begin(records);
-            (0..records).for_each(|place| {
-                sample.offer(place, key_of(batch * records + place).as_deref(), Some(&[7; 1_000]));
+            (0..records).for_each(|position| {
+                sample.offer(position, key_of(batch * records + position).as_deref(), Some(&[7; 1_000]));
             });
             keys.add(&sample);
         }
@@ -199,7 +199,7 @@ mod tests {
         let large = vec![7; 100_000];
         for _ in 0..100 {
             sample.begin(100);
-            (0..100).for_each(|place| sample.offer(place, None, Some(&[7; 10])));
+            (0..100).for_each(|position| sample.offer(position, None, Some(&[7; 10])));
             keys.add(&sample);
             sample.begin(1);
             sample.offer(0, Some(b"scan"), Some(&large));

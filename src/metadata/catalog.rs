@@ -22,7 +22,7 @@ use ringmain_access::users::Users;
 use ringmain_wire::plural::agreeing;
 
 use super::config::{SettingsInForce, TopicSettings};
-use super::layout::{Layout, LayoutChange, Places};
+use super::layout::{Layout, LayoutChange, Placements};
 use super::level::Level;
 use super::runtime_settings::Overrides;
 
@@ -56,7 +56,7 @@ pub struct Topic {
     pub(super) share_groups: SortedMap<String, ShareSettings>,
     /// The placement of the partitions' replicas.
     #[doc(hidden)]
-    pub places: Places,
+    pub placements: Placements,
 }
 
 impl Topic {
@@ -116,7 +116,7 @@ impl Topic {
     /// See [`Catalog::replicas`].
     #[doc(hidden)]
     pub fn replicas(&self, index: PartitionIndex) -> Vec<NodeId> {
-        self.places.replicas(index)
+        self.placements.replicas(index)
     }
 
     fn configure(&mut self, configs: &[ConfigEntry]) {
@@ -278,7 +278,7 @@ impl Catalog {
                     share_groups: SortedMap::new(),
                     wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT
                         && usize::from(*replication_factor) >= self.staying().count(),
-                    places: Places::default(),
+                    placements: Placements::default(),
                 };
                 topic.configure(configs);
                 topic.wants_replicas &= assignment.is_none();

@@ -55,11 +55,11 @@ pub(crate) fn convert(
     let mut out = Converted { batches, end, before_aborted: (0, end), ..Converted::default() };
     aborted.sort_by_key(|transaction| core::cmp::Reverse(transaction.first_offset));
     let mut aborting = SortedSet::new();
-    for (place, parsed) in Batches::new(fetched).enumerate() {
+    for (index, parsed) in Batches::new(fetched).enumerate() {
         let (header, batch) = match parsed {
             Ok(parsed) => parsed,
             // Kafka cuts the last batch of a response short. A corrupt one is the first of the next response.
-            Err(_) if place > 0 => break,
+            Err(_) if index > 0 => break,
             Err(error) => return Err(Error::Corrupt(error.to_string())),
         };
         batch::check(batch)

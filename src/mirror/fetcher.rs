@@ -172,7 +172,7 @@ impl Service<'_> {
             None => starts.clone(),
         };
         let ends = client.offsets(self.host, &partitions, Position::LogEnd).await;
-        let place = async |log: Log| {
+        let position = async |log: Log| {
             let (follower, Some((name, _))) = (unplaced[&log.partition], named(&log)) else { return };
             let placed = self.last_batch(log).await.map_err(Failure::Retry).and_then(|last| {
                 let source = starts[&name].clone()?..ends[&name].clone()?;
@@ -188,7 +188,7 @@ impl Service<'_> {
                 Err(failure) => self.fail(follower, failure).await,
             }
         };
-        futures_util::stream::iter(logs).for_each_concurrent(CONCURRENT_PARTITIONS, place).await;
+        futures_util::stream::iter(logs).for_each_concurrent(CONCURRENT_PARTITIONS, position).await;
     }
 
     /// Returns the last local batch, in the form in which a mirror would have stored it.

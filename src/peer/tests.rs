@@ -11,7 +11,7 @@ use super::*;
 const PIECE_BYTES: usize = 5_000;
 
 /// One shard and the operations in flight on its connections.
-struct Place {
+struct TestShard {
     links: Links,
     port: u16,
     reach: Reach,
@@ -38,7 +38,7 @@ struct End {
 #[derive(Default)]
 struct Net {
     now: Mono,
-    places: Vec<Place>,
+    shards: Vec<TestShard>,
     connections: u32,
     effects: VecDeque<(usize, Effect<()>)>,
     /// Received messages: the index of the receiving shard, the sender and the payload.
@@ -73,48 +73,48 @@ impl Net {
     /// Starts a node with one shard per port.
     fn start(&mut self, node: u32, generation: u32, ports: &[u16]) {
         for (shard, &port) in (0..).zip(ports) {
-            self.place(introduction(node, shard, generation, ports), port);
+            self.position(introduction(node, shard, generation, ports), port);
         }
         self.run();
     }
 
-    fn place(&mut self, this: Introduction, port: u16) -> usize {
+    fn position(&mut self, this: Introduction, port: u16) -> usize {
         let links = Links::new(this, peers());
-        self.places.push(Place { links, port, reach: Reach::Listening, ends: SortedMap::new() });
-        self.places.len() - 1
+        self.shards.push(TestShard { links, port, reach: Reach::Listening, ends: SortedMap::new() });
+        self.shards.len() - 1
     }
 
     /// Starts a process with one shard and an instance id, which nodes of this release have.
     fn start_instance(&mut self, node: u32, generation: u32, port: u16) {
-        let index = self.place(introduction(node, 0, generation, &[port]), port);
-        self.places[index].links.set_instance(index as u64 + 1);
+        let index = self.position(introduction(node, 0, generation, &[port]), port);
+        self.shards[index].links.set_instance(index as u64 + 1);
         self.run();
     }
 
     /// Returns the listening port of the process that the shard at `port` accepts as `node`.
     fn accepted(&self, port: u16, node: u32) -> Option<u16> {
-        let instance = self.places[self.at(port)].links.instance_of(NodeId(node));
-        instance.checked_sub(1).map(|index| self.places[index as usize].links.introduction().ports[0])
+        let instance = self.shards[self.at(port)].links.instance_of(NodeId(node));
+        instance.checked_sub(1).map(|index| self.shards[index as usize].links.introduction().ports[0])
     }
 
     /// Returns the index of the shard that listens at `port`.
     fn at(&self, port: u16) -> usize {
-        self.places.iter().position(|place| place.port == port).expect("it was started")
+        self.shards.iter().position(|position| position.port == port).expect("it was started")
     }
 
     /// Kills the process of a shard. Its host notifies all other shards.
     fn kill(&mut self, port: u16) {
         let index = self.at(port);
-        self.places[index].reach = Reach::Refusing;
-        self.places[index].port = 0;
-        for (connection, end) in core::mem::take(&mut self.places[index].ends) {
+        self.shards[index].reach = Reach::Refusing;
+        self.shards[index].port = 0;
+        for (connection, end) in core::mem::take(&mut self.shards[index].ends) {
             self.end_other(end, connection);
         }
-        self.places[index].links.close::<()>(&mut Vec::new());
+        self.shards[index].links.close::<()>(&mut Vec::new());
     }
 
     fn run_until(&mut self, now: Mono) {
-        while let Some(due) = self.places.iter().filter_map(|place| place.links.deadline()).min()
+        while let Some(due) = self.shards.iter().filter_map(|position| position.links.deadline()).min()
             && due <= now
         {
             self.now = self.now.max(due);
@@ -127,9 +127,9 @@ impl Net {
     /// Runs the network until it is idle, without advancing time.
     fn run(&mut self) {
         for _ in 0..1_000 {
-            for index in 0..self.places.len() {
+            for index in 0..self.shards.len() {
                 let mut effects = Vec::new();
-                self.places[index].links.poll(self.now, &mut effects);
+                self.shards[index].links.poll(self.now, &mut effects);
                 self.take(index, effects);
             }
             if self.effects.is_empty() {
@@ -144,7 +144,7 @@ impl Net {
 
     fn take(&mut self, index: usize, effects: Vec<Effect<()>>) {
         self.effects.extend(effects.into_iter().map(|effect| (index, effect)));
-        while let Some(event) = self.places[index].links.poll_event() {
+        while let Some(event) = self.shards[index].links.poll_event() {
             self.events.push((index, event));
         }
     }
@@ -154,24 +154,24 @@ impl Net {
         match effect {
             Effect::Connect { dial, address, .. } => self.connect(index, dial, &address),
             Effect::Receive { connection, into } => {
-                let end = self.places[index].ends.get_mut(&connection).expect("it is open");
+                let end = self.shards[index].ends.get_mut(&connection).expect("it is open");
                 assert!(end.receive.replace(into).is_none(), "one receive at a time");
                 self.deliver(index, connection);
             }
             Effect::Send { connection, segments } => {
-                let other = self.places[index].ends[&connection].other;
+                let other = self.shards[index].ends[&connection].other;
                 if let Some((other, theirs)) = other {
                     let end =
-                        self.places[other].ends.get_mut(&theirs).expect("ends know of each other's end");
+                        self.shards[other].ends.get_mut(&theirs).expect("ends know of each other's end");
                     segments.iter().for_each(|segment| end.arrived.extend_from_slice(segment));
                     self.deliver(other, theirs);
                 }
-                self.places[index].links.handle_sent(connection);
+                self.shards[index].links.handle_sent(connection);
             }
             Effect::Close { connection } => {
-                let end = self.places[index].ends.remove(&connection).expect("closed once");
+                let end = self.shards[index].ends.remove(&connection).expect("closed once");
                 self.end_other(end, connection);
-                self.places[index].links.handle_closed(self.now, connection);
+                self.shards[index].links.handle_closed(self.now, connection);
             }
             other => panic!("not for links: {other:?}"),
         }
@@ -180,34 +180,34 @@ impl Net {
 
     fn connect(&mut self, index: usize, dial: DialToken, address: &str) {
         let port: u16 = address.strip_prefix("host:").expect("the host of all").parse().expect("a port");
-        let place = self.places.iter().position(|place| place.port == port && port != 0);
-        let reach = place.map_or(Reach::Refusing, |place| self.places[place].reach);
+        let position = self.shards.iter().position(|position| position.port == port && port != 0);
+        let reach = position.map_or(Reach::Refusing, |position| self.shards[position].reach);
         let mut effects = Vec::new();
-        match (place, reach) {
+        match (position, reach) {
             (Some(other), Reach::Listening) => {
                 let mut name = || {
                     self.connections += 1;
                     ConnectionId { slot: self.connections, generation: 0 }
                 };
                 let (here, there) = (name(), name());
-                self.places[index].ends.insert(here, End { other: Some((other, there)), ..End::default() });
-                self.places[other].ends.insert(there, End { other: Some((index, here)), ..End::default() });
-                self.places[index].links.handle_connected(self.now, dial, here, Proof::Plain, &mut effects);
+                self.shards[index].ends.insert(here, End { other: Some((other, there)), ..End::default() });
+                self.shards[other].ends.insert(there, End { other: Some((index, here)), ..End::default() });
+                self.shards[index].links.handle_connected(self.now, dial, here, Proof::Plain, &mut effects);
                 self.take(index, core::mem::take(&mut effects));
-                self.places[other].links.handle_accepted(self.now, there, (Proof::Plain, None), &mut effects);
+                self.shards[other].links.handle_accepted(self.now, there, (Proof::Plain, None), &mut effects);
                 self.take(other, effects);
             }
             (_, Reach::Silent) => {
-                self.places[index].links.handle_connect_failed(self.now, dial, &DialError::TimedOut);
+                self.shards[index].links.handle_connect_failed(self.now, dial, &DialError::TimedOut);
             }
-            _ => self.places[index].links.handle_connect_failed(self.now, dial, &DialError::Refused),
+            _ => self.shards[index].links.handle_connect_failed(self.now, dial, &DialError::Refused),
         }
     }
 
     /// Signals end of stream to the other end of the connection.
     fn end_other(&mut self, end: End, _: ConnectionId) {
         let Some((other, theirs)) = end.other else { return };
-        let Some(end) = self.places[other].ends.get_mut(&theirs) else { return };
+        let Some(end) = self.shards[other].ends.get_mut(&theirs) else { return };
         end.other = None;
         end.is_over = true;
         self.deliver(other, theirs);
@@ -215,7 +215,7 @@ impl Net {
 
     fn deliver(&mut self, index: usize, connection: ConnectionId) {
         let now = self.now;
-        let Some(end) = self.places[index].ends.get_mut(&connection) else { return };
+        let Some(end) = self.shards[index].ends.get_mut(&connection) else { return };
         if end.arrived.is_empty() && !end.is_over {
             return;
         }
@@ -230,7 +230,7 @@ impl Net {
             }
         };
         let mut effects = Vec::new();
-        let links = &mut self.places[index].links;
+        let links = &mut self.shards[index].links;
         if let Some(mut arrived) = links.handle_received(now, connection, data, &mut effects) {
             while let Some(frame) = arrived.next_frame() {
                 assert_eq!(frame.kind, Kind::Alive);
@@ -244,18 +244,18 @@ impl Net {
 
     /// Returns how many peers the shard at `port` can send to.
     fn reached(&self, port: u16) -> usize {
-        self.places[self.at(port)].links.status().map(|status| usize::from(status.connected)).sum()
+        self.shards[self.at(port)].links.status().map(|status| usize::from(status.connected)).sum()
     }
 
     fn problem(&self, port: u16, node: u32) -> Option<String> {
-        let mut status = self.places[self.at(port)].links.status();
+        let mut status = self.shards[self.at(port)].links.status();
         status.find(|status| status.node == NodeId(node)).expect("a peer").problem
     }
 
     fn send(&mut self, port: u16, to: Peer, payload: &'static [u8]) -> Result<(), Unsent> {
         let index = self.at(port);
         let frame = encode(Kind::Alive, &(), [Bytes::from_static(payload)]);
-        let sent = self.places[index].links.send(to, frame);
+        let sent = self.shards[index].links.send(to, frame);
         self.run();
         sent
     }
@@ -274,7 +274,7 @@ fn three() -> Net {
 #[test]
 fn a_node_knows_which_version_others_speak() {
     let net = three();
-    let links = &net.places[net.at(11)].links;
+    let links = &net.shards[net.at(11)].links;
     assert!(!links.has_older_than(VERSION), "the newest");
     assert!(links.has_older_than(VERSION + 1));
 }
@@ -283,7 +283,7 @@ fn a_node_knows_which_version_others_speak() {
 fn every_shard_finds_every_shard_of_all_others() {
     let mut net = three();
     assert_eq!([10, 11, 12, 20, 30, 31].map(|port| net.reached(port)), [3, 3, 3, 5, 4, 4]);
-    let links = &net.places[net.at(20)].links;
+    let links = &net.shards[net.at(20)].links;
     assert_eq!(
         (links.shards(NodeId(1)), links.shards(NodeId(3)), links.shards(NodeId(2))),
         (Some(3), Some(2), None)
@@ -315,7 +315,7 @@ fn frames_of_every_size_arrive_whole_and_in_order() {
 fn peers_with_little_queued_are_served_first() {
     let mut net = three();
     let (now, index) = (net.now, net.at(10));
-    let links = &mut net.places[index].links;
+    let links = &mut net.shards[index].links;
     for (node, bytes) in [(2, 1 << 20), (3, 10)] {
         let payload = Bytes::from(vec![0; bytes]);
         links.send(peer(node, 0), encode(Kind::Alive, &(), [payload])).unwrap();
@@ -359,14 +359,14 @@ fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
     net.kill(20);
     net.kill(25);
     net.start(2, 9, &[20]);
-    assert_eq!((net.reached(10), net.places[node].links.shards(NodeId(2))), (3, Some(1)));
+    assert_eq!((net.reached(10), net.shards[node].links.shards(NodeId(2))), (3, Some(1)));
 
     net.run_until(net.now + Duration::from_secs(1));
     let index = net.at(20);
-    net.places[index].reach = Reach::Silent;
+    net.shards[index].reach = Reach::Silent;
     net.events.clear();
     let mut effects = Vec::new();
-    net.places[index].links.close::<()>(&mut effects);
+    net.shards[index].links.close::<()>(&mut effects);
     net.take(index, effects);
     net.run();
     assert_eq!(reported(&net), [lost(Loss::Closed), lost(Loss::Silent)]);
@@ -378,20 +378,20 @@ fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     // Node 2 of another cluster takes over the port of this cluster's node 2.
     net.kill(20);
     let unauthenticated = Introduction { cluster: Some([9; 16]), ..introduction(2, 0, 1, &[20]) };
-    net.place(unauthenticated, 20);
+    net.position(unauthenticated, 20);
     net.run_until(net.now + Duration::from_secs(1));
     for (port, node) in [(10, 2), (20, 1)] {
         let problem = net.problem(port, node).unwrap_or_default();
         assert!(problem.contains("belongs to cluster") && problem.contains("wrong --data-dir"), "{problem}");
     }
     assert_eq!(net.reached(20), 0);
-    let unauthenticated = net.places[net.at(10)].links.unknown_node_problem(net.now).unwrap_or_default();
+    let unauthenticated = net.shards[net.at(10)].links.unknown_node_problem(net.now).unwrap_or_default();
     assert!(unauthenticated.contains("node 2 belongs to cluster"), "{unauthenticated}");
 
     // A second node 3 starts while the first is still running.
     net.send(30, peer(1, 0), b"alive").unwrap();
     let twin = Introduction { disk: [99; 16], ..introduction(3, 0, 1, &[40]) };
-    net.place(twin, 40);
+    net.position(twin, 40);
     net.run();
     let problem = net.problem(40, 1).unwrap_or_default();
     assert!(
@@ -421,7 +421,7 @@ fn clone_of_a_running_node_is_never_accepted_whatever_its_generation() {
         assert_eq!(net.heard, []);
         assert!(net.events.iter().all(|(index, _)| *index == net.at(40)), "{:?}", net.events);
         assert_eq!(
-            net.places[net.at(10)].links.unknown_node_problem(net.now),
+            net.shards[net.at(10)].links.unknown_node_problem(net.now),
             None,
             "the cluster is healthy"
         );
@@ -466,7 +466,7 @@ fn restart_or_move_is_accepted_immediately() {
 fn undialable_node_stays_accepted_while_it_sends() {
     let mut net = three_instances();
     let original = net.at(30);
-    net.places[original].reach = Reach::Silent;
+    net.shards[original].reach = Reach::Silent;
     net.start_instance(3, 6, 40);
     for _ in 0..30 {
         net.send(30, peer(1, 0), b"alive").unwrap();
@@ -484,7 +484,7 @@ fn silent_or_invalid_peer_is_disconnected_without_a_cluster_problem() {
         let connection = ConnectionId { slot: 1_000_000, generation: net.connections };
         net.connections += 1;
         let mut effects: Effects<()> = Vec::new();
-        let links = &mut net.places[index].links;
+        let links = &mut net.shards[index].links;
         links.handle_accepted(net.now, connection, (Proof::Plain, None), &mut effects);
         assert!(matches!(effects.pop(), Some(Effect::Receive { into: None, .. })));
         if says.is_empty() {
@@ -506,7 +506,7 @@ fn a_port_for_clients_is_recognised() {
     let mut net = Net::default();
     net.start(1, 1, &[10]);
     let mut effects: Effects<()> = Vec::new();
-    let links = &mut net.places[0].links;
+    let links = &mut net.shards[0].links;
     let connection = ConnectionId { slot: 5, generation: 0 };
     links.poll(net.now + Duration::from_secs(1), &mut effects);
     let Some(Effect::Connect { dial, .. }) = effects.first() else { panic!("{effects:?}") };

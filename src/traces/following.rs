@@ -144,10 +144,10 @@ impl Traces {
         self.allowance.spend(records.len() * SPANS_PER_RECORD);
         if let Some((base_offset, epoch)) = appended {
             // Remember the records now rather than on completion: a fetch in the same iteration may come first.
-            for &Sampled { place, parent } in &records {
+            for &Sampled { position, parent } in &records {
                 let record =
                     RecentRecord { parent, topic: Arc::clone(&topic), epoch, since: now, fetches: 0 };
-                self.recent_records.insert(partition, base_offset.plus(place), record);
+                self.recent_records.insert(partition, base_offset.plus(position), record);
             }
         }
         let production = ProduceDetails {
@@ -188,8 +188,8 @@ impl Traces {
             SpanOperation::Produce(ProduceDetails { is_duplicate, failure: result.err(), ..production });
         // The offset of an old duplicate is unknown.
         let stored_at = result.ok().map(|appended| appended.base_offset).filter(|&base| base >= Offset::ZERO);
-        for Sampled { place, parent } in records {
-            if let Some(offset) = base_offset.map(|base| base.plus(place))
+        for Sampled { position, parent } in records {
+            if let Some(offset) = base_offset.map(|base| base.plus(position))
                 && let Some((found, record)) = self.recent_records.since(partition, offset).next()
                 && found == offset
             {
@@ -199,7 +199,7 @@ impl Traces {
                 parent,
                 topic: Arc::clone(&topic),
                 partition: partition.index,
-                offset: stored_at.map(|base| base.plus(place)),
+                offset: stored_at.map(|base| base.plus(position)),
                 shard: self.out.shard,
                 start: received,
                 end: now,

@@ -25,11 +25,11 @@ impl<T> Recent<T> {
     /// Inserts an entry, replacing any at that offset. Evicts the oldest entry if there are too many.
     pub(super) fn insert(&mut self, partition: PartitionId, offset: Offset, value: T) {
         let records = self.partitions.entry(partition).or_default();
-        let place = first_from(records, offset);
-        match records.get_mut(place).filter(|(existing, _)| *existing == offset) {
+        let position = first_from(records, offset);
+        match records.get_mut(position).filter(|(existing, _)| *existing == offset) {
             Some((_, existing)) => *existing = value,
             None => {
-                records.insert(place, (offset, value));
+                records.insert(position, (offset, value));
                 self.order.push_back(partition);
             }
         }
@@ -78,12 +78,12 @@ mod tests {
         let [one, other] = [0, 1].map(|index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index)));
         let mut recent = Recent::new(20);
         recent.insert(other, Offset(0), 0);
-        (0..20).for_each(|place| recent.insert(one, Offset(2 * place), place));
+        (0..20).for_each(|position| recent.insert(one, Offset(2 * position), position));
         assert!(!recent.partitions.contains_key(&other));
         recent.insert(one, Offset(30), -1);
         recent.insert(one, Offset(31), -2);
         let mut all: Vec<_> =
-            (1..20).map(|place| (2 * place, if place == 15 { -1 } else { place })).collect();
+            (1..20).map(|position| (2 * position, if position == 15 { -1 } else { position })).collect();
         all.insert(15, (31, -2));
         for from in 0..41 {
             let found = recent.since(one, Offset(from)).map(|(offset, value)| (offset.get(), *value));

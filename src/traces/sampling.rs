@@ -7,7 +7,7 @@ use ringmain_wire::trace_context::{TRACEPARENT, TraceParent};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sampled {
     /// The record's index in its batch.
-    pub(super) place: u32,
+    pub(super) position: u32,
     pub(super) parent: TraceParent,
 }
 
@@ -24,13 +24,13 @@ pub struct SampleCollector {
 impl SampleCollector {
     /// Inspects a record's headers for a trace context. If there are several, the last one counts, as in Kafka's clients.
     #[inline]
-    pub fn look(&mut self, place: u32, headers: &Headers<'_>) {
+    pub fn look(&mut self, position: u32, headers: &Headers<'_>) {
         if self.capacity == 0 {
             return;
         }
         let value = headers.clone().filter(|(name, _)| *name == TRACEPARENT.as_bytes()).last();
         if let Some(parent) = value.and_then(|(_, value)| TraceParent::parse_sampled(value?)) {
-            self.keep(Sampled { place, parent });
+            self.keep(Sampled { position, parent });
         }
     }
 

@@ -54,7 +54,7 @@ impl Shard {
     fn produce(&mut self, now: u64, ticket: u64, batch: &[u8], is_appended: bool) {
         self.traces.open(Mono(now), &mut self.sieve);
         let look = |facts: ringmain_wire::batch::RecordFacts, record: &ringmain_wire::batch::Record<'_>| {
-            self.sieve.look(facts.place, &record.headers);
+            self.sieve.look(facts.position, &record.headers);
         };
         RecordCheck::default().check_whole(batch, 1 << 20, look).unwrap();
         if self.traces.close(&mut self.sieve) {

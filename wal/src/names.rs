@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     fn partition(index: u32) -> PartitionId {
-        PartitionId::new(TopicId(core::array::from_fn(|place| place as u8)), PartitionIndex(index))
+        PartitionId::new(TopicId(core::array::from_fn(|position| position as u8)), PartitionIndex(index))
     }
 
     #[test]

@@ -36,8 +36,8 @@ pub fn sweep(
         failure: None,
     };
     for (&value, step) in options.values.iter().zip(&steps) {
-        let place = format!("{} = {value}", options.parameter);
-        let compared = compare(step, stop, &mut At { audience: observer, place: &place });
+        let position = format!("{} = {value}", options.parameter);
+        let compared = compare(step, stop, &mut At { audience: observer, position: &position });
         let failure = match compared {
             Err(error) if sweep.points.is_empty() => return Err(error),
             Err(error) => Some(error.to_string()),
@@ -49,7 +49,7 @@ pub fn sweep(
                 failure
             }
         };
-        sweep.failure = failure.map(|failure| format!("{place}, {failure}"));
+        sweep.failure = failure.map(|failure| format!("{position}, {failure}"));
         if sweep.failure.is_some() || stop.is_requested() {
             break;
         }
@@ -79,12 +79,12 @@ impl SweepOptions {
 /// Adds the current parameter value to each slot notification.
 struct At<'a> {
     audience: &'a mut dyn CompareObserver,
-    place: &'a str,
+    position: &'a str,
 }
 
 impl CompareObserver for At<'_> {
     fn slot(&mut self, slot: SlotStart) {
-        self.audience.slot(SlotStart { target: format!("{}, {}", self.place, slot.target), ..slot });
+        self.audience.slot(SlotStart { target: format!("{}, {}", self.position, slot.target), ..slot });
     }
 
     fn pulse(&mut self, pulse: Pulse) {

@@ -14,7 +14,7 @@ use crate::traffic::Route;
 pub(super) const READ_BACK_MAX: Duration = Duration::from_secs(8);
 
 /// A partition and the address of its owner.
-type Place = (Partition, SocketAddr);
+type Destination = (Partition, SocketAddr);
 
 /// Connects all producers and consumers, and returns them with the producers' routes. `owners` holds the address of each partition's owner,
 /// by topic.
@@ -25,52 +25,56 @@ pub(super) fn assemble(
     run: u64,
     verify: bool,
 ) -> Result<(Cast, Vec<Vec<Route>>), TargetError> {
-    let places: Vec<Place> =
-        owners.iter().zip(0..).flat_map(|(owners, topic)| places(topic, owners)).collect();
+    let destinations: Vec<Destination> =
+        owners.iter().zip(0..).flat_map(|(owners, topic)| destinations(topic, owners)).collect();
     let mut producers = Vec::new();
     let mut routes = Vec::with_capacity(scenario.producers as usize);
     for producer in 0..scenario.producers as usize {
-        let places = partitions_of_producer(scenario, &places, producer);
-        routes.push(connect_producer(target, &places, &mut producers)?);
+        let destinations = partitions_of_producer(scenario, &destinations, producer);
+        routes.push(connect_producer(target, &destinations, &mut producers)?);
     }
     for idle in 0..scenario.idle_connections as usize {
-        let (_, address) = places[idle % places.len()];
+        let (_, address) = destinations[idle % destinations.len()];
         producers.push(target.connect_producer(address)?);
     }
     let parts = reader_parts(scenario, verify);
     let mut consumers = Vec::new();
     for (reader, &(_, count)) in parts.iter().enumerate() {
         for consumer in 0..count {
-            let places = places.iter().skip(consumer).step_by(count);
-            connect_consumer(target, places, reader, &mut consumers)?;
+            let destinations = destinations.iter().skip(consumer).step_by(count);
+            connect_consumer(target, destinations, reader, &mut consumers)?;
         }
     }
     let readers = parts.into_iter().map(|(part, _)| part).collect();
     Ok((Cast { run, producers, consumers, readers, leaders: target.leaders() }, routes))
 }
 
-fn places(topic: u32, owners: &[SocketAddr]) -> impl Iterator<Item = Place> {
+fn destinations(topic: u32, owners: &[SocketAddr]) -> impl Iterator<Item = Destination> {
     owners.iter().zip(0..).map(move |(&owner, index)| (Partition { topic, index }, owner))
 }
 
 /// Returns a producer's partitions. With keys, that is all of them; without, they are assigned round-robin, at least one per producer.
-fn partitions_of_producer(scenario: &Scenario, places: &[Place], producer: usize) -> Vec<Place> {
+fn partitions_of_producer(
+    scenario: &Scenario,
+    destinations: &[Destination],
+    producer: usize,
+) -> Vec<Destination> {
     if scenario.keys != Keys::None {
-        return places.to_vec();
+        return destinations.to_vec();
     }
-    let step = (scenario.producers as usize).min(places.len());
-    places.iter().skip(producer % places.len()).step_by(step).copied().collect()
+    let step = (scenario.producers as usize).min(destinations.len());
+    destinations.iter().skip(producer % destinations.len()).step_by(step).copied().collect()
 }
 
 /// Opens one connection per distinct address, and returns the route to each partition.
 fn connect_producer(
     target: &mut dyn Target,
-    places: &[Place],
+    destinations: &[Destination],
     producers: &mut Vec<Link<dyn Producer>>,
 ) -> Result<Vec<Route>, TargetError> {
     let mut links = BTreeMap::new();
-    let mut routes = Vec::with_capacity(places.len());
-    for &(partition, address) in places {
+    let mut routes = Vec::with_capacity(destinations.len());
+    for &(partition, address) in destinations {
         let link = match links.get(&address) {
             Some(&link) => link,
             None => {
@@ -105,12 +109,12 @@ fn reader_parts(scenario: &Scenario, verify: bool) -> Vec<(ReaderRole, usize)> {
 
 fn connect_consumer<'a>(
     target: &mut dyn Target,
-    places: impl Iterator<Item = &'a Place>,
+    destinations: impl Iterator<Item = &'a Destination>,
     reader: usize,
     consumers: &mut Vec<ConsumerLink>,
 ) -> Result<(), TargetError> {
     let mut by_address: BTreeMap<SocketAddr, Vec<Partition>> = BTreeMap::new();
-    for &(partition, address) in places {
+    for &(partition, address) in destinations {
         by_address.entry(address).or_default().push(partition);
     }
     let consumer = consumers.len();
@@ -127,11 +131,11 @@ mod tests {
 
     fn dealt(producers: u32, partitions: u32) -> Vec<Vec<u32>> {
         let scenario = Scenario { producers, ..Scenario::default() };
-        let places: Vec<Place> =
-            places(0, &vec!["127.0.0.1:1".parse().unwrap(); partitions as usize]).collect();
+        let destinations: Vec<Destination> =
+            destinations(0, &vec!["127.0.0.1:1".parse().unwrap(); partitions as usize]).collect();
         let of_producer = |producer| {
-            let places = partitions_of_producer(&scenario, &places, producer);
-            places.iter().map(|(partition, _)| partition.index).collect()
+            let destinations = partitions_of_producer(&scenario, &destinations, producer);
+            destinations.iter().map(|(partition, _)| partition.index).collect()
         };
         (0..producers as usize).map(of_producer).collect()
     }

@@ -78,7 +78,7 @@ pub(super) fn blocking_write_latency(
     let mut position = 0;
     let began = Stopwatch::start();
     while began.elapsed() < duration {
-        position = file.place(position, BLOCK_BYTES);
+        position = file.position(position, BLOCK_BYTES);
         let submitted = Stopwatch::start();
         write_synced_at(file.descriptor(), &block, position).map_err(file.error("writing a block"))?;
         latencies.record(submitted.nanoseconds());
@@ -109,14 +109,14 @@ pub(super) fn stream(
     loop {
         if began.elapsed() < duration {
             for (token, buffer) in idle.drain(..) {
-                let place = file.place(position, block_bytes);
+                let location = file.position(position, block_bytes);
                 submitted[token as usize] = Stopwatch::start();
                 match direction {
-                    Direction::SyncedWrite => engine.write_synced(file, buffer, block_bytes, place, token),
-                    Direction::Read => engine.read(file, buffer, place, token),
+                    Direction::SyncedWrite => engine.write_synced(file, buffer, block_bytes, location, token),
+                    Direction::Read => engine.read(file, buffer, location, token),
                 }
                 .map_err(file.error("submitting a block"))?;
-                position = place + block_bytes as u64;
+                position = location + block_bytes as u64;
                 in_flight += 1;
             }
         }

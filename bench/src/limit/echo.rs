@@ -370,14 +370,14 @@ impl Echo {
 
     /// Responds to the requests of committed groups, in order.
     fn respond_to_committed(&mut self) -> Result<(), LimitError> {
-        for place in 0..self.in_flight.len() {
-            if self.in_flight[place].responded {
+        for position in 0..self.in_flight.len() {
+            if self.in_flight[position].responded {
                 continue;
             }
-            if !self.is_committed(&self.in_flight[place]) {
+            if !self.is_committed(&self.in_flight[position]) {
                 break;
             }
-            let group = &mut self.in_flight[place];
+            let group = &mut self.in_flight[position];
             group.responded = true;
             let responses = mem::take(&mut group.responses);
             if self.has_reader {
@@ -420,7 +420,7 @@ impl Echo {
             let mut group = mem::replace(&mut self.gathering, next);
             let (length, mut buffer) = (group.length(), group.buffer.take().expect("not in flight yet"));
             buffer[group.filled..length].fill(0);
-            let place = self.file.place(self.position, length);
+            let position = self.file.position(self.position, length);
             let token = self.oldest_in_flight.wrapping_add(self.in_flight.len() as u32);
             group.requests = self.served.requests;
             if self.has_reader {
@@ -431,9 +431,9 @@ impl Echo {
                 self.send(follower)?;
             }
             self.carrier
-                .write_synced(&self.file, buffer, length, place, token)
+                .write_synced(&self.file, buffer, length, position, token)
                 .map_err(LimitError::io("submitting a group"))?;
-            self.position = place + length as u64;
+            self.position = position + length as u64;
             self.in_flight.push_back(group);
             self.served.groups += 1;
             self.served.bytes_written += length as u64;

@@ -60,7 +60,7 @@ impl ProbeFile {
 
     /// Returns the offset for the next sequential transfer of `length` bytes: `position`, or 0 if the transfer would pass the end of the
     /// file.
-    pub(super) fn place(&self, position: u64, length: usize) -> u64 {
+    pub(super) fn position(&self, position: u64, length: usize) -> u64 {
         if position + length as u64 > self.length { 0 } else { position }
     }
 

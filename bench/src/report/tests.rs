@@ -76,9 +76,9 @@ fn a_target_has_one_colour_and_the_limit_none() {
     let charts = render(&documents()).expect("a report").charts;
     let classes = |svg: &str, name: &str| -> Vec<String> {
         let label = format!(">{name}</text>");
-        let labels = svg.match_indices(&label).map(|(place, _)| place);
+        let labels = svg.match_indices(&label).map(|(position, _)| position);
         labels
-            .map(|place| svg[..place].rsplit("<g class=\"").next().expect("a group")[..8].to_owned())
+            .map(|position| svg[..position].rsplit("<g class=\"").next().expect("a group")[..8].to_owned())
             .collect()
     };
     for chart in &charts {

@@ -19,7 +19,9 @@ fn missing(kept: &Value, written: &Value, path: &str) -> Option<String> {
         }),
         (Value::Array(kept), Value::Array(written)) if kept.len() == written.len() => {
             let mut pairs = kept.iter().zip(written).zip(0..);
-            pairs.find_map(|((kept, written), place)| missing(kept, written, &format!("{path}[{place}]")))
+            pairs.find_map(|((kept, written), position)| {
+                missing(kept, written, &format!("{path}[{position}]"))
+            })
         }
         (Value::Number(kept), Value::Number(written)) => {
             let (kept, written) = (kept.as_f64()?, written.as_f64()?);

@@ -11,8 +11,8 @@ const MILLISECOND: u64 = 1_000_000;
 
 fn traffic(scenario: &Scenario) -> Traffic {
     let partitions = scenario.topics * scenario.partitions;
-    let route = |place: u32| {
-        let partition = Partition { topic: place / scenario.partitions, index: place % scenario.partitions };
+    let route = |index: u32| {
+        let partition = Partition { topic: index / scenario.partitions, index: index % scenario.partitions };
         Route { partition, link: 0 }
     };
     let routes = vec![(0..partitions).map(route).collect(); scenario.producers as usize];

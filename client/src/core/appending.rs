@@ -47,9 +47,9 @@ impl ClientCore {
             return Err(AppendError::AwaitingMetadata);
         };
         match producer.append(now, known, record, tag) {
-            Ok(Appended { batch, place, is_due }) => {
+            Ok(Appended { batch, place: position, is_due }) => {
                 self.breaker.handle_appended(key, batch);
-                Ok(Appended { batch, place, is_due })
+                Ok(Appended { batch, place: position, is_due })
             }
             Err(error) => Err(self.refresh_on_unknown_partition(topic, error)),
         }

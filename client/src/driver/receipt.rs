@@ -30,7 +30,7 @@ pub struct Delivered {
 pub struct PendingDelivery {
     receipt: Arc<Receipt>,
     /// The record's index in the batch.
-    place: u32,
+    position: u32,
     timestamp: TimestampMs,
     /// The index of this future's waker in the receipt, once it is registered.
     waker_index: Option<usize>,
@@ -76,7 +76,7 @@ impl PendingDelivery {
         match &state.outcome {
             Some(Ok((partition, stored))) => Some(Ok(Delivered {
                 partition: *partition,
-                offset: stored.offset(self.place),
+                offset: stored.offset(self.position),
                 timestamp: self.timestamp,
                 duplicate: stored.duplicate,
             })),
@@ -115,7 +115,13 @@ impl Receipts {
     /// Returns the future for a record that was just appended.
     pub(super) fn wait(&mut self, appended: Appended, timestamp: TimestampMs) -> PendingDelivery {
         let receipt = Arc::clone(self.batches.entry(appended.batch).or_default());
-        PendingDelivery { receipt, place: appended.place, timestamp, waker_index: None, has_reported: false }
+        PendingDelivery {
+            receipt,
+            position: appended.place,
+            timestamp,
+            waker_index: None,
+            has_reported: false,
+        }
     }
 
     /// Delivers the outcome of a batch to all its futures.
@@ -187,7 +193,7 @@ mod tests {
     /// Fails a batch of `records` records, of which the first `sent` have futures.
     fn fail(receipts: &mut Receipts, serial: u64, records: usize, sent: u32) -> Vec<PendingDelivery> {
         let (batch, timestamp) = (BatchSerial(serial), TimestampMs(0));
-        let wait = |place| receipts.wait(Appended { batch, place, is_due: false }, timestamp);
+        let wait = |position| receipts.wait(Appended { batch, place: position, is_due: false }, timestamp);
         let futures = (0..sent).map(wait).collect();
         let records = vec![SentRecord { tag: RecordTag(0), timestamp }; records];
         let (topic, partition) = ("orders".into(), PartitionIndex(0));

@@ -114,9 +114,9 @@ impl OpenSpans {
 
     /// Ends the spans of a batch.
     pub(super) fn end(&mut self, delivery: &Delivery) {
-        for (place, span) in self.batches.remove(&delivery.batch).into_iter().flatten() {
+        for (position, span) in self.batches.remove(&delivery.batch).into_iter().flatten() {
             match &delivery.outcome {
-                Ok(stored) => span.store(delivery.partition, stored.offset(place)),
+                Ok(stored) => span.store(delivery.partition, stored.offset(position)),
                 Err(error) => span.fail(error),
             }
         }

@@ -58,7 +58,7 @@ impl Record {
         let builder = builder("kafka.consume", SpanKind::Consumer, "process", &self.topic);
         let mut span = tracer.build_with_context(builder, &parent);
         if span.is_recording() {
-            span.set_attributes(place(self.partition, Some(self.offset)));
+            span.set_attributes(position(self.partition, Some(self.offset)));
             span.set_attributes(
                 group.map(|group| KeyValue::new("messaging.consumer.group.name", group.to_owned())),
             );
@@ -102,7 +102,7 @@ impl ProduceSpan {
     pub(super) fn store(&self, partition: PartitionIndex, offset: Option<Offset>) {
         let span = self.context.span();
         if span.is_recording() {
-            span.set_attributes(place(partition, offset));
+            span.set_attributes(position(partition, offset));
         }
     }
 
@@ -126,7 +126,7 @@ fn builder(name: &'static str, kind: SpanKind, operation: &'static str, topic: &
     ])
 }
 
-fn place(partition: PartitionIndex, offset: Option<Offset>) -> impl Iterator<Item = KeyValue> {
+fn position(partition: PartitionIndex, offset: Option<Offset>) -> impl Iterator<Item = KeyValue> {
     let partition = [
         KeyValue::new("messaging.destination.partition.id", partition.to_string()),
         KeyValue::new("messaging.kafka.partition", i64::from(partition.get())),

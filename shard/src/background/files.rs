@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_read_that_the_kernel_cuts_short_goes_on_until_the_file_ends() {
-        let file: Vec<u8> = (0..20_000_u32).map(|place| place as u8).collect();
+        let file: Vec<u8> = (0..20_000_u32).map(|location| location as u8).collect();
         for (length, given_at_most) in [(8192, 4096), (16_384, 4096), (24_576, 8192), (24_576, 24_576)] {
             let give = |position: u64, buffer: &mut [u8]| {
                 let from = file.len().min(position as usize);

@@ -95,7 +95,7 @@ impl Log {
         let mut next = self.extents.last().map_or(0, |extent| extent.end.get());
         self.epochs.record(epoch, Offset(next));
         let (mut segment, mut base) = (Vec::new(), next);
-        for (place, (records, codec, is_remembered, begins_segment)) in drawn.iter().enumerate() {
+        for (index, (records, codec, is_remembered, begins_segment)) in drawn.iter().enumerate() {
             if *begins_segment && !segment.is_empty() {
                 self.settle(core::mem::take(&mut segment), base, next);
                 base = next;
@@ -111,7 +111,7 @@ impl Log {
                 seen.push((offset, *key, value));
             }
             if *is_remembered {
-                builder.set_producer(ProducerId(place as i64), ProducerEpoch(0), ProducerSequence(0));
+                builder.set_producer(ProducerId(index as i64), ProducerEpoch(0), ProducerSequence(0));
                 self.remembered.push(Offset(next));
             }
             let mut batch = builder.finish().unwrap().to_vec();
@@ -193,8 +193,8 @@ impl Log {
 
     fn put_in_place(&mut self, replacement: Replacement) {
         let Replacement { sources, segment, compacted_upto, forgotten_upto, .. } = replacement;
-        let place = self.extents.iter().position(|extent| *extent == sources[0]).unwrap();
-        self.extents.splice(place..place + sources.len(), [segment]);
+        let index = self.extents.iter().position(|extent| *extent == sources[0]).unwrap();
+        self.extents.splice(index..index + sources.len(), [segment]);
         self.compacted_upto = compacted_upto.unwrap_or(self.compacted_upto);
         self.forgotten_upto = self.forgotten_upto.max(forgotten_upto);
     }

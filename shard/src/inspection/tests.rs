@@ -22,11 +22,11 @@ fn segment(batches: usize) -> (InspectionRequest, Vec<u8>) {
     let mut file = Vec::new();
     let mut end = Offset(100);
     let mut max_timestamp = TimestampMs(i64::MIN);
-    for place in 0..batches {
+    for position in 0..batches {
         let mut builder = BatchBuilder::new(Codec::None);
         for record in 0..3 {
-            let timestamp = TimestampMs((place * 10 + record) as i64);
-            builder.append(timestamp, None, Some(&[place as u8; 330]), &[]);
+            let timestamp = TimestampMs((position * 10 + record) as i64);
+            builder.append(timestamp, None, Some(&[position as u8; 330]), &[]);
         }
         let mut batch = builder.finish().unwrap().to_vec();
         stamp(&mut batch, end, LeaderEpoch(1));
@@ -155,14 +155,14 @@ fn every_flipped_bit_of_a_segment_is_found_once_it_is_sealed() {
     let (request, file) = segment(40);
     let mut files = Files::of(&request, file);
     files.inspect(&request).unwrap();
-    for place in (0..request.extent.bytes as usize).step_by(7) {
+    for index in (0..request.extent.bytes as usize).step_by(7) {
         let segment = |files: &mut Files| {
-            files.contents.get_mut(&request.path()).unwrap()[place] ^= 1 << (place % 8);
+            files.contents.get_mut(&request.path()).unwrap()[index] ^= 1 << (index % 8);
         };
         segment(&mut files);
         let result = files.inspect(&request);
         let is_found = matches!(result, Err(Unsound::Damaged { .. } | Unsound::Changed { .. }));
-        assert!(is_found, "byte {place}: {result:?}");
+        assert!(is_found, "byte {index}: {result:?}");
         segment(&mut files);
     }
     assert_eq!(files.inspect(&request), agrees(&request));
@@ -198,12 +198,12 @@ fn index_damage_is_reported_and_repaired() {
     let mut files = Files::of(&request, file);
     files.inspect(&request).unwrap();
     let index = files.contents[&request.index_path()].clone();
-    for place in (0..192).step_by(3) {
-        files.contents.get_mut(&request.index_path()).unwrap()[place] ^= 4;
+    for position in (0..192).step_by(3) {
+        files.contents.get_mut(&request.index_path()).unwrap()[position] ^= 4;
         let result = files.inspect(&request);
         assert!(
             matches!(result, Ok(Intact { index_was_written: true, index_damage: Some(_), .. })),
-            "byte {place}: {result:?}"
+            "byte {position}: {result:?}"
         );
         assert_eq!(files.contents[&request.index_path()], index);
     }
@@ -243,18 +243,18 @@ fn failures_name_their_file_and_cancellation_ends_at_any_step() {
     let all = files.operations;
     assert!(all > 8);
     let mut named = [0, 0];
-    for place in 0..all {
-        let mut files = Files { fails_at: Some(place), ..Files::of(&request, file.clone()) };
+    for position in 0..all {
+        let mut files = Files { fails_at: Some(position), ..Files::of(&request, file.clone()) };
         match files.inspect(&request) {
             Err(Unsound::Failed { path, error: BROKEN }) if path == request.path() => named[0] += 1,
             Err(Unsound::Failed { path, error: BROKEN }) if path == request.index_path() => named[1] += 1,
             // A failure to open the nonexistent index, or to close a file, is harmless.
             result => assert_eq!(result, written(&request, None)),
         }
-        let mut files = Files { cancelled_at: Some(place), ..Files::of(&request, file.clone()) };
+        let mut files = Files { cancelled_at: Some(position), ..Files::of(&request, file.clone()) };
         let result = files.inspect(&request);
-        let is_over = result == written(&request, None) && place == all - 1;
-        assert!(result == Err(Unsound::Cancelled) || is_over, "{place}: {result:?}");
+        let is_over = result == written(&request, None) && position == all - 1;
+        assert!(result == Err(Unsound::Cancelled) || is_over, "{position}: {result:?}");
     }
     assert!(named[0] >= 3 && named[1] == 3, "{named:?}");
 }

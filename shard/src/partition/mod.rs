@@ -85,7 +85,7 @@ pub struct Partition {
 struct UnsubmittedBatch {
     header: BatchHeader,
     base_offset: Offset,
-    place: LogPosition,
+    log_position: LogPosition,
 }
 
 /// The location of the records from a given offset on.
@@ -205,10 +205,10 @@ impl Partition {
 
     /// Returns the oldest log position that replay needs for this partition, or `None` if the log holds nothing of it.
     pub fn oldest_needed_position(&self) -> Option<LogPosition> {
-        let mut places = self.tail.from(self.flushed_durably).map(|batch| batch.place);
+        let mut positions = self.tail.from(self.flushed_durably).map(|batch| batch.log_position);
         // Uncommitted batches may have been relogged after newer ones.
-        let in_tail = if self.is_replicated() { places.min() } else { places.next() };
-        let gathering = self.gathering.front().map(|batch| batch.place);
+        let in_tail = if self.is_replicated() { positions.min() } else { positions.next() };
+        let gathering = self.gathering.front().map(|batch| batch.log_position);
         [self.needed.oldest(), in_tail.or(gathering)].into_iter().flatten().min()
     }
 
@@ -289,14 +289,14 @@ impl Partition {
         }
     }
 
-    /// Records that a batch was appended to this partition in the open commit group, which is at `place`.
-    pub fn appended(&mut self, header: &BatchHeader, place: LogPosition) {
+    /// Records that a batch was appended to this partition in the open commit group, which is at `log_position`.
+    pub fn appended(&mut self, header: &BatchHeader, log_position: LogPosition) {
         let base_offset = self.end;
         if !self.is_replicated() {
             self.epochs.record(self.leader_epoch, base_offset);
         }
         self.producers.record(header, base_offset);
-        self.gathering.push_back(UnsubmittedBatch { header: *header, base_offset, place });
+        self.gathering.push_back(UnsubmittedBatch { header: *header, base_offset, log_position });
         self.end = base_offset.plus(header.offsets());
     }
 
@@ -313,7 +313,7 @@ impl Partition {
             max_timestamp: gathered.header.max_timestamp,
             bytes,
             charge,
-            place: gathered.place,
+            log_position: gathered.log_position,
             position,
             arrived: Some(now),
         });
@@ -359,19 +359,19 @@ impl Partition {
     }
 
     /// Drops every record at or above `cut`, which must come from [`cut_at`](Self::cut_at) or be the start of a flushed batch. The
-    /// truncation entry is at `place`. Returns the segments whose files are obsolete once that entry is durable.
+    /// truncation entry is at `log_position`. Returns the segments whose files are obsolete once that entry is durable.
     ///
     /// The high watermark is lowered with the end. On a single node only tests and operators truncate. In a cluster a follower does, above
     /// the committed offset.
-    pub fn truncate(&mut self, cut: Offset, place: LogPosition) -> Vec<SegmentExtent> {
-        self.needed.note(place);
+    pub fn truncate(&mut self, cut: Offset, log_position: LogPosition) -> Vec<SegmentExtent> {
+        self.needed.note(log_position);
         self.truncations += 1;
         if let Some(batch) = self.tail.from(cut).next()
             && batch.base_offset < cut
             && batch.next_offset > self.flushed_durably
         {
             // If a batch is cut at the log start, replay must still see its lower part, or that would appear to be missing.
-            self.needed.note_batch(batch.place, batch.next_offset);
+            self.needed.note_batch(batch.log_position, batch.next_offset);
         }
         self.tail.truncate(cut);
         while self.gathering.back().is_some_and(|batch| batch.base_offset >= cut) {
@@ -409,10 +409,14 @@ impl Partition {
         self.log_start_logged = self.log_start_logged.max(offset);
     }
 
-    /// Drops the records below `offset`, which the entry at `place` has made the durable log start. Producer state is kept. Returns the
+    /// Drops the records below `offset`, which the entry at `log_position` has made the durable log start. Producer state is kept. Returns the
     /// segments whose files can be removed, and the dropped in-memory batches.
-    pub fn move_log_start(&mut self, offset: Offset, place: LogPosition) -> (Vec<SegmentExtent>, Tail) {
-        self.needed.note(place);
+    pub fn move_log_start(
+        &mut self,
+        offset: Offset,
+        log_position: LogPosition,
+    ) -> (Vec<SegmentExtent>, Tail) {
+        self.needed.note(log_position);
         self.note_log_start_epoch(offset.min(self.high_watermark));
         self.log_start = self.log_start.max(offset.min(self.high_watermark));
         self.forget_aborted(self.log_start);
@@ -431,7 +435,7 @@ impl Partition {
         while let Some(batch) = self.tail.pop_below(self.log_start) {
             if batch.next_offset > self.flushed_durably {
                 // Replay must still see this batch, or the following ones would appear to leave a gap.
-                self.needed.note_batch(batch.place, batch.next_offset);
+                self.needed.note_batch(batch.log_position, batch.next_offset);
                 self.flushed_durably = batch.next_offset;
             }
             if batch.next_offset > self.flushed_end {
@@ -491,16 +495,16 @@ impl Partition {
         is_replaced
     }
 
-    /// Records that its [state](Self::state) was written to the log at `place`.
-    pub fn state_logging(&mut self, place: LogPosition) {
-        self.needed.logging(place, self.flushed_end);
+    /// Records that its [state](Self::state) was written to the log at `log_position`.
+    pub fn state_logging(&mut self, log_position: LogPosition) {
+        self.needed.logging(log_position, self.flushed_end);
         self.transactions.iter_mut().for_each(|transactions| transactions.settle(self.flushed_end));
     }
 
-    /// Records that the state at `place` is durable. `truncations` is the value of [`truncations`](Self::truncations) when the state was
+    /// Records that the state at `log_position` is durable. `truncations` is the value of [`truncations`](Self::truncations) when the state was
     /// written.
-    pub fn state_logged(&mut self, place: LogPosition, flushed_end: Offset, truncations: u64) {
-        self.needed.logged(place);
+    pub fn state_logged(&mut self, log_position: LogPosition, flushed_end: Offset, truncations: u64) {
+        self.needed.logged(log_position);
         // After a truncation, only the next state describes what is left.
         if truncations == self.truncations {
             self.flushed_durably = self.flushed_durably.max(flushed_end);
@@ -517,9 +521,9 @@ impl Partition {
         self.tail.carry(base_offset, carried);
     }
 
-    /// Evicts the batches that are durably flushed and are at or before `place` in the log.
-    pub fn evict(&mut self, place: LogPosition) {
-        self.tail.evict(place, self.flushed_durably);
+    /// Evicts the batches that are durably flushed and are at or before `log_position` in the log.
+    pub fn evict(&mut self, log_position: LogPosition) {
+        self.tail.evict(log_position, self.flushed_durably);
     }
 
     /// Removes and returns the in-memory batches that are durably compacted in segments, so that readers get the compacted data.

@@ -20,7 +20,7 @@ pub(super) struct ReplayNeeds {
 
 #[derive(Clone, Debug)]
 struct PendingState {
-    place: LogPosition,
+    log_position: LogPosition,
     flushed_end: Offset,
     /// The oldest entry that this state does not cover.
     changed: Option<LogPosition>,
@@ -37,33 +37,34 @@ impl ReplayNeeds {
         self.state
     }
 
-    /// Records that the entry at `place` changed the partition.
-    pub(super) fn note(&mut self, place: LogPosition) {
-        self.note_batch(place, Offset(i64::MAX));
+    /// Records that the entry at `log_position` changed the partition.
+    pub(super) fn note(&mut self, log_position: LogPosition) {
+        self.note_batch(log_position, Offset(i64::MAX));
     }
 
-    /// Records that the batch at `place`, which ends at `next_offset`, has left the tail but is still needed for replay.
-    pub(super) fn note_batch(&mut self, place: LogPosition, next_offset: Offset) {
-        let oldest = |noted: Option<LogPosition>| Some(noted.map_or(place, |noted| noted.min(place)));
+    /// Records that the batch at `log_position`, which ends at `next_offset`, has left the tail but is still needed for replay.
+    pub(super) fn note_batch(&mut self, log_position: LogPosition, next_offset: Offset) {
+        let oldest =
+            |noted: Option<LogPosition>| Some(noted.map_or(log_position, |noted| noted.min(log_position)));
         self.changed = oldest(self.changed);
         if let Some(logging) = self.logging.as_mut().filter(|logging| next_offset > logging.flushed_end) {
             logging.changed = oldest(logging.changed);
         }
     }
 
-    /// Records that a state covering everything so far, flushed up to `flushed_end`, was written to the log at `place`.
-    pub(super) fn logging(&mut self, place: LogPosition, flushed_end: Offset) {
-        self.logging = Some(PendingState { place, flushed_end, changed: None });
+    /// Records that a state covering everything so far, flushed up to `flushed_end`, was written to the log at `log_position`.
+    pub(super) fn logging(&mut self, log_position: LogPosition, flushed_end: Offset) {
+        self.logging = Some(PendingState { log_position, flushed_end, changed: None });
     }
 
     /// Records that the state being logged, or one found by replay, is durable.
-    pub(super) fn logged(&mut self, place: LogPosition) {
+    pub(super) fn logged(&mut self, log_position: LogPosition) {
         // One commit group may contain two states. The first notification covers both.
-        if self.state.replace(place) == Some(place) {
+        if self.state.replace(log_position) == Some(log_position) {
             return;
         }
-        match self.logging.take_if(|logging| logging.place <= place) {
-            Some(logging) if logging.place == place => self.changed = logging.changed,
+        match self.logging.take_if(|logging| logging.log_position <= log_position) {
+            Some(logging) if logging.log_position == log_position => self.changed = logging.changed,
             // A newer state is in flight and will determine what is covered. Until then, more is retained than necessary.
             _ if self.logging.is_some() => {}
             _ => self.changed = None,

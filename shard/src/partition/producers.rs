@@ -235,10 +235,10 @@ mod tests {
 
     fn table_after(sequences: &[i32]) -> ProducerTable {
         let mut table = ProducerTable::default();
-        for (place, &sequence) in sequences.iter().enumerate() {
+        for (index, &sequence) in sequences.iter().enumerate() {
             let header = header(7, 0, sequence, 1);
             assert_eq!(table.check(&header, AtZero), SequenceCheck::InOrder);
-            table.record(&header, Offset(100 + place as i64));
+            table.record(&header, Offset(100 + index as i64));
         }
         table
     }
@@ -307,8 +307,8 @@ mod tests {
     fn longest_idle_producers_are_evicted_at_the_limit() {
         let mut table = ProducerTable::default();
         let max = PRODUCERS_MAX as i64;
-        for place in 0..max {
-            table.record(&header(place, 0, 0, 1), Offset(place));
+        for position in 0..max {
+            table.record(&header(position, 0, 0, 1), Offset(position));
         }
         // The oldest producer becomes active again.
         table.record(&header(0, 0, 1, 1), Offset(max));

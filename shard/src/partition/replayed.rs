@@ -22,7 +22,7 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         bytes: Bytes,
         charge: usize,
-        place: LogPosition,
+        log_position: LogPosition,
     ) {
         let base_offset = self.end;
         if !self.is_replicated() {
@@ -38,7 +38,7 @@ impl Partition {
             max_timestamp: header.with_newest_time(&bytes, DECOMPRESSED_BYTES_MAX).max_timestamp,
             bytes,
             charge,
-            place,
+            log_position,
             arrived: None,
             position: None,
         });
@@ -48,7 +48,7 @@ impl Partition {
 
     /// Applies a replayed state. Everything below its flushed end is in segments. Batches replayed so far either continue from there or are
     /// below it.
-    pub(crate) fn replayed_state(&mut self, state: PartitionState, place: LogPosition) {
+    pub(crate) fn replayed_state(&mut self, state: PartitionState, log_position: LogPosition) {
         let PartitionState {
             log_start,
             flushed_end,
@@ -84,7 +84,7 @@ impl Partition {
             known.restore(transactions.unwrap_or_default(), flushed_end);
             known.forget_aborted(self.log_start);
         }
-        self.needed.logged(place);
+        self.needed.logged(log_position);
         self.evict_below_log_start();
         self.damaged = is_read_only;
     }
@@ -102,16 +102,22 @@ impl Partition {
         self.epochs.truncate(self.end);
     }
 
-    /// Records that a batch in the tail was relogged at `place`.
-    pub(crate) fn replayed_relog(&mut self, offset: Offset, bytes: Bytes, charge: usize, place: LogPosition) {
-        self.tail.carry(offset, super::tail::Carried { bytes, charge, place });
+    /// Records that a batch in the tail was relogged at `log_position`.
+    pub(crate) fn replayed_relog(
+        &mut self,
+        offset: Offset,
+        bytes: Bytes,
+        charge: usize,
+        log_position: LogPosition,
+    ) {
+        self.tail.carry(offset, super::tail::Carried { bytes, charge, log_position });
     }
 
     /// Records that the oldest batches were flushed to the segment `extent` during replay, to free memory. No log records this yet, so
     /// their entries stay needed until one does.
     pub fn flushed_by_replay(&mut self, extent: SegmentExtent) {
         while let Some(batch) = self.tail.pop_below(extent.end) {
-            self.needed.note(batch.place);
+            self.needed.note(batch.log_position);
             super::remember(&mut self.producers_flushed, &batch);
         }
         self.segments.settle(extent);

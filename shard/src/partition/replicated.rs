@@ -146,26 +146,26 @@ impl Partition {
         }
     }
 
-    /// Records that a vote was written to the log at `place`.
-    pub(crate) fn voted(&mut self, vote: Vote, place: LogPosition) {
+    /// Records that a vote was written to the log at `log_position`.
+    pub(crate) fn voted(&mut self, vote: Vote, log_position: LogPosition) {
         self.replicate();
-        self.needed.note(place);
+        self.needed.note(log_position);
         if let Some(replicated) = &mut self.replication {
             replicated.vote = vote;
         }
     }
 
-    /// Records that the start of `epoch` was written to the log at `place`, after all existing records. If `leads` is set, this replica
+    /// Records that the start of `epoch` was written to the log at `log_position`, after all existing records. If `leads` is set, this replica
     /// accepts records.
     pub(crate) fn epoch_started(
         &mut self,
         epoch: LeaderEpoch,
         voters: Voters,
         leads: bool,
-        place: LogPosition,
+        log_position: LogPosition,
     ) {
         self.replicate();
-        self.needed.note(place);
+        self.needed.note(log_position);
         self.epochs.begin(epoch, self.end);
         self.leader_epoch = epoch;
         if let Some(replicated) = &mut self.replication {
@@ -189,12 +189,12 @@ impl Partition {
         }
     }
 
-    /// Drops everything after `position`, which must be in the log. The cut entry is at `place`. Returns the segments whose files are
+    /// Drops everything after `position`, which must be in the log. The cut entry is at `log_position`. Returns the segments whose files are
     /// obsolete once that entry is durable.
-    pub(crate) fn cut(&mut self, position: Position, place: LogPosition) -> Vec<SegmentExtent> {
+    pub(crate) fn cut(&mut self, position: Position, log_position: LogPosition) -> Vec<SegmentExtent> {
         let mut epochs = self.epochs.clone();
         epochs.cut(position.epoch);
-        let obsolete = self.truncate(position.offset, place);
+        let obsolete = self.truncate(position.offset, log_position);
         self.epochs = epochs;
         if let Some(replicated) = &mut self.replication {
             replicated.voters.retain(|&(epoch, _)| epoch <= position.epoch);
@@ -252,11 +252,11 @@ impl Partition {
         self.state()
     }
 
-    /// Resets the partition to `state`, which is in the log at `place`. Returns the previous partition.
-    pub(crate) fn restarted(&mut self, state: PartitionState, place: LogPosition) -> Self {
+    /// Resets the partition to `state`, which is in the log at `log_position`. Returns the previous partition.
+    pub(crate) fn restarted(&mut self, state: PartitionState, log_position: LogPosition) -> Self {
         let mut fresh = Self::new_replica(self.id);
         fresh.truncations = self.truncations + 1;
-        fresh.replayed_state(state, place);
+        fresh.replayed_state(state, log_position);
         fresh.follow();
         fresh.note_strays(self.segments.strays().to_vec());
         if let Some(replicated) = &mut fresh.replication {
@@ -301,11 +301,11 @@ impl Partition {
         (Position { epoch, offset }, state)
     }
 
-    /// Returns the uncommitted batches written at or before `place`. The log must keep them, by relogging them if necessary.
-    pub(crate) fn uncommitted_since(&self, place: LogPosition) -> impl Iterator<Item = &TailBatch> {
+    /// Returns the uncommitted batches written at or before `log_position`. The log must keep them, by relogging them if necessary.
+    pub(crate) fn uncommitted_since(&self, log_position: LogPosition) -> impl Iterator<Item = &TailBatch> {
         let from = self.high_watermark.max(self.flushed_end);
         let batches = self.tail.from(from).filter(move |batch| batch.next_offset > from);
-        batches.take_while(move |batch| self.is_replicated() && batch.place <= place)
+        batches.take_while(move |batch| self.is_replicated() && batch.log_position <= log_position)
     }
 
     /// Returns the maximum size in bytes of the replication part of a logged state, or 0 if the partition is not replicated.
@@ -333,10 +333,10 @@ impl Partition {
         epoch: LeaderEpoch,
         offset: Offset,
         voters: Voters,
-        place: LogPosition,
+        log_position: LogPosition,
     ) {
         self.replicate();
-        self.needed.note(place);
+        self.needed.note(log_position);
         if self.epochs.last().is_none_or(|last| last < epoch) {
             self.epochs.begin(epoch, offset);
         }

@@ -39,7 +39,7 @@ pub struct TailBatch {
     /// The memory that it holds: its fraction of the commit group's buffer, including padding.
     pub charge: usize,
     /// Its position in the log.
-    pub place: LogPosition,
+    pub log_position: LogPosition,
     /// Its byte position in the commit group's file. `None` if it was relogged or written in an earlier run.
     pub position: Option<u32>,
     /// Its arrival time. `None` if it arrived in an earlier run.
@@ -108,9 +108,9 @@ impl Tail {
         Some(batch)
     }
 
-    /// Drops the oldest batches that are at or before `place` in the log and entirely below `offset`.
-    pub fn evict(&mut self, place: LogPosition, offset: Offset) {
-        while self.batches.front().is_some_and(|batch| batch.place <= place) {
+    /// Drops the oldest batches that are at or before `log_position` in the log and entirely below `offset`.
+    pub fn evict(&mut self, log_position: LogPosition, offset: Offset) {
+        while self.batches.front().is_some_and(|batch| batch.log_position <= log_position) {
             if self.pop_below(offset).is_none() {
                 return;
             }
@@ -120,16 +120,16 @@ impl Tail {
     /// Records that the batch at `base_offset` was relogged, and switches to the newer copy's memory. Does nothing if the batch is gone or
     /// another has taken its offset.
     pub fn carry(&mut self, base_offset: Offset, carried: Carried) {
-        let place = self.batches.partition_point(|batch| batch.base_offset < base_offset);
-        if let Some(batch) = self.batches.get_mut(place)
+        let index = self.batches.partition_point(|batch| batch.base_offset < base_offset);
+        if let Some(batch) = self.batches.get_mut(index)
             && batch.base_offset == base_offset
-            && batch.place < carried.place
+            && batch.log_position < carried.log_position
             && batch.bytes == carried.bytes
         {
             self.charged_bytes = self.charged_bytes - batch.charge + carried.charge;
             batch.bytes = carried.bytes;
             batch.charge = carried.charge;
-            batch.place = carried.place;
+            batch.log_position = carried.log_position;
             batch.position = None;
         }
     }
@@ -152,7 +152,7 @@ pub struct Carried {
     /// The memory that it holds.
     pub charge: usize,
     /// Its new position in the log.
-    pub place: LogPosition,
+    pub log_position: LogPosition,
 }
 
 #[cfg(test)]
@@ -170,7 +170,7 @@ mod tests {
                 max_timestamp: TimestampMs(0),
                 bytes: Bytes::new(),
                 charge: 1,
-                place: LogPosition::default(),
+                log_position: LogPosition::default(),
                 arrived: None,
                 position: None,
             });

@@ -8,7 +8,7 @@ use ringmain_wire::batch::RecordReader;
 use super::*;
 use crate::encryption::Keyring;
 
-fn place(sequence: u64) -> LogPosition {
+fn position(sequence: u64) -> LogPosition {
     LogPosition { generation: Generation(1), sequence: Sequence(sequence) }
 }
 
@@ -28,7 +28,7 @@ fn partition(batches: i32, durable: i32) -> Partition {
             partition.admit(&header, NewProducerPolicy::AtZero),
             Admission::Append { base_offset, leader_epoch: LeaderEpoch(1) }
         );
-        partition.appended(&header, place(number as u64));
+        partition.appended(&header, position(number as u64));
         partition.frozen(stamped(&batch(7, 0, number * 2, 2), base_offset), None, 100, TimestampMs(0));
     }
     partition.advance(Offset(i64::from(durable) * 2));
@@ -60,7 +60,7 @@ fn truncation_drops_whole_batches_and_what_was_known_of_their_producer() {
     let mut partition = partition(3, 3);
     let cut = partition.cut_at(Offset(3)).unwrap();
     assert_eq!(cut, Offset(2));
-    partition.truncate(cut, place(9));
+    partition.truncate(cut, position(9));
     assert_eq!((partition.end(), partition.high_watermark()), (Offset(2), Offset(2)));
     assert!(matches!(
         partition.admit(&header(7, 0, 0, 2), NewProducerPolicy::AtZero),
@@ -75,10 +75,10 @@ fn truncation_drops_whole_batches_and_what_was_known_of_their_producer() {
 #[test]
 fn truncation_reaches_batches_whose_group_has_not_left() {
     let mut partition = partition(1, 1);
-    partition.appended(&header(7, 0, 2, 2), place(9));
-    partition.appended(&header(7, 0, 4, 2), place(9));
+    partition.appended(&header(7, 0, 2, 2), position(9));
+    partition.appended(&header(7, 0, 4, 2), position(9));
     assert_eq!(partition.cut_at(Offset(5)), Some(Offset(4)));
-    partition.truncate(Offset(4), place(9));
+    partition.truncate(Offset(4), position(9));
     let Admission::Duplicate(remembered) = partition.admit(&header(7, 0, 2, 2), NewProducerPolicy::AtZero)
     else {
         panic!("forgotten")
@@ -110,13 +110,13 @@ fn truncation_cuts_a_compacted_segment_between_its_own_batches() {
 #[test]
 fn producers_outlive_their_records() {
     let mut partition = partition(3, 3);
-    partition.move_log_start(Offset(6), place(9));
+    partition.move_log_start(Offset(6), position(9));
     assert_eq!(partition.tail().charged_bytes(), 0);
     assert!(matches!(
         partition.admit(&header(7, 0, 4, 2), NewProducerPolicy::AtZero),
         Admission::Duplicate(_)
     ));
-    partition.truncate(partition.cut_at(Offset(6)).unwrap(), place(10));
+    partition.truncate(partition.cut_at(Offset(6)).unwrap(), position(10));
     assert!(matches!(
         partition.admit(&header(7, 0, 4, 2), NewProducerPolicy::AtZero),
         Admission::Duplicate(_)
@@ -147,25 +147,25 @@ fn extent(from: i64, end: i64) -> SegmentExtent {
 /// Logs the state of a partition at `sequence`, durably.
 fn log_state(partition: &mut Partition, sequence: u64) -> PartitionState {
     let (flushed_end, truncations) = (partition.flushed_end(), partition.truncations());
-    partition.state_logging(place(sequence));
+    partition.state_logging(position(sequence));
     let state = partition.state();
-    partition.state_logged(place(sequence), flushed_end, truncations);
+    partition.state_logged(position(sequence), flushed_end, truncations);
     state
 }
 
 #[test]
 fn the_log_is_needed_from_the_oldest_batch_that_no_durable_state_covers() {
     let mut partition = partition(4, 4);
-    assert_eq!(partition.oldest_needed_position(), Some(place(0)));
+    assert_eq!(partition.oldest_needed_position(), Some(position(0)));
     partition.settled(extent(0, 4));
-    assert_eq!(partition.oldest_needed_position(), Some(place(0)), "no log says so yet");
-    partition.state_logging(place(10));
-    assert_eq!(partition.oldest_needed_position(), Some(place(0)), "not durably");
-    partition.state_logged(place(10), Offset(4), 0);
-    assert_eq!(partition.oldest_needed_position(), Some(place(2)));
+    assert_eq!(partition.oldest_needed_position(), Some(position(0)), "no log says so yet");
+    partition.state_logging(position(10));
+    assert_eq!(partition.oldest_needed_position(), Some(position(0)), "not durably");
+    partition.state_logged(position(10), Offset(4), 0);
+    assert_eq!(partition.oldest_needed_position(), Some(position(2)));
     partition.settled(extent(4, 8));
     log_state(&mut partition, 11);
-    assert_eq!(partition.oldest_needed_position(), Some(place(11)));
+    assert_eq!(partition.oldest_needed_position(), Some(position(11)));
 }
 
 #[test]
@@ -173,13 +173,13 @@ fn truncation_and_log_start_are_needed_until_a_later_state_covers_them() {
     let mut partition = partition(4, 4);
     partition.settled(extent(0, 8));
     log_state(&mut partition, 10);
-    partition.truncate(Offset(6), place(11));
-    partition.state_logging(place(12));
-    partition.move_log_start(Offset(2), place(13));
-    partition.state_logged(place(12), Offset(6), partition.truncations());
-    assert_eq!(partition.oldest_needed_position(), Some(place(12)), "the cut is told of");
+    partition.truncate(Offset(6), position(11));
+    partition.state_logging(position(12));
+    partition.move_log_start(Offset(2), position(13));
+    partition.state_logged(position(12), Offset(6), partition.truncations());
+    assert_eq!(partition.oldest_needed_position(), Some(position(12)), "the cut is told of");
     log_state(&mut partition, 20);
-    assert_eq!(partition.oldest_needed_position(), Some(place(20)), "the log start too");
+    assert_eq!(partition.oldest_needed_position(), Some(position(20)), "the log start too");
 }
 
 #[test]
@@ -187,30 +187,30 @@ fn batch_truncated_at_the_log_start_is_needed_until_a_later_state_ends_there() {
     let mut partition = partition(4, 4);
     partition.settled(extent(0, 4));
     log_state(&mut partition, 10);
-    partition.move_log_start(Offset(5), place(11));
-    partition.truncate(partition.cut_at(Offset(0)).unwrap(), place(12));
+    partition.move_log_start(Offset(5), position(11));
+    partition.truncate(partition.cut_at(Offset(0)).unwrap(), position(12));
     assert_eq!((partition.log_start(), partition.end()), (Offset(5), Offset(5)));
     assert_eq!(
         partition.oldest_needed_position(),
-        Some(place(2)),
+        Some(position(2)),
         "the state does not reach as far as the cut"
     );
     assert_eq!(log_state(&mut partition, 20).flushed_end, Offset(5));
-    assert_eq!(partition.oldest_needed_position(), Some(place(20)));
+    assert_eq!(partition.oldest_needed_position(), Some(position(20)));
 }
 
 #[test]
 fn state_logged_before_a_truncation_flushes_nothing_beyond_it() {
     let mut partition = partition(3, 3);
     partition.settled(extent(0, 6));
-    partition.state_logging(place(10));
-    partition.truncate(Offset(2), place(11));
+    partition.state_logging(position(10));
+    partition.truncate(Offset(2), position(11));
     let header = header(7, 0, 2, 2);
-    partition.appended(&header, place(12));
+    partition.appended(&header, position(12));
     partition.frozen(stamped(&batch(7, 0, 2, 2), Offset(2)), None, 100, TimestampMs(0));
     partition.advance(Offset(4));
-    partition.state_logged(place(10), Offset(6), 0);
-    partition.evict(place(99));
+    partition.state_logged(position(10), Offset(6), 0);
+    partition.evict(position(99));
     let left: Vec<_> = partition.tail().batches().map(|batch| batch.base_offset).collect();
     assert_eq!(left, [Offset(0), Offset(2)], "what that state settled was cut");
 }
@@ -218,12 +218,12 @@ fn state_logged_before_a_truncation_flushes_nothing_beyond_it() {
 #[test]
 fn a_replayed_state_remembers_producers_epochs_and_log_start() {
     let mut partition = partition(4, 4);
-    partition.move_log_start(Offset(3), place(9));
+    partition.move_log_start(Offset(3), position(9));
     partition.settled(extent(0, 8));
     let state = log_state(&mut partition, 10);
     let state = PartitionState::decode(&state.encode()).unwrap();
     let mut replayed = Partition::new(PartitionId::default(), LeaderEpoch(0));
-    replayed.replayed_state(state, place(10));
+    replayed.replayed_state(state, position(10));
     assert_eq!(
         (replayed.log_start(), replayed.end(), replayed.high_watermark()),
         (Offset(3), Offset(8), Offset(8))
@@ -243,21 +243,21 @@ fn a_replayed_state_remembers_producers_epochs_and_log_start() {
 fn only_durably_flushed_batches_are_evicted() {
     let mut partition = partition(4, 4);
     partition.settled(extent(0, 6));
-    partition.evict(place(99));
+    partition.evict(position(99));
     assert_eq!(partition.tail().batches().count(), 4);
     log_state(&mut partition, 10);
-    partition.evict(place(1));
+    partition.evict(position(1));
     assert_eq!((partition.tail().start(), partition.tail().charged_bytes()), (Some(Offset(4)), 200));
-    partition.evict(place(99));
+    partition.evict(position(99));
     assert_eq!(partition.tail().start(), Some(Offset(6)));
 }
 
 #[test]
 fn state_of_a_damaged_replica_ends_where_its_records_do() {
     let mut replica = Partition::new_replica(PartitionId::METADATA);
-    replica.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
+    replica.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), position(1));
     replica.mark_damaged();
-    replica.replayed_epoch_start(LeaderEpoch(2), Offset(5), Voters::default(), place(1));
+    replica.replayed_epoch_start(LeaderEpoch(2), Offset(5), Voters::default(), position(1));
     let state = replica.state();
     assert_eq!(state.epochs, [(LeaderEpoch(1), Offset(0))]);
     assert_eq!(PartitionState::decode(&state.encode()), Ok(state));
@@ -267,7 +267,7 @@ fn state_of_a_damaged_replica_ends_where_its_records_do() {
 fn damaged_replica_knows_its_batch_epochs_although_the_log_lost_their_starts() {
     let mut replica = Partition::new_replica(PartitionId::METADATA);
     let bytes = stamped(&batch(7, 0, 0, 2), Offset(0));
-    replica.replayed(&header(7, 0, 0, 2), LeaderEpoch(1), bytes, 100, place(1));
+    replica.replayed(&header(7, 0, 0, 2), LeaderEpoch(1), bytes, 100, position(1));
     replica.mark_damaged();
     replica.follow();
     assert_eq!(
@@ -281,12 +281,12 @@ fn damaged_replica_knows_its_batch_epochs_although_the_log_lost_their_starts() {
 #[test]
 fn rest_of_a_damaged_replica_is_followed_by_the_next_epoch() {
     let mut replica = Partition::new_replica(PartitionId::METADATA);
-    replica.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
+    replica.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), position(1));
     replica.mark_damaged();
     let voters = Voters(vec![ReplicaId { node: NodeId(1), copy: 1 }]);
-    replica.replayed_epoch_start(LeaderEpoch(2), Offset(5), voters.clone(), place(1));
+    replica.replayed_epoch_start(LeaderEpoch(2), Offset(5), voters.clone(), position(1));
     assert!(!replica.salvage().is_read_only && !replica.is_damaged());
-    replica.epoch_started(LeaderEpoch(3), voters.clone(), true, place(2));
+    replica.epoch_started(LeaderEpoch(3), voters.clone(), true, position(2));
     let rows = [(LeaderEpoch(1), Offset(0)), (LeaderEpoch(3), Offset(0))];
     assert_eq!(replica.epochs().rows(), rows);
     assert_eq!(replica.voters_of(LeaderEpoch(3)), voters, "other copies never hear of the epoch before");
@@ -299,7 +299,7 @@ fn voters_are_kept_once_however_many_epochs_they_elect() {
     };
     let mut replica = Partition::new_replica(PartitionId::METADATA);
     for epoch in 1..=500 {
-        replica.epoch_started(LeaderEpoch(epoch), voters(&[1, 2, 3]), false, place(1));
+        replica.epoch_started(LeaderEpoch(epoch), voters(&[1, 2, 3]), false, position(1));
     }
     let state = replica.state();
     assert_eq!(state.replication.as_ref().map(|replication| replication.voters.len()), Some(1));
@@ -308,12 +308,12 @@ fn voters_are_kept_once_however_many_epochs_they_elect() {
         "{}",
         replica.state_bytes_max()
     );
-    replica.epoch_started(LeaderEpoch(501), voters(&[1, 2]), false, place(2));
+    replica.epoch_started(LeaderEpoch(501), voters(&[1, 2]), false, position(2));
     assert_eq!(
         (replica.voters(), replica.voters_of(LeaderEpoch(501))),
         (Some(&voters(&[1, 2])), voters(&[1, 2]))
     );
-    replica.cut(Position { epoch: LeaderEpoch(500), offset: Offset(0) }, place(3));
+    replica.cut(Position { epoch: LeaderEpoch(500), offset: Offset(0) }, position(3));
     assert_eq!(
         (replica.voters(), replica.voters_of(LeaderEpoch(500))),
         (Some(&voters(&[1, 2, 3])), Voters::default())
@@ -325,11 +325,11 @@ fn replica_forgets_the_epochs_of_deleted_records() {
     let mut replica = Partition::new_replica(PartitionId::METADATA);
     for number in 0..4 {
         let (epoch, base_offset) = (LeaderEpoch(number + 1), replica.end());
-        replica.replayed_epoch_start(epoch, base_offset, Voters::default(), place(1));
+        replica.replayed_epoch_start(epoch, base_offset, Voters::default(), position(1));
         let bytes = stamped(&batch(7, 0, 2 * number, 2), base_offset);
-        replica.replayed(&header(7, 0, 2 * number, 2), epoch, bytes, 100, place(1));
+        replica.replayed(&header(7, 0, 2 * number, 2), epoch, bytes, 100, position(1));
     }
-    replica.move_log_start(Offset(5), place(2));
+    replica.move_log_start(Offset(5), position(2));
     assert_eq!(replica.epochs().rows(), [(LeaderEpoch(3), Offset(4)), (LeaderEpoch(4), Offset(6))]);
     assert_eq!(replica.shape().start, Position { epoch: LeaderEpoch(3), offset: Offset(5) });
     assert_eq!(replica.shape().end_position(), Position { epoch: LeaderEpoch(4), offset: Offset(8) });
@@ -353,7 +353,7 @@ fn readers_are_shown_no_batch_without_a_record_for_them() {
     let batches = [blank(0, 2), halved.into(), blank(6, 9), last];
     let mut partition = Partition::new(PartitionId::default(), LeaderEpoch(1));
     for bytes in &batches {
-        partition.appended(&BatchHeader::parse(bytes).unwrap(), place(1));
+        partition.appended(&BatchHeader::parse(bytes).unwrap(), position(1));
         partition.frozen(bytes.clone(), None, 100, TimestampMs(0));
     }
     partition.advance(Offset(10));
@@ -365,6 +365,6 @@ fn readers_are_shown_no_batch_without_a_record_for_them() {
         assert_eq!(partition.readable_bytes(Offset(offset), usize::MAX), shown.len());
         assert_eq!(with_records(batches.concat().into(), Offset(offset)), (shown.clone().into(), Offset(10)));
     }
-    partition.truncate(Offset(9), place(2));
+    partition.truncate(Offset(9), position(2));
     assert_eq!(partition.readable_bytes(Offset(4), 1), 0);
 }

@@ -192,19 +192,19 @@ proptest! {
     #[test]
     fn state_after_truncation_or_restart_matches_the_batches(
         steps in prop::collection::vec((0..3_i64, prop::option::weighted(0.4, any::<bool>())), 1..30),
-        places in any::<[prop::sample::Index; 2]>(),
+        positions in any::<[prop::sample::Index; 2]>(),
     ) {
-        let mut places = places.map(|place| place.index(steps.len() + 1));
-        places.sort_unstable();
-        let [settled, later] = places;
+        let mut positions = positions.map(|position| position.index(steps.len() + 1));
+        positions.sort_unstable();
+        let [settled, later] = positions;
         let mut whole = of(&steps);
         let batches: Vec<Bytes> = whole.tail().batches().map(|batch| batch.bytes.clone()).collect();
         let state = settle(&mut whole, settled);
 
         // The state is logged after some of the batches that it does not cover.
         let mut replayed = empty();
-        for (place, batch) in batches.iter().map(Some).chain([None]).enumerate() {
-            if place == later {
+        for (position, batch) in batches.iter().map(Some).chain([None]).enumerate() {
+            if position == later {
                 replayed.replayed_state(state.clone(), LogPosition::default());
             }
             if let Some(batch) = batch {

@@ -121,8 +121,8 @@ mod tests {
 
     impl Table {
         fn of(log: &[Entry], dropped: usize) -> Self {
-            let starts = log.iter().enumerate().filter_map(|(place, entry)| match entry {
-                Entry::Start(epoch) => Some((LeaderEpoch(*epoch), position(&log[..place]).offset)),
+            let starts = log.iter().enumerate().filter_map(|(index, entry)| match entry {
+                Entry::Start(epoch) => Some((LeaderEpoch(*epoch), position(&log[..index]).offset)),
                 Entry::Record(_) => None,
             });
             Self { rows: starts.collect(), start: position(&log[..dropped]), end: position(log).offset }

@@ -198,8 +198,8 @@ impl Replicas {
 /// Returns the order of succession after `lost`. Every replica computes the same order, and one node's leaderships are spread evenly over
 /// the others.
 pub(super) fn succession(id: PartitionId, Voters(voters): &Voters, lost: NodeId) -> VecDeque<ReplicaId> {
-    let place = voters.iter().position(|voter| voter.node == lost).unwrap_or(0);
-    let behind = voters[place..].iter().chain(&voters[..place]);
+    let index = voters.iter().position(|voter| voter.node == lost).unwrap_or(0);
+    let behind = voters[index..].iter().chain(&voters[..index]);
     let mut others: VecDeque<ReplicaId> = behind.copied().filter(|voter| voter.node != lost).collect();
     // Leaders are assigned round-robin by partition index, so the same node leads every n-th partition.
     let round = id.index.get() as usize / voters.len().max(1);

@@ -104,12 +104,12 @@ impl Store {
         match appended {
             Ok(sequence) => {
                 let header = append_time.map_or(*header, |time| header.with_append_time(time));
-                let place = self.log_position(sequence);
+                let index = self.log_position(sequence);
                 let here = resident(&mut self.partition_entries, slot);
                 let remembered = here.partition.producers().len();
                 let has_marked = here.partition.transactions().last_marker(header.producer).is_some();
                 here.partition.note_transactional(&header, batch);
-                here.partition.appended(&header, place);
+                here.partition.appended(&header, index);
                 self.compaction.want(header.is_control());
                 if here.partition.producers().len() > remembered || header.is_control() && !has_marked {
                     self.flushing.note_producer();

@@ -65,11 +65,11 @@ impl Store {
         let end = end.min(partition.end());
         let change = PartitionChange::Truncate { offset: end, leader_epoch: partition.leader_epoch() };
         let sequence = self.commit.append_entry(id, change).map_err(error_code)?;
-        let place = self.log_position(sequence);
+        let index = self.log_position(sequence);
         let here = resident(&mut self.partition_entries, slot);
         let charged = here.partition.tail().charged_bytes();
         let truncates_flushed = end < here.partition.flushed_end();
-        let void = here.partition.truncate(end, place);
+        let void = here.partition.truncate(end, index);
         here.synced_upto = here.synced_upto.min(end);
         self.tail_bytes -= charged - here.partition.tail().charged_bytes();
         if truncates_flushed {

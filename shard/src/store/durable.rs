@@ -42,7 +42,8 @@ impl Store {
         let batches = group.entries.iter().filter(|entry| is_batch(entry.head.kind)).count();
         let charge = group.bytes.len().checked_div(batches).unwrap_or(0);
         let has_new = group.entries.iter().any(|entry| entry.head.kind == EntryKind::Append);
-        let place = LogPosition { generation: self.config.commit.generation, sequence: group.sequence };
+        let log_position =
+            LogPosition { generation: self.config.commit.generation, sequence: group.sequence };
         let mut contents = self.sharing.contents();
         for (entry, placed) in entries.iter().zip(&mut group.entries).filter(|(entry, _)| !entry.cut) {
             let bytes = core::mem::take(&mut placed.bytes);
@@ -66,7 +67,7 @@ impl Store {
                         resident(&mut self.partition_entries, entry.slot);
                     contents.add(bytes.len(), limits);
                     let charged = partition.tail().charged_bytes();
-                    partition.carried(base_offset, Carried { bytes, charge, place });
+                    partition.carried(base_offset, Carried { bytes, charge, log_position });
                     self.tail_bytes = self.tail_bytes - charged + partition.tail().charged_bytes();
                     self.counters.carried += 1;
                 }
@@ -78,7 +79,7 @@ impl Store {
         }
         self.sharing.note_group(&group, contents, !self.writing.is_empty(), self.config.commit.file_bytes);
         if has_new {
-            self.flushing.note_group(place, group.bytes.len(), &self.config.settle);
+            self.flushing.note_group(log_position, group.bytes.len(), &self.config.settle);
         }
         self.counters.groups += 1;
         self.counters.group_bytes += group.bytes.len() as u64;
@@ -159,7 +160,7 @@ impl Store {
         duplicate: bool,
         effects: &mut Effects<M>,
     ) {
-        let place = self.log_position(sequence);
+        let index = self.log_position(sequence);
         let here = resident(&mut self.partition_entries, entry.slot);
         let truncated = here.truncated;
         let partition = &mut here.partition;
@@ -176,7 +177,7 @@ impl Store {
                     self.frozen.insert(entry.slot);
                 }
                 let charged = partition.tail().charged_bytes();
-                let (gone, batches) = partition.move_log_start(offset, place);
+                let (gone, batches) = partition.move_log_start(offset, index);
                 self.flushing.leaving.push(batches);
                 self.tail_bytes -= charged - partition.tail().charged_bytes();
                 if !gone.is_empty() {
@@ -194,7 +195,7 @@ impl Store {
                 (ticket, offset, true)
             }
             PendingKind::State { flushed_end, truncations } => {
-                partition.state_logged(place, flushed_end, truncations);
+                partition.state_logged(index, flushed_end, truncations);
                 let charged = partition.tail().charged_bytes();
                 self.flushing.leaving.push(partition.evict_compacted());
                 self.tail_bytes -= charged - partition.tail().charged_bytes();

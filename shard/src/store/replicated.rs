@@ -103,8 +103,8 @@ impl Store {
         let slot = self.slot(id)?;
         let change = PartitionChange::Vote { epoch: vote.epoch, candidate: vote.candidate };
         let sequence = self.commit.append_entry(id, change).map_err(error_code)?;
-        let place = self.log_position(sequence);
-        resident(&mut self.partition_entries, slot).partition.voted(vote, place);
+        let index = self.log_position(sequence);
+        resident(&mut self.partition_entries, slot).partition.voted(vote, index);
         self.pending.push_noop(sequence);
         self.note_logged(sequence);
         Ok(())
@@ -126,9 +126,9 @@ impl Store {
         let (offset, log_start) = (partition.end(), partition.log_start());
         let before = Position { epoch: partition.leader_epoch(), offset };
         let sequence = self.commit.append_epoch_start(id, epoch, offset, &voters).map_err(error_code)?;
-        let place = self.log_position(sequence);
+        let index = self.log_position(sequence);
         let here = resident(&mut self.partition_entries, slot);
-        here.partition.epoch_started(epoch, voters, leads, place);
+        here.partition.epoch_started(epoch, voters, leads, index);
         if leads {
             // The epoch start follows all earlier deletions, so a repeated deletion needs no further entry.
             here.uncommitted.wait_for_deletion(log_start, before, None);
@@ -196,11 +196,11 @@ impl Store {
         let slot = self.slot(id)?;
         let change = PartitionChange::Cut { offset: position.offset, epoch: position.epoch };
         let sequence = self.commit.append_entry(id, change).map_err(error_code)?;
-        let place = self.log_position(sequence);
+        let index = self.log_position(sequence);
         let here = resident(&mut self.partition_entries, slot);
         let charged = here.partition.tail().charged_bytes();
         let truncates_flushed = position.offset < here.partition.flushed_end();
-        let void = here.partition.cut(position, place);
+        let void = here.partition.cut(position, index);
         here.synced_upto = here.synced_upto.min(position.offset);
         here.truncated = Some(sequence);
         self.tail_bytes -= charged - here.partition.tail().charged_bytes();
@@ -258,12 +258,12 @@ impl Store {
             .commit
             .append_batch_with(id, epoch, base_offset, header.offsets(), batch, options)
             .map_err(error_code)?;
-        let place = self.log_position(sequence);
+        let index = self.log_position(sequence);
         let partition = &mut resident(&mut self.partition_entries, slot).partition;
         partition.note_transactional(header, batch);
         self.compaction.want(header.is_control());
         // Leaders of older versions accept batches whose header lacks the maximum timestamp.
-        partition.appended(&header.with_newest_time(batch, DECOMPRESSED_BYTES_MAX), place);
+        partition.appended(&header.with_newest_time(batch, DECOMPRESSED_BYTES_MAX), index);
         let (next_offset, once_written) = (partition.end(), options.flush.is_some());
         let kind = PendingKind::Append { base_offset, next_offset, ticket: None, once_written };
         self.pending.push(sequence, slot, kind);
@@ -363,9 +363,9 @@ impl Store {
         let slot = self.slot(id)?;
         let sequence =
             self.commit.append_restart(id, state.flushed_end, &state.encode()).map_err(error_code)?;
-        let place = self.log_position(sequence);
+        let index = self.log_position(sequence);
         let here = resident(&mut self.partition_entries, slot);
-        let before = here.partition.restarted(state, place);
+        let before = here.partition.restarted(state, index);
         let position = here.partition.shape().end_position();
         here.synced_upto = Offset::ZERO;
         here.truncated = Some(sequence);

@@ -25,7 +25,7 @@ const WHILE: Duration = Duration::from_millis(200);
 
 /// Returns bytes that vary by position, so that a mix-up is detected.
 fn pattern(length: usize, seed: usize) -> Vec<u8> {
-    (0..length).map(|place| (place / 251 + place * 7 + seed) as u8).collect()
+    (0..length).map(|position| (position / 251 + position * 7 + seed) as u8).collect()
 }
 
 fn expect_echo(stream: &mut TcpStream, bytes: &[u8]) {

@@ -116,8 +116,8 @@ fn removed_acls_leave_nothing_behind() {
     let mut permissions = permissions(&words);
     assert_eq!((permissions.count(), permissions.iter().count()), (3, 3));
     let all: Vec<&Acl> = permissions.iter().collect();
-    for place in 0..3 {
-        assert_eq!(permissions.after(Some(all[place])).collect::<Vec<_>>(), all[place + 1..]);
+    for index in 0..3 {
+        assert_eq!(permissions.after(Some(all[index])).collect::<Vec<_>>(), all[index + 1..]);
     }
     assert_eq!(permissions.after(None).count(), 3);
     assert!(permissions.has(&acl(words[1])) && !permissions.has(&acl("deny * all topic or*")));

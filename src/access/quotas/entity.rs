@@ -89,12 +89,12 @@ impl Entity {
         for (kind, name) in parts {
             let subject = Subject::of_word(kind)
                 .ok_or_else(|| format!("Unhandled client quota entity type: {kind:.100}"))?;
-            let place = match subject {
+            let position = match subject {
                 Subject::User => &mut entity.user,
                 Subject::Client => &mut entity.client,
                 Subject::Address => &mut entity.address,
             };
-            if place.replace(checked(subject, name)?).is_some() {
+            if position.replace(checked(subject, name)?).is_some() {
                 return Err(format!("Invalid client quota entity, duplicate entity entry {kind}"));
             }
         }
@@ -153,8 +153,8 @@ fn checked(subject: Subject, name: Option<&str>) -> Result<Name, String> {
 
 impl fmt::Display for Entity {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (subject, name)) in self.parts().enumerate() {
-            out.write_str(if place == 0 { "" } else { " with " })?;
+        for (index, (subject, name)) in self.parts().enumerate() {
+            out.write_str(if index == 0 { "" } else { " with " })?;
             match name {
                 Name::Is(name) => write!(out, "{} {name:?}", subject.word())?,
                 Name::Default => write!(out, "the default {}", subject.word())?,

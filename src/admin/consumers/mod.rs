@@ -20,7 +20,7 @@ use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
 
 pub use self::blocked_readers::open_transactions;
 pub use self::explain::{Finding, age, explain};
-pub use self::seek::{Move, Place, carry_out, seek};
+pub use self::seek::{Move, SeekScope, carry_out, seek};
 pub use self::waiting::{Unread, first_unread};
 
 /// Returns the message for a partition whose start and end offsets are unknown.

@@ -9,7 +9,7 @@ use super::{queues, unknown_ends};
 
 /// The partitions to move.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct SeekScope {
     /// If `None`, the topics that the group has read.
     pub topic: Option<String>,
     /// If empty, all partitions.
@@ -38,7 +38,7 @@ pub struct Move {
 pub async fn seek(
     client: &Client,
     group: &str,
-    scope: &Place,
+    scope: &SeekScope,
     to: Start,
     dry_run: bool,
 ) -> Result<Vec<Move>, ClientError> {
@@ -67,7 +67,7 @@ pub async fn seek(
 async fn plan(
     client: &Client,
     committed: &BTreeMap<(String, PartitionIndex), Offset>,
-    scope: &Place,
+    scope: &SeekScope,
     to: Start,
 ) -> Result<Vec<(PartitionId, Move)>, ClientError> {
     let partitions: Vec<(String, PartitionIndex)> = match &scope.topic {

@@ -171,9 +171,8 @@ impl GroupDocument {
 
 impl GroupMemberDocument {
     fn new(member: &GroupMemberDescription) -> Self {
-        let place = |(topic, partition): (String, ringmain_client::PartitionIndex)| TopicPartitionDocument {
-            topic,
-            partition: partition.get(),
+        let position = |(topic, partition): (String, ringmain_client::PartitionIndex)| {
+            TopicPartitionDocument { topic, partition: partition.get() }
         };
         Self {
             member: member.member.clone(),
@@ -184,7 +183,7 @@ impl GroupMemberDocument {
             silent_ms: member.silent_ms,
             session_timeout_ms: member.session_timeout_ms,
             rebalance_timeout_ms: member.rebalance_timeout_ms,
-            partitions: assigned_partitions(member).unwrap_or_default().into_iter().map(place).collect(),
+            partitions: assigned_partitions(member).unwrap_or_default().into_iter().map(position).collect(),
         }
     }
 }

@@ -486,20 +486,20 @@ mod tests {
             assert!(lines.contains(&line), "{lines:?}");
             (damage.position as usize, damage.reason)
         };
-        let (place, reason) = damage(&bytes[..bytes.len() - 1]);
-        assert_eq!(place, starts[1]);
+        let (position, reason) = damage(&bytes[..bytes.len() - 1]);
+        assert_eq!(position, starts[1]);
         assert!(reason.contains("of which the file holds"), "{reason}");
 
         let mut moved = bytes.clone();
         moved[starts[1] + 7] ^= 1;
-        let (place, reason) = damage(&moved);
-        assert_eq!(place, starts[1]);
+        let (position, reason) = damage(&moved);
+        assert_eq!(position, starts[1]);
         assert!(reason.contains("base offset"), "{reason}");
 
         let mut endless = bytes.clone();
         endless[starts[1] + 8] = 0x7f;
-        let (place, reason) = damage(&endless);
-        assert_eq!(place, starts[1]);
+        let (position, reason) = damage(&endless);
+        assert_eq!(position, starts[1]);
         assert!(reason.contains("above the maximum size"), "{reason}");
 
         let mut zeroes = bytes.clone();

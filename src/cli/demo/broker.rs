@@ -8,7 +8,7 @@ use ringmain_wire::plural::counted;
 use serde_json::{Value, json};
 
 use super::TOPIC;
-use super::data_dir::{Place, free_ports};
+use super::data_dir::{DataDir, free_ports};
 use super::display::percentiles;
 use super::nodes::Nodes;
 use crate::cli::config::keys::{parse_auto, parse_driver};
@@ -30,14 +30,14 @@ impl Broker {
     ///
     /// # Errors
     /// Returns an error if it cannot be started.
-    pub(super) fn start(place: &Place, nodes: u32, driver: &str) -> Result<Self, Failure> {
+    pub(super) fn start(index: &DataDir, nodes: u32, driver: &str) -> Result<Self, Failure> {
         if nodes > 1 {
-            return Nodes::start(place.directory(), nodes, driver).map(Self::Nodes);
+            return Nodes::start(index.directory(), nodes, driver).map(Self::Nodes);
         }
         let (native, native_shards) = free_ports();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let shards = u16::try_from(cores).unwrap_or(u16::MAX).clamp(1, 16);
-        let small = ServeOptions::small(place.directory().to_owned(), shards);
+        let small = ServeOptions::small(index.directory().to_owned(), shards);
         let options = ServeOptions { native, native_shards, ..small };
         let driver = parse_auto(driver, parse_driver).map_err(Failure::usage)?;
         let started = Setup::new(options).with_driver(driver).start();
@@ -74,11 +74,11 @@ impl Broker {
     /// Returns the welcome message as text and JSON: what is running, its durability, and commands to try.
     pub(super) fn welcome(
         &self,
-        place: &Place,
+        data_dir: &DataDir,
         floor: &Result<LatencySummary, LimitError>,
     ) -> (String, Value) {
-        let directory = place.directory().display().to_string();
-        let removed = if place.is_kept() { "" } else { ", removed in the end" };
+        let directory = data_dir.directory().display().to_string();
+        let removed = if data_dir.is_kept() { "" } else { ", removed in the end" };
         let program = std::env::args().next().unwrap_or_else(|| "ringmain".to_owned());
         let broker_option = broker_option(&self.address());
         let (durability, latency_text) = match floor {

@@ -18,14 +18,14 @@ const CLUSTER_DIRECTORY: &str = "./.ringmain-demo-nodes";
 
 /// The demo's data directory. Unless the user chose it, it is removed on drop, even if the demo fails.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct DataDir {
     directory: PathBuf,
     is_chosen: bool,
     /// The lock on the parent directory of a cluster, whose nodes only lock their own subdirectories.
     _lock: Option<File>,
 }
 
-impl Place {
+impl DataDir {
     /// Uses `chosen`, or else an empty default directory.
     ///
     /// # Errors
@@ -91,7 +91,7 @@ fn clear(directory: &Path) -> Result<(), Failure> {
     })
 }
 
-impl Drop for Place {
+impl Drop for DataDir {
     fn drop(&mut self) {
         if !self.is_chosen {
             // The next demo removes anything that is left.
@@ -116,7 +116,7 @@ mod tests {
     fn a_chosen_directory_stays_and_its_disk_is_found_before_it_is_made() {
         let root = tempfile::tempdir().unwrap();
         let chosen = root.path().join("a/b");
-        let demo_dir = Place::choose(Some(&chosen)).unwrap();
+        let demo_dir = DataDir::choose(Some(&chosen)).unwrap();
         assert_eq!(demo_dir.existing(), root.path());
         fs::create_dir_all(&chosen).unwrap();
         assert_eq!(demo_dir.existing(), chosen);
@@ -130,7 +130,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("demo");
         fs::create_dir_all(directory.join("logs")).unwrap();
-        drop(Place { directory: directory.clone(), is_chosen: false, _lock: None });
+        drop(DataDir { directory: directory.clone(), is_chosen: false, _lock: None });
         assert!(!directory.exists());
     }
 }

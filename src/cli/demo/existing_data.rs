@@ -7,20 +7,20 @@ use ringmain_commands::failure::Failure;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::TOPIC;
-use super::data_dir::Place;
+use super::data_dir::DataDir;
 use super::orders::Order;
 
 /// Keeps the demo from mixing synthetic orders with a user's own data.
 ///
 /// # Errors
 /// Returns an error if only other topics exist, if a partition's first record is not a demo order, or if a partition cannot be read.
-pub(super) async fn reject_foreign_records(client: &Client, place: &Place) -> Result<(), Failure> {
+pub(super) async fn reject_foreign_records(client: &Client, data_dir: &DataDir) -> Result<(), Failure> {
     let topics = client.list_topics(false).await?;
     if topics.is_empty() {
         return Ok(());
     }
     if topics.iter().all(|topic| topic.name != TOPIC) {
-        let message = format!("{} holds topics that are not of a demo", place.directory().display());
+        let message = format!("{} holds topics that are not of a demo", data_dir.directory().display());
         return Err(refusal(message));
     }
     let topic = client.topic(TOPIC).await?;
@@ -40,7 +40,7 @@ pub(super) async fn reject_foreign_records(client: &Client, place: &Place) -> Re
                 for record in records {
                     let is_first = unseen.remove(&record.partition);
                     if is_first && !Order::is_order(record.value.as_deref().unwrap_or_default()) {
-                        let directory = place.directory().display();
+                        let directory = data_dir.directory().display();
                         return Err(refusal(format!(
                             "the topic {TOPIC} in {directory} holds records that are not of a demo"
                         )));

@@ -16,7 +16,7 @@ use ringmain_wire::plural::grouped;
 use serde_json::json;
 
 use super::broker::Broker;
-use super::data_dir::Place;
+use super::data_dir::DataDir;
 use super::display::Display;
 use crate::cli::bench::flash_sale::{SaleArguments, run_steps, stopped_by_signals};
 use crate::cli::serve::checked;
@@ -42,15 +42,15 @@ pub(super) struct HotKeyArguments {
 pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Failure> {
     raise_limit();
     let stop = stopped_by_signals(format)?;
-    let place = Place::choose(None)?;
-    let broker = Broker::start(&place, 1, &arguments.driver)?;
+    let data_dir = DataDir::choose(None)?;
+    let broker = Broker::start(&data_dir, 1, &arguments.driver)?;
     let (SaleArguments { rate, duration }, address) = (&arguments.sale, broker.address());
     let display = Display::new(format);
     let words = format!(
         "A broker at {address}. Everybody else is measured alone, then beside orders with one key, without a limit.\n"
     );
     display.print_message(&words, &json!({ "event": "started", "native": address, "rate": rate }))?;
-    let (url, directory) = (format!("ringmain://{address}"), place.existing());
+    let (url, directory) = (format!("ringmain://{address}"), data_dir.existing());
     let sale = FlashSale { url, directory, rate: (*rate).into(), seconds: duration.as_secs_f64() };
     // Query on a separate thread, so that the orders keep flowing.
     let query_thread = std::cell::Cell::new(None::<JoinHandle<_>>);

@@ -17,7 +17,7 @@ use ringmain_wire::plural::{agreeing, counted};
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use super::data_dir::Place;
+use super::data_dir::DataDir;
 use super::display::Display;
 use super::ledger::Ledger;
 use super::nodes::{Nodes, wait_until_formed};
@@ -97,11 +97,11 @@ enum Observation {
 
 /// Runs the kill-leader demo.
 pub(super) fn run(arguments: &KillLeaderArguments, format: Format) -> Result<(), Failure> {
-    // `_place` is dropped last, which removes the nodes' directories.
-    let (mut interrupts, (_place, mut nodes)) = Interrupts::listen_during(|| {
-        let place = Place::choose_for_nodes(arguments.data_dir.as_deref())?;
-        let nodes = Nodes::start(place.directory(), NODES, &arguments.driver)?;
-        Ok((place, nodes))
+    // `_data_dir` is dropped last, which removes the nodes' directories.
+    let (mut interrupts, (_data_dir, mut nodes)) = Interrupts::listen_during(|| {
+        let data_dir = DataDir::choose_for_nodes(arguments.data_dir.as_deref())?;
+        let nodes = Nodes::start(data_dir.directory(), NODES, &arguments.driver)?;
+        Ok((data_dir, nodes))
     })?;
     let display = Display::new(format);
     let reach = BrokerArguments::own(nodes.brokers());

@@ -30,7 +30,7 @@ use ringmain_wire::plural::{agreeing, counted};
 use tokio::time::MissedTickBehavior;
 
 use self::broker::Broker;
-use self::data_dir::Place;
+use self::data_dir::DataDir;
 use self::display::{Display, Snapshot, summary};
 use self::existing_data::reject_foreign_records;
 use self::hot_key::HotKeyArguments;
@@ -98,19 +98,22 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
         Some(DemoVerb::HotKey(arguments)) => return hot_key::run(arguments, format),
         None => {}
     }
-    let (mut interrupts, (place, floor, mut broker, broker_arguments)) = Interrupts::listen_during(|| {
-        let place = match arguments.nodes {
-            1 => Place::choose(arguments.data_dir.as_deref())?,
-            _ => Place::choose_for_nodes(arguments.data_dir.as_deref())?,
-        };
-        let floor = synced_write_latency(&place.existing(), DISK_PROBE_TIME);
-        let broker = Broker::start(&place, arguments.nodes, &arguments.driver)?;
-        let broker_arguments = BrokerArguments::own(broker.address());
-        if place.is_kept() {
-            with_client(&broker_arguments, async |client| reject_foreign_records(&client, &place).await)?;
-        }
-        Ok((place, floor, broker, broker_arguments))
-    })?;
+    let (mut interrupts, (data_dir, floor, mut broker, broker_arguments)) =
+        Interrupts::listen_during(|| {
+            let data_dir = match arguments.nodes {
+                1 => DataDir::choose(arguments.data_dir.as_deref())?,
+                _ => DataDir::choose_for_nodes(arguments.data_dir.as_deref())?,
+            };
+            let floor = synced_write_latency(&data_dir.existing(), DISK_PROBE_TIME);
+            let broker = Broker::start(&data_dir, arguments.nodes, &arguments.driver)?;
+            let broker_arguments = BrokerArguments::own(broker.address());
+            if data_dir.is_kept() {
+                with_client(&broker_arguments, async |client| {
+                    reject_foreign_records(&client, &data_dir).await
+                })?;
+            }
+            Ok((data_dir, floor, broker, broker_arguments))
+        })?;
     let mut demo = Demo {
         display: Display::new(format),
         ledger: Ledger::default(),
@@ -118,7 +121,7 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
         run: now().get(),
         floor: floor.as_ref().ok(),
     };
-    let (words, document) = broker.welcome(&place, &floor);
+    let (words, document) = broker.welcome(&data_dir, &floor);
     demo.display.print_message(&words, &document)?;
     let watched = with_client(&broker_arguments, async |client| {
         demo.watch(&client, arguments, &mut broker, &mut interrupts).await

@@ -129,10 +129,10 @@ mod tests {
     fn what_every_node_of_a_cluster_reports_is_not_added_up() {
         for text in [RULES, dashboard::text().as_str()] {
             let reported_by_all = ["(kafka_", "(ringmain_topic_"].map(|name| text.match_indices(name));
-            for (place, _) in reported_by_all.into_iter().flatten() {
-                let before = &text[..place];
+            for (position, _) in reported_by_all.into_iter().flatten() {
+                let before = &text[..position];
                 let summed = before.rfind("sum by").max(before.rfind("sum("));
-                assert!(before.rfind("max by") > summed, "{}", &text[place..]);
+                assert!(before.rfind("max by") > summed, "{}", &text[position..]);
             }
         }
     }

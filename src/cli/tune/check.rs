@@ -226,11 +226,11 @@ mod tests {
     #[test]
     fn costliest_finding_comes_first_with_its_fix() {
         let text = render(&findings(), false);
-        let places =
+        let positions =
             ["mount_discard /srv: discard\n", "disk_scheduler vda: mq-deadline\n", "FINE\n", "UNKNOWN\n"];
-        let places =
-            places.map(|words| text.find(words).unwrap_or_else(|| panic!("{words} is missing in {text}")));
-        assert!(places.is_sorted(), "{text}");
+        let positions =
+            positions.map(|words| text.find(words).unwrap_or_else(|| panic!("{words} is missing in {text}")));
+        assert!(positions.is_sorted(), "{text}");
         assert!(
             text.contains(
                 "  fix     `ringmain tune apply` writes none into /sys/block/vda/queue/scheduler\n"

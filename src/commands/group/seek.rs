@@ -1,7 +1,7 @@
 //! `group seek`: resets the committed offsets of a consumer group, or the start offsets of a queue.
 
 use clap::Args;
-use ringmain_admin::consumers::{Move, Place, seek};
+use ringmain_admin::consumers::{Move, SeekScope, seek};
 use ringmain_admin::documents::SeekDocument;
 use ringmain_client::{ClientError, GroupErrorCode};
 use ringmain_metadata::controller::PARTITIONS_MAX;
@@ -47,10 +47,10 @@ pub struct SeekArguments {
 /// Resets a group's offsets and prints the old and new values.
 pub(super) fn run(arguments: &SeekArguments, format: Format) -> Result<(), Failure> {
     let SeekArguments { group, to, topic, partitions, queue, dry_run, broker } = arguments;
-    let place = Place { topic: topic.clone(), partitions: partitions.clone(), is_queue: *queue };
+    let scope = SeekScope { topic: topic.clone(), partitions: partitions.clone(), is_queue: *queue };
     let moves = with_client(broker, async |client| {
         let moves =
-            seek(&client, group, &place, to.0, *dry_run).await.map_err(|error| refusal(group, error))?;
+            seek(&client, group, &scope, to.0, *dry_run).await.map_err(|error| refusal(group, error))?;
         if moves.is_empty() {
             let what = format!("group {group:?} has read nothing yet");
             return Err(Failure::failed(GroupErrorCode::UnknownGroup.name(), what)

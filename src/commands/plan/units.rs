@@ -67,9 +67,9 @@ pub(super) fn rate(amount: f64) -> String {
     format!("{}/s", bytes(amount))
 }
 
-/// Formats a number with at most `places` decimal places. `places` must be at least 1.
-pub(super) fn decimals(number: f64, places: usize) -> String {
-    format!("{number:.places$}").trim_end_matches('0').trim_end_matches('.').to_owned()
+/// Formats a number with at most `digits` decimal places. `digits` must be at least 1.
+pub(super) fn decimals(number: f64, digits: usize) -> String {
+    format!("{number:.digits$}").trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 /// Formats seconds in a convenient unit.

@@ -10,7 +10,7 @@ use axum::response::Response;
 use ringmain_client::{Start, TimestampMs};
 
 pub(super) use self::progress::{CommittedDocument, Progress, ProgressDocument, commit, committed};
-use ringmain_admin::consumers::{self, Place, explain as findings, look};
+use ringmain_admin::consumers::{self, SeekScope, explain as findings, look};
 use ringmain_admin::documents::{
     DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, Schema, SeekDocument, requests,
 };
@@ -112,10 +112,11 @@ pub(super) async fn seek(
     if partitions.is_some() && topic.is_none() {
         return Err(Problem::invalid("partitions are those of a topic: name it, too"));
     }
-    let place = Place { topic, partitions: partitions.unwrap_or_default(), is_queue: queue.unwrap_or(false) };
+    let scope =
+        SeekScope { topic, partitions: partitions.unwrap_or_default(), is_queue: queue.unwrap_or(false) };
     let client = caller.broker.client().await?;
     let dry_run = dry_run.unwrap_or(false);
-    let moves = consumers::seek(client, &group, &place, to, dry_run).await?;
+    let moves = consumers::seek(client, &group, &scope, to, dry_run).await?;
     Ok(json(&SeekDocument::new(&group, dry_run, &moves)))
 }
 

@@ -24,7 +24,7 @@ use crate::live::{WantsStream, reconnect_later};
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
 use crate::response::{PathParameters, json as json_response};
-use crate::response_budget::Place;
+use crate::response_budget::Reservation;
 use crate::server::closed;
 use crate::{App, traffic};
 
@@ -221,19 +221,19 @@ async fn respond(
     }
     let selection = or_committed(Selection::of(query, Start::Beginning)?);
     let client = caller.broker.client().await?;
-    let places = selection.find(client, &topic).await?;
+    let positions = selection.find(client, &topic).await?;
     if let Some(mut reader) = reader {
-        reader.record_reading(client, &topic, places.keys().copied());
+        reader.record_reading(client, &topic, positions.keys().copied());
     }
     // This reservation lasts until the response is complete; the response then gets its own.
-    let mut reservation = app.response_budget.place();
+    let mut reservation = app.response_budget.reserve();
     let (mut messages, mut left) = (Vec::new(), limits);
-    let next = if limits.wait.is_zero() && places.values().all(|reading| reading.next == reading.end) {
-        places
+    let next = if limits.wait.is_zero() && positions.values().all(|reading| reading.next == reading.end) {
+        positions
     } else {
-        let mut scan = Scan::begin(client, &topic, places).await?;
+        let mut scan = Scan::begin(client, &topic, positions).await?;
         messages = collect_records(&app, &mut scan, &filter, &mut left, &mut reservation).await?;
-        scan.places().clone()
+        scan.positions().clone()
     };
     let next = next.iter().map(|(partition, reading)| PositionDocument {
         partition: partition.get(),
@@ -251,11 +251,11 @@ async fn collect_records(
     scan: &mut Scan,
     filter: &Filter,
     limits: &mut Limits,
-    reservation: &mut Place,
+    reservation: &mut Reservation,
 ) -> Result<Vec<Box<RawValue>>, Problem> {
     let began = traffic::now();
     let mut closing = app.closing.clone();
-    let (mut taken, mut bytes) = (Vec::new(), envelope_bytes(scan.places().len()));
+    let (mut taken, mut bytes) = (Vec::new(), envelope_bytes(scan.positions().len()));
     loop {
         let deadline = deadline(began, scan.is_behind(), taken.is_empty(), limits.wait);
         let fetched = tokio::select! {
@@ -326,7 +326,7 @@ mod tests {
             let mut scan =
                 Scan::begin(client, TOPIC, selection.find(client, TOPIC).await.unwrap()).await.unwrap();
             let (filter, mut limits) = (Filter::of(&query), Limits::of(&query).unwrap());
-            let mut reservation = stand.app.response_budget.place();
+            let mut reservation = stand.app.response_budget.reserve();
             // On a slow host, one call ends at `SCAN_TIMEOUT` with only some of the records.
             while found.len() < FOUND {
                 let more =
@@ -350,8 +350,8 @@ mod tests {
         let records = stand.runtime.block_on(async {
             let client = stand.caller.broker.client().await.unwrap();
             let selection = Selection::of(&query, Start::Beginning).unwrap();
-            let places = selection.find(client, TOPIC).await.unwrap();
-            Scan::begin(client, TOPIC, places).await.unwrap().next().await.unwrap()
+            let positions = selection.find(client, TOPIC).await.unwrap();
+            Scan::begin(client, TOPIC, positions).await.unwrap().next().await.unwrap()
         });
         assert_eq!(records[0].value.as_deref(), Some(&b"new"[..]));
     }

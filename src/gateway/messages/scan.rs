@@ -23,7 +23,7 @@ const SKIP_CHECK_AFTER: Duration = Duration::from_millis(100);
 pub(super) struct Scan {
     topic: String,
     consumer: Consumer,
-    places: BTreeMap<PartitionIndex, ReadPosition>,
+    positions: BTreeMap<PartitionIndex, ReadPosition>,
 }
 
 impl Scan {
@@ -34,14 +34,14 @@ impl Scan {
     pub(super) async fn begin(
         client: &Client,
         topic: &str,
-        places: BTreeMap<PartitionIndex, ReadPosition>,
+        positions: BTreeMap<PartitionIndex, ReadPosition>,
     ) -> Result<Self, Problem> {
         let config = ConsumerConfig { prefetch_bytes_max: PREFETCH_BYTES_MAX, ..ConsumerConfig::default() };
         let consumer = client.consumer(config);
         let starts: Vec<_> =
-            places.iter().map(|(&partition, reading)| (partition, Start::Offset(reading.next))).collect();
+            positions.iter().map(|(&partition, reading)| (partition, Start::Offset(reading.next))).collect();
         consumer.assign_all(topic, &starts).await?;
-        Ok(Self { topic: topic.to_owned(), consumer, places })
+        Ok(Self { topic: topic.to_owned(), consumer, positions })
     }
 
     /// Also reads the partitions that are added after this snapshot of the topic.
@@ -51,12 +51,12 @@ impl Scan {
 
     /// Returns whether records that are known to be committed are still unread.
     pub(super) fn is_behind(&self) -> bool {
-        self.places.values().any(|reading| reading.next < reading.end)
+        self.positions.values().any(|reading| reading.next < reading.end)
     }
 
     /// Returns the current positions.
-    pub(super) const fn places(&self) -> &BTreeMap<PartitionIndex, ReadPosition> {
-        &self.places
+    pub(super) const fn positions(&self) -> &BTreeMap<PartitionIndex, ReadPosition> {
+        &self.positions
     }
 
     /// Returns the records of the next batch, or none if only the position advanced. Waits indefinitely.
@@ -81,9 +81,9 @@ impl Scan {
                     let position = self.consumer.position(&self.topic, last.partition);
                     let next = position.map_or(last.offset.plus(1), |position| position.offset);
                     // The partition may be new. The replica that was read may report a lower end than the leader did.
-                    let known_end = self.places.get(&last.partition).map_or(next, |reading| reading.end);
+                    let known_end = self.positions.get(&last.partition).map_or(next, |reading| reading.end);
                     let end = high_watermark.max(known_end).max(next);
-                    self.places.insert(last.partition, ReadPosition { next, end });
+                    self.positions.insert(last.partition, ReadPosition { next, end });
                 }
                 Ok(records)
             }
@@ -95,7 +95,7 @@ impl Scan {
     /// none.
     fn advance_past_skipped(&mut self) -> bool {
         let mut has_passed = false;
-        for (&partition, reading) in &mut self.places {
+        for (&partition, reading) in &mut self.positions {
             let position = self.consumer.position(&self.topic, partition).map(|position| position.offset);
             if let Some(next) = position.filter(|&next| next > reading.next) {
                 *reading = ReadPosition { next, end: reading.end.max(next) };
@@ -107,7 +107,7 @@ impl Scan {
 
     /// Rewinds to `record`, because it and the records after it were not delivered.
     pub(super) fn rewind_to(&mut self, record: &Record) {
-        if let Some(reading) = self.places.get_mut(&record.partition) {
+        if let Some(reading) = self.positions.get_mut(&record.partition) {
             reading.next = record.offset;
         }
     }

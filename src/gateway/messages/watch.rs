@@ -55,14 +55,14 @@ pub(super) async fn watch(
     let client = caller.broker.client().await?;
     // Refresh before resolving positions, so that no partition added in between is missed.
     let known = client.refreshed_topic(&topic).await?;
-    let places = selection.find(client, &topic).await?;
-    check_stream_partitions(&places)?;
+    let positions = selection.find(client, &topic).await?;
+    check_stream_partitions(&positions)?;
     let followed = StreamedTopic {
         client: client.clone(),
         topic: known,
         follows_new_partitions: selection.selects_all(),
     };
-    let scan = followed.read_from(places).await?;
+    let scan = followed.read_from(positions).await?;
     let (events, response) = Events::open(app, Arc::clone(&caller))?;
     tokio::spawn(send(events, followed, reader, scan, filter));
     Ok(response)
@@ -70,8 +70,8 @@ pub(super) async fn watch(
 
 impl StreamedTopic {
     /// Starts reading, or resumes after a pause during which the topic may have been recreated.
-    async fn read_from(&self, places: BTreeMap<PartitionIndex, ReadPosition>) -> Result<Scan, Problem> {
-        let scan = Scan::begin(&self.client, &self.topic.name, places).await?;
+    async fn read_from(&self, positions: BTreeMap<PartitionIndex, ReadPosition>) -> Result<Scan, Problem> {
+        let scan = Scan::begin(&self.client, &self.topic.name, positions).await?;
         check_topic(&self.client, &self.topic.name, self.topic.id).await?;
         if self.follows_new_partitions {
             scan.follow(&self.topic);
@@ -92,7 +92,7 @@ async fn send(
     let mut last_sent = traffic::now();
     while is_connected {
         if let Some(reader) = &mut reader {
-            reader.record_reading(&followed.client, &followed.topic.name, scan.places().keys().copied());
+            reader.record_reading(&followed.client, &followed.topic.name, scan.positions().keys().copied());
         }
         let fetched = tokio::select! {
             fetched = timeout_at(last_sent + KEEP_ALIVE_INTERVAL, scan.next()) => fetched,
@@ -153,12 +153,12 @@ async fn send_matching(
 
 /// Releases the fetched data until the client catches up, then resumes. Returns `None` if that is impossible.
 async fn wait(events: &mut Events, followed: &StreamedTopic, scan: Scan) -> Option<Scan> {
-    let places = scan.places().clone();
+    let positions = scan.positions().clone();
     drop(scan);
     if !events.drained().await {
         return None;
     }
-    match followed.read_from(places).await {
+    match followed.read_from(positions).await {
         Ok(scan) => Some(scan),
         Err(problem) => {
             events.fail(&problem).await;
@@ -187,7 +187,7 @@ async fn check_leaders(client: &Client, topic: &str, id: &str) -> Result<(), Pro
 /// Returns the event id for the current positions, or for those just after `record`. [`Selection::resume_after`] parses it.
 fn event_id(scan: &Scan, record: Option<&Record>) -> String {
     let mut id = String::new();
-    for (&partition, reading) in scan.places() {
+    for (&partition, reading) in scan.positions() {
         let record = record.filter(|record| record.partition == partition);
         let next = record.map_or(reading.next, |record| record.offset.plus(1));
         let comma = if id.is_empty() { "" } else { "," };
@@ -268,13 +268,13 @@ mod tests {
             let client = stand.caller.broker.client().await.unwrap();
             let topic = client.refreshed_topic(TOPIC).await.unwrap();
             let followed = StreamedTopic { client: client.clone(), topic, follows_new_partitions: true };
-            let places =
+            let positions =
                 BTreeMap::from([(PartitionIndex(0), ReadPosition { next: Offset(5), end: Offset(5) })]);
-            assert!(followed.read_from(places.clone()).await.is_ok());
+            assert!(followed.read_from(positions.clone()).await.is_ok());
             client.delete_topic(TOPIC).await.unwrap();
             client.create_topic(CreateTopicRequest::new(TOPIC, 1)).await.unwrap();
             client.refreshed_topic(TOPIC).await.unwrap();
-            let problem = followed.read_from(places).await.unwrap_err();
+            let problem = followed.read_from(positions).await.unwrap_err();
             assert!(problem.is(ErrorCode::UnknownTopicOrPartition), "{problem:?}");
         });
     }

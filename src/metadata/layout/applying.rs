@@ -28,7 +28,7 @@ impl Catalog {
         let added = topic.partitions - first;
         let width = match first {
             0 => usize::from(topic.replication_factor),
-            _ => topic.places.target(PartitionIndex(0)).len(),
+            _ => topic.placements.target(PartitionIndex(0)).len(),
         };
         let rows = if self.has_layout() {
             let replicas_needed = (width / 2 + 1).max(topic.min_insync_replicas() as usize);
@@ -39,10 +39,10 @@ impl Catalog {
         } else if first == 0 {
             ReplicaLists::round(&self.members, width)
         } else {
-            topic.places.initial_placement(|replica| current(&self.members, replica))
+            topic.placements.initial_placement(|replica| current(&self.members, replica))
         };
         self.layout.placed += u64::from(added);
-        self.topics.entry(id).and_modify(|topic| topic.places.begin(first, rows));
+        self.topics.entry(id).and_modify(|topic| topic.placements.begin(first, rows));
     }
 
     /// Records the founding members of the cluster, or their new disks.
@@ -55,8 +55,8 @@ impl Catalog {
         self.members = members.to_vec();
         self.members.sort_unstable();
         let founder: Vec<ReplicaId> = self.disk_of(founder).into_iter().collect();
-        for topic in self.topics.values_mut().filter(|topic| topic.places.is_empty()) {
-            topic.places.begin(0, ReplicaLists::round(&founder, 1));
+        for topic in self.topics.values_mut().filter(|topic| topic.placements.is_empty()) {
+            topic.placements.begin(0, ReplicaLists::round(&founder, 1));
         }
     }
 
@@ -158,7 +158,9 @@ impl Catalog {
             .get_mut(&id.topic)
             .filter(|topic| is_possible && id.index.get() < topic.partitions)?;
         topic.wants_replicas &= !has_chosen;
-        if topic.places.send(id.index, &nodes, self.layout.edition, |replica| current(&self.members, replica))
+        if topic
+            .placements
+            .send(id.index, &nodes, self.layout.edition, |replica| current(&self.members, replica))
         {
             self.layout.moving.insert(*id);
         } else {
@@ -186,7 +188,7 @@ impl Catalog {
     }
 
     fn placed_mut(&mut self, id: PartitionId) -> Option<&mut Placed> {
-        self.topics.get_mut(&id.topic)?.places.placed_mut(id.index)
+        self.topics.get_mut(&id.topic)?.placements.placed_mut(id.index)
     }
 
     /// Updates the replication factor of the topics of these partitions. As in Kafka, it is that of the first partition.
@@ -194,7 +196,7 @@ impl Catalog {
         let topics: SortedSet<TopicId> = affected.iter().map(|id| id.topic).collect();
         for id in topics {
             let Some(topic) = self.topics.get_mut(&id) else { continue };
-            let replicas = |index| topic.places.settled(PartitionIndex(index)).len();
+            let replicas = |index| topic.placements.settled(PartitionIndex(index)).len();
             let (first, last) = (replicas(0), replicas(topic.partitions - 1));
             // Partitions get their replicas in order, so checking the last one usually suffices.
             let lacks = |count: usize| count < usize::from(REPLICATION_FACTOR_DEFAULT);

@@ -85,7 +85,7 @@ impl Assignment {
         if self.0.iter().map(Vec::len).sum::<usize>() > REPLICAS_MAX {
             return Err(AssignmentError::TooLarge);
         }
-        let existing = topic.map(|topic| topic.places.target(PartitionIndex(0)).len().max(1));
+        let existing = topic.map(|topic| topic.placements.target(PartitionIndex(0)).len().max(1));
         let expected = existing.unwrap_or(self.replication_factor().into());
         for nodes in &self.0 {
             let problem = nodes.iter().enumerate().find_map(|(position, &node)| {
@@ -142,6 +142,6 @@ impl Catalog {
         rows.rotate_right(shift);
         self.topics
             .entry(id)
-            .and_modify(|topic| topic.places.begin(first, ReplicaLists::of(rows.into_iter())));
+            .and_modify(|topic| topic.placements.begin(first, ReplicaLists::of(rows.into_iter())));
     }
 }

@@ -74,7 +74,7 @@ pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Resul
     let needed = topic.min_insync_replicas();
     match nodes.len() {
         0 => Err(MoveError::Nowhere),
-        count if count < needed as usize && count < topic.places.settled(id.index).len() => {
+        count if count < needed as usize && count < topic.placements.settled(id.index).len() => {
             Err(MoveError::TooFewReplicas(needed))
         }
         _ => Ok(()),

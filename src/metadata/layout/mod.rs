@@ -29,7 +29,7 @@ use ringmain_wire::native::layout::Recovery;
 pub use ringmain_wire::peer::Site;
 
 pub use change::{LayoutChange, Move, Rate, Step};
-pub(crate) use placements::{Placed, Places};
+pub(crate) use placements::{Placed, Placements};
 
 use self::availability::Availability;
 use super::catalog::Catalog;
@@ -160,12 +160,12 @@ impl Catalog {
 
     /// Returns the nodes that should have a replica of a partition, which excludes those it is moving away from.
     pub fn target(&self, id: PartitionId) -> Vec<NodeId> {
-        self.topic_of(id).map(|topic| topic.places.target(id.index)).unwrap_or_default()
+        self.topic_of(id).map(|topic| topic.placements.target(id.index)).unwrap_or_default()
     }
 
     /// Returns the nodes that had a partition before its ongoing move, or its current nodes if it is not moving.
     pub fn settled(&self, id: PartitionId) -> Vec<NodeId> {
-        self.topic_of(id).map(|topic| topic.places.settled(id.index)).unwrap_or_default()
+        self.topic_of(id).map(|topic| topic.placements.settled(id.index)).unwrap_or_default()
     }
 
     /// Returns whether a node has a replica of an existing partition. A node that has never had a peer has all partitions.
@@ -176,17 +176,17 @@ impl Catalog {
 
     /// Returns the move state of a partition, if it has ever moved.
     pub fn placed(&self, id: PartitionId) -> Option<&Placed> {
-        self.by_id(id.topic)?.places.placed(id.index)
+        self.by_id(id.topic)?.placements.placed(id.index)
     }
 
     /// Returns whether a partition's replicas elect its leader, which is the case if it has or ever had several.
     pub fn is_replicated(&self, id: PartitionId) -> bool {
-        self.topic_of(id).is_some_and(|topic| topic.places.is_replicated(id.index))
+        self.topic_of(id).is_some_and(|topic| topic.placements.is_replicated(id.index))
     }
 
     /// Returns a partition's initial voters, which apply until its log names others.
     pub fn first_voters(&self, id: PartitionId) -> Voters {
-        Voters(self.topic_of(id).map(|topic| topic.places.first_voters(id.index)).unwrap_or_default())
+        Voters(self.topic_of(id).map(|topic| topic.placements.first_voters(id.index)).unwrap_or_default())
     }
 
     /// Returns the id of a partition's replica on the node whose disk id is `disk`.

@@ -9,7 +9,7 @@ use super::Step;
 
 /// The placement of one topic's partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Places {
+pub struct Placements {
     /// The initial placements, each with the first partition index it applies to. Empty on a node that has never had a peer.
     first: Vec<(u32, ReplicaLists)>,
     moved: SortedMap<PartitionIndex, Placed>,
@@ -84,7 +84,7 @@ impl ReplicaLists {
     }
 }
 
-impl Places {
+impl Placements {
     /// Returns whether there is no placement, as on a node that has never had a peer.
     pub(super) fn is_empty(&self) -> bool {
         self.first.is_empty()

@@ -41,7 +41,7 @@ pub fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)
     let topics = catalog.topics().chain(hidden).map(|topic| (topic, grows(catalog, topic)));
     topics.filter(|(_, grows)| *grows || !leaving.is_empty()).flat_map(move |(topic, grows)| {
         topic.partition_ids().filter_map(move |id| {
-            let target = topic.places.target(id.index);
+            let target = topic.placements.target(id.index);
             let wanted = if grows { target.len().max(REPLICAS_WANTED) } else { target.len() };
             (wanted > target.len() || target.iter().any(|node| leaving.contains(node)))
                 .then_some((id, wanted))

@@ -86,8 +86,8 @@ impl ShardHost {
             let Some((host, port)) = self.advertised_kafka_address(node) else { continue };
             // Loopback addresses differ per host. Nodes that are reached over loopback are on this host.
             let found = if is_loopback(host) { reachable_host(links, node) } else { String::new() };
-            let place = if is_loopback(&found) { String::new() } else { found };
-            sharing.entry((place, host, port)).or_default().push(node);
+            let position = if is_loopback(&found) { String::new() } else { found };
+            sharing.entry((position, host, port)).or_default().push(node);
         }
         let sharing = sharing.into_iter().filter(|(_, nodes)| nodes.len() > 1);
         let reported = sharing.map(|((_, host, port), mut nodes)| {

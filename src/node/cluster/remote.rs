@@ -13,7 +13,7 @@ use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use super::forwarding::no_decision_error;
 use super::relay::Relayed;
-use super::remote_reads::Place;
+use super::remote_reads::ReadPosition;
 use crate::groups::ForwardedGroupRequest;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber, ShardReport};
@@ -40,7 +40,7 @@ pub(crate) enum RemoteRequest {
     /// A query for what a shard stores and leads, for a client's request.
     Status(RequestNumber),
     /// A read of records that have no local replica.
-    Read(Place),
+    Read(ReadPosition),
     /// A query for a partition's high watermark. Nothing waits for it; it is tracked only to avoid duplicates.
     Watermark(PartitionId),
     /// A client's group request.
@@ -219,8 +219,8 @@ impl ShardHost {
             RemoteRequest::Produce(ticket, _) => {
                 self.complete(now, ticket, Err(Reason::NotLeader.into()), effects);
             }
-            RemoteRequest::Find(sub_request, place) => {
-                self.handle_lookup_result(sub_request, place, Err(Reason::NotLeader), effects);
+            RemoteRequest::Find(sub_request, position) => {
+                self.handle_lookup_result(sub_request, position, Err(Reason::NotLeader), effects);
             }
             RemoteRequest::Decide { origin, is_repeatable } => {
                 self.send_decision(origin, Err(no_decision_error(is_repeatable)), effects);
@@ -230,7 +230,7 @@ impl ShardHost {
             }
             RemoteRequest::Heat(request) => self.handle_report(request, ShardReport::Heat(None)),
             RemoteRequest::Status(request) => self.handle_report(request, ShardReport::Status(None)),
-            RemoteRequest::Read(place) => self.fail_remote_read(number, place, effects),
+            RemoteRequest::Read(position) => self.fail_remote_read(number, position, effects),
             RemoteRequest::Watermark(partition) => {
                 if let Some(cluster) = &mut self.state.cluster {
                     cluster.watermarks.forget(partition, number);

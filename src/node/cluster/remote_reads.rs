@@ -37,12 +37,12 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A read position.
-pub(crate) type Place = (PartitionId, Offset);
+pub(crate) type ReadPosition = (PartitionId, Offset);
 
 /// This shard's reads on other nodes, by position.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteReads {
-    reads: SortedMap<Place, RemoteRead>,
+    reads: SortedMap<ReadPosition, RemoteRead>,
     cached_bytes: usize,
     /// Nothing expires before this time.
     due: Option<Mono>,
@@ -83,8 +83,8 @@ impl RemoteReads {
     }
 
     /// Returns the cached bytes at a position, or the error to report.
-    fn readable(&self, place: Place) -> Result<usize, Reason> {
-        match self.reads.get(&place) {
+    fn readable(&self, index: ReadPosition) -> Result<usize, Reason> {
+        match self.reads.get(&index) {
             Some(RemoteRead { reported: FetchedPart { error: Some(code), .. }, .. }) => Err(*code),
             Some(reading) => Ok(reading.batches.len()),
             None => Ok(0),
@@ -92,21 +92,21 @@ impl RemoteReads {
     }
 
     /// Whether the records at a position have to be requested from the other node.
-    fn lacks(&self, place: Place) -> bool {
+    fn lacks(&self, position: ReadPosition) -> bool {
         let is_settled = |reading: &RemoteRead| {
             reading.in_flight.is_some() || reading.reported.error.is_some() || !reading.batches.is_empty()
         };
-        !self.reads.get(&place).is_some_and(is_settled)
+        !self.reads.get(&position).is_some_and(is_settled)
     }
 
-    fn send_request(&mut self, place: Place, request: u64, until: Mono) {
+    fn send_request(&mut self, position: ReadPosition, request: u64, until: Mono) {
         self.expect(until);
-        let reading = self.reads.entry(place).or_insert_with(|| RemoteRead::new(until));
+        let reading = self.reads.entry(position).or_insert_with(|| RemoteRead::new(until));
         (reading.in_flight, reading.until) = (Some(request), until);
     }
 
-    fn wait(&mut self, place: Place, number: RequestNumber) {
-        if let Some(reading) = self.reads.get_mut(&place)
+    fn wait(&mut self, position: ReadPosition, number: RequestNumber) {
+        if let Some(reading) = self.reads.get_mut(&position)
             && !reading.waiting.contains(&number)
         {
             reading.waiting.push(number);
@@ -116,13 +116,13 @@ impl RemoteReads {
     /// Stores the result of a remote read, and returns the sub-fetches that wait for it.
     fn respond(
         &mut self,
-        (request, place): (u64, Place),
+        (request, position): (u64, ReadPosition),
         reported: FetchedPart,
         batches: Bytes,
         until: Mono,
     ) -> Vec<RequestNumber> {
         // The entry may have been evicted and requested again.
-        let reading = self.reads.get_mut(&place).filter(|reading| reading.in_flight == Some(request));
+        let reading = self.reads.get_mut(&position).filter(|reading| reading.in_flight == Some(request));
         let Some(reading) = reading else { return Vec::new() };
         self.cached_bytes += batches.len();
         (reading.reported, reading.batches, reading.in_flight, reading.until) =
@@ -130,7 +130,8 @@ impl RemoteReads {
         let waiting = core::mem::take(&mut reading.waiting);
         reading.pending_readers = waiting.len();
         while self.cached_bytes > CACHED_BYTES_MAX {
-            let kept = self.reads.iter().filter(|(other, kept)| **other != place && !kept.batches.is_empty());
+            let kept =
+                self.reads.iter().filter(|(other, kept)| **other != position && !kept.batches.is_empty());
             let Some((&oldest, _)) = kept.min_by_key(|(_, kept)| kept.until) else { break };
             self.forget(oldest);
         }
@@ -138,11 +139,11 @@ impl RemoteReads {
     }
 
     /// Takes whole batches that fit in `room`, always including the first if `one_at_least`.
-    fn take(&mut self, place: Place, room: usize, one_at_least: bool) -> (FetchedPart, Bytes) {
-        let Some(reading) = self.reads.get_mut(&place) else {
+    fn take(&mut self, index: ReadPosition, room: usize, one_at_least: bool) -> (FetchedPart, Bytes) {
+        let Some(reading) = self.reads.get_mut(&index) else {
             return (FetchedPart::PENDING, Bytes::new());
         };
-        let (mut bytes, mut next) = (0, place.1);
+        let (mut bytes, mut next) = (0, index.1);
         for (header, batch) in Batches::new(&reading.batches).map_while(Result::ok) {
             if bytes + batch.len() > room && !(one_at_least && bytes == 0) {
                 break;
@@ -152,7 +153,7 @@ impl RemoteReads {
         let reported = reading.reported.clone();
         if bytes == 0 {
             if reported.error.is_some() {
-                self.forget(place);
+                self.forget(index);
             }
             return (reported, Bytes::new());
         }
@@ -160,8 +161,8 @@ impl RemoteReads {
         reading.pending_readers = reading.pending_readers.saturating_sub(1);
         if reading.pending_readers == 0 {
             let (rest, until) = (reading.batches.slice(bytes..), reading.until);
-            self.forget(place);
-            let behind = (place.0, next);
+            self.forget(index);
+            let behind = (index.0, next);
             if !rest.is_empty() && !self.reads.contains_key(&behind) {
                 self.cached_bytes += rest.len();
                 self.reads.insert(
@@ -173,8 +174,8 @@ impl RemoteReads {
         (FetchedPart { bytes, ..reported }, taken)
     }
 
-    fn forget(&mut self, place: Place) {
-        if let Some(reading) = self.reads.remove(&place) {
+    fn forget(&mut self, position: ReadPosition) {
+        if let Some(reading) = self.reads.remove(&position) {
             self.cached_bytes -= reading.batches.len();
         }
     }
@@ -197,7 +198,7 @@ impl RemoteRead {
 impl ShardHost {
     /// Starts a sub-fetch for a client of this node.
     pub(crate) fn start_sub_fetch(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
-        self.create_queued_partitions(here.places().map(|(partition, _)| partition));
+        self.create_queued_partitions(here.positions().map(|(partition, _)| partition));
         self.request_remote_records(&here);
         self.fetch_local(now, here, effects);
     }
@@ -206,9 +207,9 @@ impl ShardHost {
     pub(crate) fn request_remote_records(&mut self, here: &LocalFetch) {
         let Some(now) = self.state.cluster.as_ref().map(|cluster| cluster.now) else { return };
         for (_, part) in &here.parts {
-            let place = (part.partition, part.offset);
+            let position = (part.partition, part.offset);
             let is_known = |host: &Self| {
-                host.state.cluster.as_ref().is_none_or(|cluster| !cluster.remote_read_cache.lacks(place))
+                host.state.cluster.as_ref().is_none_or(|cluster| !cluster.remote_read_cache.lacks(position))
             };
             if !self.state.is_remote_part(here, part.partition) || is_known(self) {
                 continue;
@@ -230,12 +231,12 @@ impl ShardHost {
             };
             let sent = peer.filter(|&peer| links.send(peer, encode(Kind::Read, &body, [])).is_ok());
             let due = now + wait + TIMEOUT;
-            cluster.remote_read_cache.send_request(place, request, due);
+            cluster.remote_read_cache.send_request(position, request, due);
             if let Some(peer) = sent {
-                cluster.remote.insert(request, peer, due, RemoteRequest::Read(place));
+                cluster.remote.insert(request, peer, due, RemoteRequest::Read(position));
             } else {
                 let failed = FetchedPart::failed(Reason::NotLeader);
-                cluster.remote_read_cache.respond((request, place), failed, Bytes::new(), now + TIMEOUT);
+                cluster.remote_read_cache.respond((request, position), failed, Bytes::new(), now + TIMEOUT);
             }
         }
     }
@@ -286,20 +287,25 @@ impl ShardHost {
         let is_read = |request: &RemoteRequest| matches!(request, RemoteRequest::Read(_));
         let in_flight =
             self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_read));
-        if let Some(RemoteRequest::Read(place)) = in_flight {
-            self.complete_remote_read((request, place), reported, frame.keep(frame.payload), effects);
+        if let Some(RemoteRequest::Read(position)) = in_flight {
+            self.complete_remote_read((request, position), reported, frame.keep(frame.payload), effects);
         }
     }
 
     /// Fails a remote read that timed out or whose node is gone.
-    pub(super) fn fail_remote_read(&mut self, request: u64, place: Place, effects: &mut Effects<Mail>) {
+    pub(super) fn fail_remote_read(
+        &mut self,
+        request: u64,
+        position: ReadPosition,
+        effects: &mut Effects<Mail>,
+    ) {
         let failed = FetchedPart::failed(Reason::NotLeader);
-        self.complete_remote_read((request, place), failed, Bytes::new(), effects);
+        self.complete_remote_read((request, position), failed, Bytes::new(), effects);
     }
 
     fn complete_remote_read(
         &mut self,
-        in_flight: (u64, Place),
+        in_flight: (u64, ReadPosition),
         reported: FetchedPart,
         batches: Bytes,
         effects: &mut Effects<Mail>,
@@ -342,9 +348,9 @@ impl ShardState {
     }
 
     /// Registers a sub-fetch as waiting for remote reads.
-    pub(crate) fn wait_for_remote_reads(&mut self, parts: &[Place], number: RequestNumber) {
+    pub(crate) fn wait_for_remote_reads(&mut self, parts: &[ReadPosition], number: RequestNumber) {
         if let Some(cluster) = &mut self.cluster {
-            parts.iter().for_each(|&place| cluster.remote_read_cache.wait(place, number));
+            parts.iter().for_each(|&position| cluster.remote_read_cache.wait(position, number));
         }
     }
 
@@ -355,10 +361,10 @@ impl ShardState {
         room: usize,
         one_at_least: bool,
     ) -> (FetchedPart, Bytes) {
-        let place = (part.partition, part.offset);
+        let position = (part.partition, part.offset);
         let (mut reported, batches) =
             self.cluster.as_mut().map_or((FetchedPart::PENDING, Bytes::new()), |cluster| {
-                cluster.remote_read_cache.take(place, room, one_at_least)
+                cluster.remote_read_cache.take(position, room, one_at_least)
             });
         if reported.error.is_none() {
             // A reader at this offset has already been served all earlier records.
@@ -395,10 +401,13 @@ impl ShardState {
             return;
         }
         let is_old = |reading: &RemoteRead| reading.until <= now && reading.in_flight.is_none();
-        let old =
-            remote_read_cache.reads.iter().filter(|(_, reading)| is_old(reading)).map(|(&place, _)| place);
-        for place in old.collect::<Vec<_>>() {
-            remote_read_cache.forget(place);
+        let old = remote_read_cache
+            .reads
+            .iter()
+            .filter(|(_, reading)| is_old(reading))
+            .map(|(&position, _)| position);
+        for position in old.collect::<Vec<_>>() {
+            remote_read_cache.forget(position);
         }
         remote_read_cache.due = remote_read_cache.reads.values().map(|reading| reading.until).min();
     }
@@ -418,7 +427,7 @@ mod tests {
 
     const LATER: Mono = Mono(9);
 
-    fn place(offset: i64) -> Place {
+    fn position(offset: i64) -> ReadPosition {
         (PartitionId::default(), Offset(offset))
     }
 
@@ -441,18 +450,18 @@ mod tests {
     #[test]
     fn records_that_do_not_fit_are_kept_for_the_next_read() {
         let mut remote_read_cache = RemoteReads::default();
-        assert!(remote_read_cache.lacks(place(3)));
-        remote_read_cache.send_request(place(3), 1, LATER);
-        remote_read_cache.wait(place(3), 70);
-        assert!(!remote_read_cache.lacks(place(3)), "it is asked once");
+        assert!(remote_read_cache.lacks(position(3)));
+        remote_read_cache.send_request(position(3), 1, LATER);
+        remote_read_cache.wait(position(3), 70);
+        assert!(!remote_read_cache.lacks(position(3)), "it is asked once");
         let three = batches(3, 3);
         let length = three.len() / 3;
-        assert_eq!(remote_read_cache.respond((1, place(3)), reported(), three.clone(), LATER), [70]);
-        assert_eq!(remote_read_cache.readable(place(3)), Ok(3 * length));
-        assert_eq!(remote_read_cache.take(place(3), 0, false).1, Bytes::new());
-        let (part, taken) = remote_read_cache.take(place(3), 0, true);
+        assert_eq!(remote_read_cache.respond((1, position(3)), reported(), three.clone(), LATER), [70]);
+        assert_eq!(remote_read_cache.readable(position(3)), Ok(3 * length));
+        assert_eq!(remote_read_cache.take(position(3), 0, false).1, Bytes::new());
+        let (part, taken) = remote_read_cache.take(position(3), 0, true);
         assert_eq!((part.bytes, taken), (length, three.slice(..length)));
-        let (part, taken) = remote_read_cache.take(place(4), usize::MAX, false);
+        let (part, taken) = remote_read_cache.take(position(4), usize::MAX, false);
         assert_eq!((part.high_watermark, taken), (Offset(7), three.slice(length..)));
         assert_eq!((remote_read_cache.cached_bytes, remote_read_cache.reads.len()), (0, 0));
     }
@@ -460,37 +469,42 @@ mod tests {
     #[test]
     fn all_waiters_for_the_same_records_get_them() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.send_request(place(0), 1, LATER);
-        remote_read_cache.wait(place(0), 70);
-        remote_read_cache.wait(place(0), 71);
+        remote_read_cache.send_request(position(0), 1, LATER);
+        remote_read_cache.wait(position(0), 70);
+        remote_read_cache.wait(position(0), 71);
         let one = batches(0, 1);
-        assert_eq!(remote_read_cache.respond((1, place(0)), reported(), one.clone(), LATER), [70, 71]);
-        assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
-        assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
-        assert!(remote_read_cache.lacks(place(0)) && remote_read_cache.cached_bytes == 0);
+        assert_eq!(remote_read_cache.respond((1, position(0)), reported(), one.clone(), LATER), [70, 71]);
+        assert_eq!(remote_read_cache.take(position(0), 9, true).1, one);
+        assert_eq!(remote_read_cache.take(position(0), 9, true).1, one);
+        assert!(remote_read_cache.lacks(position(0)) && remote_read_cache.cached_bytes == 0);
     }
 
     #[test]
     fn errors_are_reported_once() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.send_request(place(3), 1, LATER);
-        remote_read_cache.wait(place(3), 70);
+        remote_read_cache.send_request(position(3), 1, LATER);
+        remote_read_cache.wait(position(3), 70);
         assert!(
-            remote_read_cache.respond((2, place(3)), reported(), Bytes::new(), LATER).is_empty(),
+            remote_read_cache.respond((2, position(3)), reported(), Bytes::new(), LATER).is_empty(),
             "it answers an older one"
         );
-        remote_read_cache.respond((1, place(3)), FetchedPart::failed(Reason::NotLeader), Bytes::new(), LATER);
-        assert_eq!(remote_read_cache.readable(place(3)), Err(Reason::NotLeader));
-        assert_eq!(remote_read_cache.take(place(3), 9, true).0.error, Some(Reason::NotLeader));
-        assert!(remote_read_cache.lacks(place(3)), "the next one asks again");
+        remote_read_cache.respond(
+            (1, position(3)),
+            FetchedPart::failed(Reason::NotLeader),
+            Bytes::new(),
+            LATER,
+        );
+        assert_eq!(remote_read_cache.readable(position(3)), Err(Reason::NotLeader));
+        assert_eq!(remote_read_cache.take(position(3), 9, true).0.error, Some(Reason::NotLeader));
+        assert!(remote_read_cache.lacks(position(3)), "the next one asks again");
     }
 
     #[test]
     fn empty_response_is_requested_again_and_its_watermarks_are_kept() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.send_request(place(7), 1, LATER);
-        remote_read_cache.respond((1, place(7)), reported(), Bytes::new(), LATER);
-        assert!(remote_read_cache.lacks(place(7)));
-        assert_eq!(remote_read_cache.take(place(7), 9, true).0.high_watermark, Offset(7));
+        remote_read_cache.send_request(position(7), 1, LATER);
+        remote_read_cache.respond((1, position(7)), reported(), Bytes::new(), LATER);
+        assert!(remote_read_cache.lacks(position(7)));
+        assert_eq!(remote_read_cache.take(position(7), 9, true).0.high_watermark, Offset(7));
     }
 }

@@ -57,8 +57,8 @@ impl Watermarks {
 
 impl ShardState {
     /// For each partition that a sub-fetch waits on and that has a local follower, asks the leader to report when more is committed.
-    pub(crate) fn query_watermarks(&mut self, places: &[(PartitionId, Offset)]) {
-        for &(partition, _) in places {
+    pub(crate) fn query_watermarks(&mut self, positions: &[(PartitionId, Offset)]) {
+        for &(partition, _) in positions {
             let Some(cluster) = &self.cluster else { return };
             let replica = self.store.partition(partition).filter(|replica| !replica.is_led_here());
             let Some((replica, epoch)) = replica.zip(cluster.replicas.epoch(partition)) else { continue };

@@ -56,16 +56,16 @@ impl ShardHost {
         let (api, mut has_refused) = (context.native_api(), false);
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         connection.fetch_order.begin(&request.parts);
-        for place in self.clients.connections[&from.connection].fetch_order.indexes() {
-            let part = request.parts[place as usize];
+        for position in self.clients.connections[&from.connection].fetch_order.indexes() {
+            let part = request.parts[position as usize];
             let refused = api.and_then(|api| {
                 refuse_records(self.authorizer(), from, &api, Operation::Read, part.partition)
             });
             if let Some(PartError { reason, .. }) = refused {
-                parts[place as usize].0 = FetchedPart::failed(reason);
+                parts[position as usize].0 = FetchedPart::failed(reason);
                 has_refused = true;
             } else {
-                sub_fetches.entry(self.state.owner(part.partition)).or_default().push((place, part));
+                sub_fetches.entry(self.state.owner(part.partition)).or_default().push((position, part));
             }
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -128,16 +128,16 @@ impl ShardHost {
             self.serve_fetch(here, effects);
             return;
         }
-        let places: Vec<_> = here.places().collect();
+        let positions: Vec<_> = here.positions().collect();
         let deadline = here.deadline;
         let number = self.requests.insert(Waiting::LocalFetch(here));
         self.requests.set_deadline(deadline, number);
         if let Some(Waiting::LocalFetch(here)) = self.requests.get(number) {
             reads::wait(&mut self.state, here, number);
         }
-        self.state.wait_for_remote_reads(&places, number);
-        self.state.query_watermarks(&places);
-        for (partition, _) in places {
+        self.state.wait_for_remote_reads(&positions, number);
+        self.state.query_watermarks(&positions);
+        for (partition, _) in positions {
             self.state.store.watch(partition, ticket(number, 0));
         }
         self.report_available_bytes(number, bytes, effects);
@@ -146,7 +146,7 @@ impl ShardHost {
     /// Rechecks a waiting sub-fetch after one of its partitions has advanced.
     pub(crate) fn retry_local_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
-        let places: Vec<_> = here.places().collect();
+        let positions: Vec<_> = here.positions().collect();
         let Some(Waiting::LocalFetch(mut here)) = self.requests.remove(number) else { return };
         self.request_remote_records(&here);
         reads::start(&mut self.state, self.stages.event_began(), &mut here);
@@ -158,12 +158,12 @@ impl ShardHost {
             let wants_next = here.bytes_min <= 1;
             reads::wait(&mut self.state, &here, number);
             self.requests.put_back(number, Waiting::LocalFetch(here));
-            self.state.wait_for_remote_reads(&places, number);
+            self.state.wait_for_remote_reads(&positions, number);
             // For a fetch that waits for many records, this would query the leader after every record.
             if wants_next {
-                self.state.query_watermarks(&places);
+                self.state.query_watermarks(&positions);
             }
-            for (partition, _) in places {
+            for (partition, _) in positions {
                 // The partition that advanced has dropped its watchers; the others must not register this one twice.
                 self.state.store.unwatch(partition, ticket(number, 0));
                 self.state.store.watch(partition, ticket(number, 0));
@@ -297,10 +297,10 @@ impl ShardHost {
             return;
         };
         gather.giving += usize::from(fetched.iter().any(|(_, part, _)| part.bytes > 0));
-        for (place, part, batches) in fetched {
+        for (position, part, batches) in fetched {
             let segments =
                 batches.into_iter().map(|bytes| Segment { bytes, owner: Some(from), times: None }).collect();
-            gather.parts[place as usize] = (part, segments);
+            gather.parts[position as usize] = (part, segments);
         }
         gather.shards.remove(&from);
         if gather.shards.is_empty() {
@@ -354,7 +354,7 @@ impl ShardHost {
         if let Some(connection) = self.clients.connections.get_mut(&reply.key.connection) {
             connection.set_fetch(None);
             let order = &mut connection.fetch_order;
-            order.finish(|place| parts[place as usize].0.bytes);
+            order.finish(|position| parts[position as usize].0.bytes);
             order.shards_with_records =
                 Some(giving).filter(|&giving| giving > 0).or(order.shards_with_records);
         }
@@ -364,7 +364,7 @@ impl ShardHost {
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {
         self.requests.clear_deadline(here.deadline, number);
         self.state.tier_mut().into_iter().for_each(|tier| tier.port.cache.forget(number));
-        for (partition, _) in here.places() {
+        for (partition, _) in here.positions() {
             self.state.store.unwatch(partition, ticket(number, 0));
         }
     }
@@ -404,8 +404,8 @@ impl ShardHost {
         let wants_bytes =
             |part: &FetchPart| part.bytes_max > 0 || matches!(here.requester, RequestSender::Shard(..));
         let mut in_segments: Vec<usize> = (0..here.parts.len())
-            .filter(|&place| {
-                wants_bytes(&here.parts[place].1) && self.state.is_only_in_segment(&here.parts[place].1)
+            .filter(|&index| {
+                wants_bytes(&here.parts[index].1) && self.state.is_only_in_segment(&here.parts[index].1)
             })
             .take(SEGMENT_READS_MAX)
             .collect();
@@ -443,7 +443,7 @@ impl ShardHost {
         let mut fetched: FetchedParts = Vec::with_capacity(here.parts.len());
         let mut total = found.values().flatten().map(Bytes::len).sum();
         let mut has_given = false;
-        for (index, (place, part)) in here.parts.iter().enumerate() {
+        for (index, (position, part)) in here.parts.iter().enumerate() {
             let budget = here.bytes_max.saturating_sub(total).min(part.bytes_max as usize);
             if self.state.is_remote_part(here, part.partition) {
                 let one_at_least = !has_given && part.bytes_max > 0;
@@ -452,7 +452,7 @@ impl ShardHost {
                 total += bytes.len();
                 self.data.lending.acquire(bytes.len());
                 let batches = Some(bytes).filter(|bytes| !bytes.is_empty()).into_iter().collect();
-                fetched.push((*place, fetched_part, batches));
+                fetched.push((*position, fetched_part, batches));
                 continue;
             }
             let mut batches: Vec<Bytes> = Vec::new();
@@ -500,7 +500,7 @@ impl ShardHost {
                 continue;
             }
             self.data.lending.acquire(batches.iter().map(Bytes::len).sum());
-            fetched.push((*place, fetched_part, batches));
+            fetched.push((*position, fetched_part, batches));
         }
         match here.requester {
             RequestSender::Shard(shard, request) if shard == self.state.identity.shard => {

@@ -188,17 +188,17 @@ mod tests {
             let mut tally = FetchProgress::new(wanted, sub_fetches);
             let mut tellings = vec![ProgressReporter::with_step(tally.step_bytes()); sub_fetches];
             let (mut there, mut reported) = (vec![0; sub_fetches], 0);
-            'growing: for place in (0..).map(|turn: usize| turn * turn % sub_fetches) {
+            'growing: for index in (0..).map(|turn: usize| turn * turn % sub_fetches) {
                 let before: usize = there.iter().sum();
                 assert!(before < wanted, "by {grown}: it was all there before");
-                there[place] += grown;
-                let mut due = vec![place];
-                while let Some(place) = due.pop() {
-                    if !tellings[place].is_due(there[place]) {
+                there[index] += grown;
+                let mut due = vec![index];
+                while let Some(index) = due.pop() {
+                    if !tellings[index].is_due(there[index]) {
                         continue;
                     }
                     reported += 1;
-                    match tally.handle_report(ShardId(u16::try_from(place).unwrap()), there[place]) {
+                    match tally.handle_report(ShardId(u16::try_from(index).unwrap()), there[index]) {
                         ProgressAction::Wait => {}
                         ProgressAction::Enough => {
                             assert!(there.iter().sum::<usize>() >= wanted, "by {grown}: too early");

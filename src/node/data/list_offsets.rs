@@ -81,7 +81,7 @@ pub(crate) struct TimeSearch {
     /// The sub-request that it belongs to.
     share: RequestNumber,
     /// Its index in that sub-request.
-    place: usize,
+    position: usize,
     partition: PartitionId,
     /// For `is_latest`, the largest local timestamp, or -1 if there is none.
     timestamp: TimestampMs,
@@ -102,13 +102,15 @@ impl ShardHost {
         let mut parts: Vec<Listed> = vec![Err(Reason::TimedOut); wanted.len()];
         let api = context.native_api();
         let mut sub_requests: SortedMap<ShardId, Vec<(u32, OffsetLookup)>> = SortedMap::new();
-        for (place, part) in (0_u32..).zip(wanted) {
+        for (position, part) in (0_u32..).zip(wanted) {
             let refused = api.and_then(|api| {
                 refuse_records(self.authorizer(), from, &api, Operation::Describe, part.partition)
             });
             match refused {
-                Some(PartError { reason, .. }) => parts[place as usize] = Err(reason),
-                None => sub_requests.entry(self.state.owner(part.partition)).or_default().push((place, part)),
+                Some(PartError { reason, .. }) => parts[position as usize] = Err(reason),
+                None => {
+                    sub_requests.entry(self.state.owner(part.partition)).or_default().push((position, part))
+                }
             }
         }
         let missing = sub_requests.values().map(Vec::len).sum();
@@ -142,7 +144,7 @@ impl ShardHost {
         wanted: Vec<(u32, OffsetLookup)>,
         effects: &mut Effects<Mail>,
     ) {
-        let parts = wanted.iter().map(|&(place, _)| (place, Err(Reason::TimedOut))).collect();
+        let parts = wanted.iter().map(|&(position, _)| (position, Err(Reason::TimedOut))).collect();
         let listing = LocalListOffsets { requester, parts, missing: wanted.len() };
         let share = self.requests.insert(Waiting::LocalListOffsets(listing));
         let wanted: Vec<OffsetLookup> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
@@ -175,11 +177,11 @@ impl ShardHost {
     ) -> bool {
         let PendingLookup { requester, share, left: wanted } = lookup;
         while left.is_left() {
-            let Some((place, wanted)) = wanted.next() else { return true };
+            let Some((position, wanted)) = wanted.next() else { return true };
             // A search by timestamp may have to decompress a batch.
             left.spend(if matches!(wanted.position, Position::Time(_)) { TIME_SEARCH_STEPS } else { 1 });
-            if let Some(listed) = self.list_local_offset(*requester, *share, place, wanted, effects) {
-                self.handle_lookup_result(*share, place, listed, effects);
+            if let Some(listed) = self.list_local_offset(*requester, *share, position, wanted, effects) {
+                self.handle_lookup_result(*share, position, listed, effects);
             }
         }
         wanted.len() == 0
@@ -190,7 +192,7 @@ impl ShardHost {
         &mut self,
         requester: RequestSender,
         share: RequestNumber,
-        place: usize,
+        location: usize,
         wanted: OffsetLookup,
         effects: &mut Effects<Mail>,
     ) -> Option<Listed> {
@@ -211,7 +213,7 @@ impl ShardHost {
                     return Some(Err(Reason::NotLeader));
                 }
                 Ok(Some(peer)) => {
-                    return self.state.forward_offset_lookup(peer, wanted, share, place).err().map(Err);
+                    return self.state.forward_offset_lookup(peer, wanted, share, location).err().map(Err);
                 }
                 Err(code) => return Some(Err(code)),
             }
@@ -278,7 +280,7 @@ impl ShardHost {
         let is_latest = position == Position::LatestTime;
         begin_time_search(
             self,
-            TimeSearch { share, place, partition, timestamp, is_latest, isolation },
+            TimeSearch { share, position: location, partition, timestamp, is_latest, isolation },
             effects,
         );
         None
@@ -286,7 +288,7 @@ impl ShardHost {
 
     /// Searches for the first record at or after a timestamp: in the segments after the one with base offset `behind`, then in memory.
     fn search_time(&mut self, search: TimeSearch, behind: Option<Offset>, effects: &mut Effects<Mail>) {
-        let TimeSearch { share, place, partition: id, timestamp, .. } = search;
+        let TimeSearch { share, position, partition: id, timestamp, .. } = search;
         let number = self.requests.insert(Waiting::TimeSearch(search));
         let wanted = TimestampQuery { timestamp, behind, decompressed_bytes_max: DECOMPRESSED_BYTES_MAX };
         let listed = match self.state.store.find_timestamp_in_segment(ticket(number, 0), id, wanted, effects)
@@ -302,7 +304,7 @@ impl ShardHost {
             Err(code) => Err(code),
         };
         self.requests.remove(number);
-        self.handle_lookup_result(share, place, listed, effects);
+        self.handle_lookup_result(share, position, listed, effects);
     }
 
     /// Handles the result of searching one segment by timestamp.
@@ -314,17 +316,17 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::TimeSearch(search)) = self.requests.remove(number) else { return };
-        let TimeSearch { share, place, .. } = search;
+        let TimeSearch { share, position, .. } = search;
         match result {
             Ok(Found::Time(None)) => self.search_time(search, Some(base), effects),
             Ok(Found::Time(found)) => {
                 let listed = self.state.found_time(search, found);
-                self.handle_lookup_result(share, place, listed, effects);
+                self.handle_lookup_result(share, position, listed, effects);
             }
             // Retention or a truncation removed the segment: search the remaining records again.
             Ok(Found::Moved) => begin_time_search(self, search, effects),
             Ok(other) => unreachable!("looked for a time and found {other:?}"),
-            Err(code) => self.handle_lookup_result(share, place, Err(code), effects),
+            Err(code) => self.handle_lookup_result(share, position, Err(code), effects),
         }
     }
 
@@ -332,14 +334,14 @@ impl ShardHost {
     pub(crate) fn handle_lookup_result(
         &mut self,
         number: RequestNumber,
-        place: usize,
+        index: usize,
         listed: Listed,
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::LocalListOffsets(listing)) = self.requests.get_mut(number) else {
             unreachable!("a partition was looked into twice");
         };
-        listing.parts[place].1 = listed;
+        listing.parts[index].1 = listed;
         listing.missing -= 1;
         if listing.missing == 0
             && let Some(Waiting::LocalListOffsets(listing)) = self.requests.remove(number)
@@ -372,8 +374,8 @@ impl ShardHost {
             unreachable!("a share of a search came twice");
         };
         listing.missing -= parts.len();
-        for (place, listed) in parts {
-            listing.parts[place as usize] = listed;
+        for (position, listed) in parts {
+            listing.parts[position as usize] = listed;
         }
         if listing.missing == 0
             && let Some(Waiting::ListOffsets(ListOffsetsGather { reply, parts, .. })) =
@@ -398,7 +400,7 @@ fn begin_time_search(host: &mut ShardHost, search: TimeSearch, effects: &mut Eff
         };
         tier::call(&mut host.state, call, PendingCall::FindTime(search, log_start));
     } else {
-        host.handle_lookup_result(search.share, search.place, Err(Reason::PartitionDamaged), effects);
+        host.handle_lookup_result(search.share, search.position, Err(Reason::PartitionDamaged), effects);
     }
 }
 
@@ -417,7 +419,7 @@ pub(crate) fn handle_tier_time(
         Ok(None) if search.timestamp.get() >= 0 => return host.search_time(search, None, effects),
         found => found.and_then(|found| host.state.found_time(search, found)),
     };
-    host.handle_lookup_result(search.share, search.place, listed, effects);
+    host.handle_lookup_result(search.share, search.position, listed, effects);
 }
 
 impl ShardState {
@@ -474,7 +476,7 @@ fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> OffsetFound {
     let rows = partition.epochs().rows();
     let behind = rows.partition_point(|&(row, _)| row <= epoch);
     let end = rows.get(behind).map_or(partition.end(), |&(_, start)| start);
-    let led = behind.checked_sub(1).map_or(epoch, |place| rows[place].0);
+    let led = behind.checked_sub(1).map_or(epoch, |index| rows[index].0);
     found(led, end)
 }
 

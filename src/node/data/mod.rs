@@ -48,7 +48,7 @@ pub struct PartError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedRecord {
     /// Its index in the batch.
-    pub place: u32,
+    pub position: u32,
     /// A human-readable description of the problem.
     pub reason: String,
 }
@@ -129,7 +129,7 @@ pub struct ProducePart<'a> {
 #[derive(Clone, Debug)]
 pub struct ForwardedBatch {
     /// Its index in the request.
-    pub place: u32,
+    pub position: u32,
     /// The partition.
     pub partition: PartitionId,
     /// How the batch's ordering is enforced.

@@ -99,9 +99,9 @@ impl<P: Ord> RefusalTable<P> {
     }
 
     /// Records a batch that was rejected for a reason other than its sequence.
-    fn note(&mut self, now: Mono, place: P, header: &BatchHeader) {
+    fn note(&mut self, now: Mono, position: P, header: &BatchHeader) {
         self.handle_time(now);
-        let key = (place, header.producer);
+        let key = (position, header.producer);
         let refused = FirstRefused { epoch: header.producer_epoch, sequence: header.base_sequence };
         let before = self.older.remove(&key);
         let first = self.newer.entry(key).or_insert_with(|| before.unwrap_or(refused));
@@ -111,12 +111,12 @@ impl<P: Ord> RefusalTable<P> {
     }
 
     /// Whether a batch follows one that was rejected. Clears the entry when the rejected batch itself is resent.
-    fn is_behind(&mut self, now: Mono, place: P, header: &BatchHeader) -> bool {
+    fn is_behind(&mut self, now: Mono, position: P, header: &BatchHeader) -> bool {
         if self.is_empty() {
             return false;
         }
         self.handle_time(now);
-        let key = (place, header.producer);
+        let key = (position, header.producer);
         let Some(&first) = self.newer.get(&key).or_else(|| self.older.get(&key)) else { return false };
         let is_behind =
             first.epoch == header.producer_epoch && first.sequence.is_before(header.base_sequence);
@@ -243,7 +243,8 @@ mod tests {
         assert!(!noted.is_behind(now, 'a', &header(0, 6)));
         noted.note(now, 'a', &header(0, 5));
         noted.note(now, 'a', &header(0, 6));
-        let mut is_behind = |place, epoch, sequence| noted.is_behind(now, place, &header(epoch, sequence));
+        let mut is_behind =
+            |position, epoch, sequence| noted.is_behind(now, position, &header(epoch, sequence));
         assert!(is_behind('a', 0, 6) && is_behind('a', 0, 7));
         assert!(!is_behind('b', 0, 6) && !is_behind('a', 0, 4), "another partition, or one in front");
         assert!(!is_behind('a', 0, 5) && !is_behind('a', 0, 6), "it has come again");
@@ -262,10 +263,10 @@ mod tests {
         assert!(noted.is_behind(now, 0, &header(0, 6)));
         noted.note(now, 1, &header(0, 5));
         now = now + REMEMBERED_FOR;
-        assert_eq!([0, 1].map(|place| noted.is_behind(now, place, &header(0, 6))), [false, true]);
+        assert_eq!([0, 1].map(|position| noted.is_behind(now, position, &header(0, 6))), [false, true]);
         assert!(!noted.is_behind(now + REMEMBERED_FOR * 2, 1, &header(0, 6)));
-        for place in 0..3 * REFUSALS_MAX {
-            noted.note(now, place, &header(0, 5));
+        for position in 0..3 * REFUSALS_MAX {
+            noted.note(now, position, &header(0, 5));
         }
         assert_eq!(noted.newer.len() + noted.older.len(), 2 * REFUSALS_MAX);
         assert!(noted.is_behind(now, 3 * REFUSALS_MAX - 1, &header(0, 6)));

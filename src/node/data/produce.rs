@@ -129,16 +129,16 @@ impl ShardHost {
         }));
         self.trace_received(arrived);
         let mut forwarded: SortedMap<ShardId, Vec<ForwardedBatch>> = SortedMap::new();
-        for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
+        for (position, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
             if is_for_leader && self.state.is_led_by_other_node(partition) {
-                self.handle_produced(now.mono, number, place, Err(Reason::NotLeader.into()));
+                self.handle_produced(now.mono, number, position, Err(Reason::NotLeader.into()));
                 continue;
             }
             if let Some(api) = api
                 && let Some(error) =
                     refuse_records(self.authorizer(), from, &api, Operation::Write, partition)
             {
-                self.handle_produced(now.mono, number, place, Err(error));
+                self.handle_produced(now.mono, number, position, Err(error));
                 continue;
             }
             if !is_chunk {
@@ -152,20 +152,20 @@ impl ShardHost {
                     (acks, order),
                     sender,
                     batch,
-                    ticket(number, place),
+                    ticket(number, position),
                 );
                 if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
-                    let part = &mut producing.parts[place];
+                    let part = &mut producing.parts[position];
                     (part.append_time, part.log_start) = (append_time, log_start);
                 }
                 if let Some(result) = result {
-                    self.handle_produced(now.mono, number, place, result);
+                    self.handle_produced(now.mono, number, position, result);
                 }
             } else {
-                let place = u32::try_from(place).expect("requests have fewer parts");
+                let position = u32::try_from(position).expect("requests have fewer parts");
                 let (sender, batch) = (sender.cloned(), Bytes::copy_from_slice(batch));
                 forwarded.entry(owner).or_default().push(ForwardedBatch {
-                    place,
+                    position,
                     partition,
                     order,
                     sender,
@@ -196,7 +196,7 @@ impl ShardHost {
         let number = self.requests.next_number();
         let mut missing = 0;
         let mut parts = Vec::with_capacity(batches.len());
-        for (place, ForwardedBatch { place: origin_index, partition, order, sender, batch, arrived }) in
+        for (position, ForwardedBatch { position: origin_index, partition, order, sender, batch, arrived }) in
             batches.iter().enumerate()
         {
             self.trace_received(*arrived);
@@ -206,7 +206,7 @@ impl ShardHost {
                 (acks, *order),
                 sender.as_ref(),
                 batch,
-                ticket(number, place),
+                ticket(number, position),
             );
             missing += usize::from(result.is_none());
             let result = result.unwrap_or(ProducedPart::PENDING.result);
@@ -223,11 +223,11 @@ impl ShardHost {
 
     /// Records the append time that the partition's leader assigned to a forwarded batch.
     pub(crate) fn note_append_time(&mut self, ticket: Ticket, time: TimestampMs) {
-        let (number, place) = split_ticket(ticket);
+        let (number, index) = split_ticket(ticket);
         let time = (time.get() >= 0).then_some(time);
         match self.requests.get_mut(number) {
-            Some(Waiting::Produce(producing)) => producing.parts[place].append_time = time,
-            Some(Waiting::RemoteProduce(producing)) => producing.parts[place].1.append_time = time,
+            Some(Waiting::Produce(producing)) => producing.parts[index].append_time = time,
+            Some(Waiting::RemoteProduce(producing)) => producing.parts[index].1.append_time = time,
             Some(Waiting::PeerProduce { append_time, .. }) => *append_time = time,
             _ => {}
         }
@@ -272,14 +272,14 @@ impl ShardHost {
         &mut self,
         now: Mono,
         number: RequestNumber,
-        place: usize,
+        index: usize,
         result: Result<Appended, PartError>,
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::RemoteProduce(producing)) = self.requests.get_mut(number) else {
             unreachable!("a batch was settled twice");
         };
-        producing.parts[place].1.result = result;
+        producing.parts[index].1.result = result;
         producing.missing -= 1;
         if producing.missing == 0
             && let Some(Waiting::RemoteProduce(producing)) = self.requests.remove(number)
@@ -301,13 +301,13 @@ impl ShardHost {
         if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
             self.peers.release_bulk_slots(shard, producing.bulk_slots);
         }
-        for (place, part) in parts {
-            let place = place as usize;
+        for (index, part) in parts {
+            let index = index as usize;
             let result = part.result.clone();
             if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
-                producing.parts[place] = part;
+                producing.parts[index] = part;
             }
-            self.handle_produced(now, number, place, result);
+            self.handle_produced(now, number, index, result);
         }
     }
 
@@ -316,13 +316,13 @@ impl ShardHost {
         &mut self,
         now: Mono,
         number: RequestNumber,
-        place: usize,
+        index: usize,
         result: Result<Appended, PartError>,
     ) {
         let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) else {
             unreachable!("a batch was settled twice");
         };
-        producing.parts[place].result = result;
+        producing.parts[index].result = result;
         producing.missing -= 1;
         if producing.missing > 0 {
             return;

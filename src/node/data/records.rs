@@ -46,7 +46,7 @@ pub(crate) struct RecordValidator {
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     /// The offset delta is wrong; consumers skip records whose offset they have already seen.
-    Place {
+    Position {
         offset_delta: u32,
     },
     Key,
@@ -86,10 +86,10 @@ impl RecordValidator {
         let mut refused = RejectedRecords::of(batch);
         self.sample.begin(BatchHeader::parse(batch).map_or(0, |header| header.records));
         let newest = self.check.check_whole(batch, bytes_max, |record, whole| {
-            self.sample.offer(record.place, whole.key, whole.value);
-            self.trace_sampler.look(record.place, &whole.headers);
+            self.sample.offer(record.position, whole.key, whole.value);
+            self.trace_sampler.look(record.position, &whole.headers);
             if let Some(fault) = rules.find_fault(record) {
-                refused.add(record.place, fault);
+                refused.add(record.position, fault);
             }
         });
         let is_too_large = matches!(newest, Err(BatchError::Decompressed { .. }));
@@ -107,9 +107,9 @@ impl RecordValidator {
 impl RecordRules {
     #[inline]
     fn find_fault(&self, record: RecordFacts) -> Option<Fault> {
-        let RecordFacts { place, offset_delta, timestamp, has_key } = record;
-        if offset_delta != place {
-            return Some(Fault::Place { offset_delta });
+        let RecordFacts { position, offset_delta, timestamp, has_key } = record;
+        if offset_delta != position {
+            return Some(Fault::Position { offset_delta });
         }
         if self.needs_keys && !has_key {
             return Some(Fault::Key);
@@ -121,7 +121,7 @@ impl RecordRules {
 impl Fault {
     fn explain(self, record: u32) -> String {
         match self {
-            Self::Place { offset_delta } => {
+            Self::Position { offset_delta } => {
                 format!("record {record} of the batch says that it is record {offset_delta}")
             }
             Self::Key => BatchError::KeyMissing { record }.to_string(),
@@ -137,11 +137,11 @@ impl RejectedRecords {
     }
 
     #[cold]
-    fn add(&mut self, place: u32, fault: Fault) {
+    fn add(&mut self, position: u32, fault: Fault) {
         self.count += 1;
         self.by_time |= matches!(fault, Fault::Time(_));
         if self.listed.len() < self.listed_max {
-            self.listed.push(RefusedRecord { place, reason: fault.explain(place) });
+            self.listed.push(RefusedRecord { position, reason: fault.explain(position) });
         }
     }
 
@@ -181,15 +181,15 @@ mod tests {
     /// Builds a batch of records with the given timestamps. `has_key` selects the records that have a key.
     fn batch(codec: Codec, times: &[i64], has_key: impl Fn(usize) -> bool) -> Vec<u8> {
         let mut builder = BatchBuilder::new(codec);
-        for (place, &time) in times.iter().enumerate() {
-            let key = has_key(place).then_some(&b"k"[..]);
+        for (index, &time) in times.iter().enumerate() {
+            let key = has_key(index).then_some(&b"k"[..]);
             builder.append(TimestampMs(time), key, Some(b"v"), &[]);
         }
         builder.finish().unwrap().to_vec()
     }
 
-    fn places(error: &PartError) -> Vec<u32> {
-        error.records.iter().map(|record| record.place).collect()
+    fn positions(error: &PartError) -> Vec<u32> {
+        error.records.iter().map(|record| record.position).collect()
     }
 
     #[test]
@@ -210,13 +210,15 @@ mod tests {
         let times = TimestampLimits::of(&settings, TimestampMs(NOW));
         let mut evaluator = RecordValidator::default();
         let mut refused = |rules, times: &[i64]| {
-            evaluator.evaluate(Mono(1), &batch(Codec::Lz4, times, |place| place != 1), &rules).unwrap_err()
+            evaluator
+                .evaluate(Mono(1), &batch(Codec::Lz4, times, |position| position != 1), &rules)
+                .unwrap_err()
         };
         let keyless = refused(RecordRules { needs_keys: true, times }, &[0, 0, 0]);
-        assert_eq!((keyless.reason, places(&keyless)), (Reason::InvalidBatch, vec![1]));
+        assert_eq!((keyless.reason, positions(&keyless)), (Reason::InvalidBatch, vec![1]));
         assert_eq!(keyless.message.as_ref(), Some(&keyless.records[0].reason));
         let both = refused(RecordRules { needs_keys: true, times }, &[0, NOW, NOW + 101]);
-        assert_eq!((both.reason, places(&both)), (Reason::InvalidTimestamp, vec![1, 2]));
+        assert_eq!((both.reason, positions(&both)), (Reason::InvalidTimestamp, vec![1, 2]));
     }
 
     #[test]

@@ -20,7 +20,7 @@ const READ_RESERVATION_BYTES_MIN: usize = 1024 * 1024;
 /// A part of a fetch whose read found only batches without records.
 struct Gap {
     number: RequestNumber,
-    place: usize,
+    position: usize,
     /// The part, advanced past those batches.
     part: FetchPart,
     batches: Bytes,
@@ -45,14 +45,14 @@ impl ShardHost {
     ) {
         let room = room / indexes.len();
         let wanted: Vec<(usize, FetchPart)> =
-            indexes.iter().map(|&place| (place, here.parts[place].1)).collect();
+            indexes.iter().map(|&index| (index, here.parts[index].1)).collect();
         let discarded_aborts =
-            wanted.iter().map(|(place, part)| (*place, self.state.last_forgotten(part))).collect();
+            wanted.iter().map(|(index, part)| (*index, self.state.last_forgotten(part))).collect();
         let reading = FetchReading { here, found: SortedMap::new(), discarded_aborts, missing: 0, room };
         self.data.lending.acquire(reading.reservation_bytes());
         let number = self.requests.insert(Waiting::FetchReading(reading));
-        for (place, part) in wanted {
-            self.read_segment_for(number, place, part, room, effects);
+        for (index, part) in wanted {
+            self.read_segment_for(number, index, part, room, effects);
         }
         // If no read was started, no completion will follow.
         if let Some(reading) = self.take_read(number) {
@@ -63,7 +63,7 @@ impl ShardHost {
     fn read_segment_for(
         &mut self,
         number: RequestNumber,
-        place: usize,
+        index: usize,
         part: FetchPart,
         room: usize,
         effects: &mut Effects<Mail>,
@@ -71,11 +71,11 @@ impl ShardHost {
         let bytes_max = room.min(part.bytes_max as usize);
         let FetchPart { partition, offset, .. } = part;
         let started =
-            self.state.store.read_segment(ticket(number, place), partition, offset, bytes_max, effects);
+            self.state.store.read_segment(ticket(number, index), partition, offset, bytes_max, effects);
         if let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number) {
             match started {
                 Ok(()) => reading.missing += 1,
-                Err(code) => drop(reading.found.insert(place, Err(code))),
+                Err(code) => drop(reading.found.insert(index, Err(code))),
             }
         }
     }
@@ -88,26 +88,26 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let ReadCompletion { ticket, base, result } = read;
-        let (number, place) = split_ticket(ticket);
+        let (number, position) = split_ticket(ticket);
         match self.requests.get_mut(number) {
             Some(Waiting::FetchReading(reading)) => {
                 reading.missing -= 1;
-                let part = &mut reading.here.parts[place].1;
+                let part = &mut reading.here.parts[position].1;
                 match result {
                     Ok(Found::Batches(batches)) => {
                         let (shown, end) = with_records(batches.clone(), part.offset);
                         if shown.is_empty() && end > part.offset {
                             part.offset = end;
-                            let gap = Gap { number, place, part: *part, batches, room: reading.room };
+                            let gap = Gap { number, position, part: *part, batches, room: reading.room };
                             self.read_after_gap(gap, effects);
                         } else {
-                            reading.found.insert(place, Ok(shown));
+                            reading.found.insert(position, Ok(shown));
                         }
                     }
                     // The offset is validated again before the response is sent.
-                    Ok(Found::Moved) => drop(reading.found.insert(place, Ok(Bytes::new()))),
+                    Ok(Found::Moved) => drop(reading.found.insert(position, Ok(Bytes::new()))),
                     Ok(other) => unreachable!("wanted batches and found {other:?}"),
-                    Err(code) => drop(reading.found.insert(place, Err(code))),
+                    Err(code) => drop(reading.found.insert(position, Err(code))),
                 }
                 self.finish_fetch_reading(now, number, effects);
             }
@@ -125,9 +125,9 @@ impl ShardHost {
 
     /// Continues a part of a fetch after a range in which compaction left no records.
     fn read_after_gap(&mut self, gap: Gap, effects: &mut Effects<Mail>) {
-        let Gap { number, place, part, batches, room } = gap;
+        let Gap { number, position, part, batches, room } = gap;
         if self.state.is_only_in_segment(&part) {
-            return self.read_segment_for(number, place, part, room, effects);
+            return self.read_segment_for(number, position, part, room, effects);
         }
         let is_at_end = self.state.readable(&part).is_ok_and(|partition| part.bytes_in(partition, 1) == 0);
         // Native clients advance past such batches and so learn that they are at the end. Kafka clients would fetch again, or reread what
@@ -136,7 +136,7 @@ impl ShardHost {
             && !part.from_leader
             && let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number)
         {
-            reading.found.insert(place, Ok(batches));
+            reading.found.insert(position, Ok(batches));
         }
     }
 
@@ -161,10 +161,10 @@ impl ShardHost {
             return None;
         };
         self.data.lending.give_back(reading.reservation_bytes());
-        for (place, discarded_aborts) in &reading.discarded_aborts {
+        for (position, discarded_aborts) in &reading.discarded_aborts {
             // The result may contain records that are no longer known to be aborted. Drop it; the reader fetches again.
-            if self.state.last_forgotten(&reading.here.parts[*place].1) != *discarded_aborts
-                && let Some(Ok(batches)) = reading.found.get_mut(place)
+            if self.state.last_forgotten(&reading.here.parts[*position].1) != *discarded_aborts
+                && let Some(Ok(batches)) = reading.found.get_mut(position)
             {
                 batches.clear();
             }
@@ -237,12 +237,12 @@ mod tests {
     fn node_of((shards, partitions): (u16, u32), segments: &[&[Vec<u8>]]) -> TestNode {
         let id = PartitionId::new(TOPIC, PartitionIndex(0));
         let mut partition = Partition::new(id, EPOCH);
-        let place = LogPosition { generation: Generation(1), sequence: Sequence(1) };
+        let position = LogPosition { generation: Generation(1), sequence: Sequence(1) };
         let mut files = SortedMap::new();
         for batches in segments {
             let base = partition.end();
             for batch in *batches {
-                partition.appended(&BatchHeader::parse(batch).unwrap(), place);
+                partition.appended(&BatchHeader::parse(batch).unwrap(), position);
                 partition.frozen(batch.clone().into(), None, batch.len(), TimestampMs(0));
             }
             partition.advance(partition.end());
@@ -259,9 +259,9 @@ mod tests {
             });
             files.insert(segment_file_name(id, base), contents);
         }
-        partition.state_logging(place);
-        partition.state_logged(place, partition.end(), 0);
-        partition.evict(place);
+        partition.state_logging(position);
+        partition.state_logged(position, partition.end(), 0);
+        partition.evict(position);
         let mut of_shards: Vec<_> = (0..shards).map(|shard| config(ShardId(shard), shards)).collect();
         of_shards[usize::from(owner(id, shards).get())].partitions.push(partition);
         let mut node = TestNode::of(of_shards.into_iter().map(ShardHost::new).collect());

@@ -34,7 +34,7 @@ const REMOTE_REBALANCE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 pub(crate) struct ForwardedGroupRequest {
     /// The request, and the position within it.
     request: RequestNumber,
-    place: u32,
+    position: u32,
     /// The response for the client if the other node does not respond.
     fallback_response: GroupReply,
 }
@@ -88,10 +88,10 @@ impl ShardHost {
             Ok(peers) => peers.into_iter().map(|peer| (list.add_remote_source(), peer)).collect(),
             Err(error) => return list.fail(error),
         };
-        for (place, peer) in peers {
+        for (position, peer) in peers {
             let request = Request::List(ListGroups::default());
-            if !self.send_remote_request(now, (number, place), peer, original, &request) {
-                self.handle_group_response(number, place, request.refuse(GroupError::NotCoordinator));
+            if !self.send_remote_request(now, (number, position), peer, original, &request) {
+                self.handle_group_response(number, position, request.refuse(GroupError::NotCoordinator));
             }
         }
     }
@@ -99,7 +99,7 @@ impl ShardHost {
     fn send_remote_request(
         &mut self,
         now: Now,
-        (number, place): (RequestNumber, u32),
+        (number, position): (RequestNumber, u32),
         peer: Peer,
         original: &OriginalRequest,
         request: &Request,
@@ -120,7 +120,7 @@ impl ShardHost {
         );
         let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_sent) else { return false };
         let fallback = request.refuse(GroupError::NotCoordinator);
-        let waiting = ForwardedGroupRequest { request: number, place, fallback_response: fallback };
+        let waiting = ForwardedGroupRequest { request: number, position, fallback_response: fallback };
         cluster.remote.insert(remote_number, peer, due, RemoteRequest::Group(waiting));
         true
     }
@@ -170,7 +170,7 @@ impl ShardHost {
             self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_group));
         let Some(RemoteRequest::Group(waiting)) = requested else { return };
         if matches!(frame::split(&response, u32::MAX), Ok(Some(_))) {
-            self.handle_remote_group_frame(waiting.request, waiting.place, response);
+            self.handle_remote_group_frame(waiting.request, waiting.position, response);
         } else {
             self.handle_group_no_response(waiting);
         }
@@ -178,8 +178,8 @@ impl ShardHost {
 
     /// Handles a missing or invalid response of another node: the client is told to look for another coordinator.
     pub(crate) fn handle_group_no_response(&mut self, waiting: ForwardedGroupRequest) {
-        let ForwardedGroupRequest { request, place, fallback_response: fallback } = waiting;
-        self.handle_group_response(request, place, fallback);
+        let ForwardedGroupRequest { request, position, fallback_response: fallback } = waiting;
+        self.handle_group_response(request, position, fallback);
     }
 }
 

@@ -54,12 +54,12 @@ impl ShardHost {
     ) {
         for message in self.groups.group_outbox.open(from, envelope) {
             match message {
-                GroupPost::Ask { request, place, partition, ask: operation } => {
-                    let sender = RequestSender::Shard { shard: from, request, place };
+                GroupPost::Ask { request, place: position, partition, ask: operation } => {
+                    let sender = RequestSender::Shard { shard: from, request, position };
                     self.send_to_coordinator(now, sender, partition, operation, effects);
                 }
-                GroupPost::Answer { request, place, answer: response } => {
-                    self.handle_group_response(request, place, response);
+                GroupPost::Answer { request, place: position, answer: response } => {
+                    self.handle_group_response(request, position, response);
                 }
             }
         }

@@ -66,7 +66,7 @@ const FAILOVER_TIME_MS: i64 = 60_000;
 #[derive(Clone, Copy, Debug)]
 enum RequestSender {
     /// A shard of this node, for the given position in one of its own requests.
-    Shard { shard: ShardId, request: RequestNumber, place: u32 },
+    Shard { shard: ShardId, request: RequestNumber, position: u32 },
     /// A shard of another node, for a client that expects its response in this form.
     Node { peer: Peer, request: u64, header: NativeHeader },
     /// The writer of a transaction marker, which waits under this number.

@@ -151,7 +151,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         number: RequestNumber,
-        place: u32,
+        index: u32,
         request: Request,
         effects: &mut Effects<Mail>,
     ) {
@@ -159,17 +159,17 @@ impl ShardHost {
             // This node's metadata may be stale without it knowing, and a consumer that gets no offsets reads all records again. So the
             // controller has to confirm whether the offsets topic exists.
             if request.begins_group() || request.wants_stable() && self.state.cluster.is_some() {
-                self.groups.topic_creation.waiting_requests.push((number, place, request));
+                self.groups.topic_creation.waiting_requests.push((number, index, request));
             } else if self.state.may_lack_topics() {
                 // The offsets topic may exist without this node knowing it.
-                self.handle_group_response(number, place, request.refuse(GroupError::NotCoordinator));
+                self.handle_group_response(number, index, request.refuse(GroupError::NotCoordinator));
             } else {
                 // Without the offsets topic there are no groups, and this request creates none.
                 let mut empty_coordinator = Coordinator::new(now, self.groups.settings.clone(), 0);
                 empty_coordinator.handle(now, Ticket(0), request, &self.authorizer().evaluator());
                 let (_, response) =
                     empty_coordinator.poll_answer().expect("nothing has to be written for that");
-                self.handle_group_response(number, place, response);
+                self.handle_group_response(number, index, response);
             }
             return;
         };
@@ -178,7 +178,7 @@ impl ShardHost {
         if self.send_to_node(now, number, id, &request) {
             return;
         }
-        self.send_to_shard(now, self.state.owner(id), (number, place), Some(id.index), request, effects);
+        self.send_to_shard(now, self.state.owner(id), (number, index), Some(id.index), request, effects);
     }
 
     /// Sends a request to the coordinators of a shard of this node.
@@ -186,18 +186,18 @@ impl ShardHost {
         &mut self,
         now: Now,
         shard: ShardId,
-        (request, place): (RequestNumber, u32),
+        (request, position): (RequestNumber, u32),
         partition: Option<PartitionIndex>,
         operation: Request,
         effects: &mut Effects<Mail>,
     ) {
         if shard == self.state.identity.shard {
-            let sender = RequestSender::Shard { shard, request, place };
+            let sender = RequestSender::Shard { shard, request, position };
             self.send_to_coordinator(now, sender, partition, operation, effects);
         } else {
             self.groups
                 .group_outbox
-                .push(shard, GroupPost::Ask { request, place, partition, ask: operation });
+                .push(shard, GroupPost::Ask { request, place: position, partition, ask: operation });
         }
     }
 
@@ -258,8 +258,8 @@ impl ShardHost {
 
     /// Sends a response to the sender of the request.
     pub(super) fn respond_to_sender(&mut self, sender: RequestSender, response: GroupReply) {
-        let (shard, request, place) = match sender {
-            RequestSender::Shard { shard, request, place } => (shard, request, place),
+        let (shard, request, position) = match sender {
+            RequestSender::Shard { shard, request, position } => (shard, request, position),
             RequestSender::Queue(ticket) => {
                 let GroupReply::Commit(result) = response else {
                     unreachable!("a share group only waits for commits")
@@ -277,14 +277,16 @@ impl ShardHost {
             }
         };
         if shard == self.state.identity.shard {
-            self.handle_group_response(request, place, response);
+            self.handle_group_response(request, position, response);
         } else {
-            self.groups.group_outbox.push(shard, GroupPost::Answer { request, place, answer: response });
+            self.groups
+                .group_outbox
+                .push(shard, GroupPost::Answer { request, place: position, answer: response });
         }
     }
 
     /// Handles a coordinator's response.
-    pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, response: GroupReply) {
+    pub(super) fn handle_group_response(&mut self, number: RequestNumber, index: u32, response: GroupReply) {
         let evaluator = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match (self.requests.get_mut(number), response) {
             (Some(Waiting::Groups(GroupGather::One { .. })), response) => {
@@ -296,12 +298,12 @@ impl ShardHost {
                 }
             }
             (Some(Waiting::Groups(GroupGather::MultiGroup(several))), response) => {
-                audit::finish(&mut self.access.audit, several.take_change(place), &response);
-                several.handle_response(place, response, evaluator);
+                audit::finish(&mut self.access.audit, several.take_change(index), &response);
+                several.handle_response(index, response, evaluator);
                 self.advance_group_gather(number);
             }
             (Some(Waiting::Groups(GroupGather::List(list))), GroupReply::List(part)) => {
-                list.handle_part(place, part);
+                list.handle_part(index, part);
                 self.advance_group_gather(number);
             }
             (Some(Waiting::Groups(GroupGather::Mirror(_))), response) => {
@@ -315,9 +317,9 @@ impl ShardHost {
     }
 
     /// Handles a response frame from a coordinator on another node.
-    pub(super) fn handle_remote_group_frame(&mut self, number: RequestNumber, place: u32, frame: Bytes) {
+    pub(super) fn handle_remote_group_frame(&mut self, number: RequestNumber, index: u32, frame: Bytes) {
         if let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) {
-            list.handle_frame(place, &frame);
+            list.handle_frame(index, &frame);
             self.advance_group_gather(number);
         } else if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
             self.requests.remove(number)

@@ -64,7 +64,7 @@ pub struct ResponseKey {
     /// The connection.
     pub connection: ConnectionId,
     /// The response's position among all responses of that connection.
-    pub place: u64,
+    pub position: u64,
 }
 
 /// The state of one client connection.
@@ -297,9 +297,9 @@ impl Connection {
 
     /// Reserves the next response slot.
     pub fn reserve_response(&mut self) -> ResponseKey {
-        let place = self.first_position + self.responses.len() as u64;
+        let position = self.first_position + self.responses.len() as u64;
         self.responses.push_back(None);
-        ResponseKey { connection: self.client.connection, place }
+        ResponseKey { connection: self.client.connection, position }
     }
 
     /// Blocks later requests until `request` has been responded to.
@@ -312,10 +312,10 @@ impl Connection {
     /// # Panics
     /// If the slot is already filled or was never reserved.
     pub fn respond(&mut self, key: ResponseKey, response: EncodedResponse) -> bool {
-        let index = usize::try_from(key.place - self.first_position).expect("few answers wait");
+        let index = usize::try_from(key.position - self.first_position).expect("few answers wait");
         self.ready_bytes += response.bytes();
-        let place = self.responses.get_mut(index).expect("an answer has a reserved place");
-        assert!(place.replace(response).is_none(), "a request is answered once");
+        let position = self.responses.get_mut(index).expect("an answer has a reserved place");
+        assert!(position.replace(response).is_none(), "a request is answered once");
         self.long_request.take_if(|request| *request == key).is_some()
     }
 
@@ -509,7 +509,7 @@ mod tests {
         assert!(poll(&mut first, &mut budget).is_some());
         let mut others: Vec<Connection> = (1..100).map(half_way).collect();
         let unread: Vec<usize> =
-            (0..others.len()).filter(|&place| poll(&mut others[place], &mut budget).is_none()).collect();
+            (0..others.len()).filter(|&index| poll(&mut others[index], &mut budget).is_none()).collect();
         first.handle_received(Mono(0));
         first.put_back(BytesMut::new(), 0);
         poll(&mut first, &mut budget);

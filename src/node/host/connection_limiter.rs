@@ -54,7 +54,7 @@ pub(crate) enum AdmitOutcome {
 }
 
 impl ConnectionLimiter {
-    fn place(
+    fn position(
         &mut self,
         now: Mono,
         from: &Requester,
@@ -153,7 +153,7 @@ impl ShardHost {
             acquire_permit = self.access.login_manager.seating.permits.take(from.address());
         }
         self.state.timers.wake(Task::Logins);
-        self.access.login_manager.seating.place(now, from, acquire_permit)
+        self.access.login_manager.seating.position(now, from, acquire_permit)
     }
 
     /// Closes the connections without a permit whose clients have sent nothing in time.

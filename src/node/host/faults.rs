@@ -21,7 +21,7 @@ const FILES_MAX: usize = 1024;
 /// rate-limited.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    places: SortedMap<String, Place>,
+    files: SortedMap<String, FaultyFile>,
     /// Faults since the last log line in files that could not be tracked.
     unreported: u64,
     total: u64,
@@ -33,7 +33,7 @@ pub(crate) struct Faults {
 
 /// A file with a fault.
 #[derive(Debug)]
-struct Place {
+struct FaultyFile {
     logged_at: Mono,
     /// Faults since then that were not logged.
     again: u64,
@@ -89,25 +89,25 @@ impl Faults {
     pub(crate) fn handle(&mut self, now: Mono, fault: StorageFault) -> Option<FaultReport> {
         let StorageFault { partition, path, problem } = fault;
         self.total += 1;
-        let is_due = |place: &Place| now.since(place.logged_at) >= LOG_INTERVAL;
-        let again = match self.places.get_mut(&path) {
-            Some(place) if !is_due(place) => {
-                place.again += 1;
+        let is_due = |file: &FaultyFile| now.since(file.logged_at) >= LOG_INTERVAL;
+        let again = match self.files.get_mut(&path) {
+            Some(file) if !is_due(file) => {
+                file.again += 1;
                 return None;
             }
-            Some(place) => place.again,
+            Some(file) => file.again,
             None => {
-                if self.places.len() >= FILES_MAX {
-                    self.places.retain(|_, place| !is_due(place) || place.again > 0);
+                if self.files.len() >= FILES_MAX {
+                    self.files.retain(|_, file| !is_due(file) || file.again > 0);
                 }
-                if self.places.len() >= FILES_MAX {
+                if self.files.len() >= FILES_MAX {
                     self.unreported += 1;
                     return None;
                 }
                 0
             }
         };
-        self.places.insert(path.clone(), Place { logged_at: now, again: 0 });
+        self.files.insert(path.clone(), FaultyFile { logged_at: now, again: 0 });
         let unreported = core::mem::take(&mut self.unreported);
         Some(FaultReport { partition, path, problem, again, unreported })
     }
@@ -178,13 +178,13 @@ mod tests {
     #[test]
     fn of_more_files_than_are_remembered_the_number_of_faults_is_reported() {
         let mut faults = Faults::default();
-        for place in 0..FILES_MAX {
-            assert!(faults.handle(START, fault(&place.to_string())).is_some());
+        for file in 0..FILES_MAX {
+            assert!(faults.handle(START, fault(&file.to_string())).is_some());
         }
         assert_eq!(faults.handle(START, fault("one more")), None);
         assert_eq!(faults.handle(START, fault("another")), None);
-        assert_eq!(faults.places.len(), FILES_MAX);
+        assert_eq!(faults.files.len(), FILES_MAX);
         assert_eq!(reported(faults.handle(START + LOG_INTERVAL, fault("later"))), Some((0, 2)));
-        assert_eq!(faults.places.len(), 1, "the others were not met for a while");
+        assert_eq!(faults.files.len(), 1, "the others were not met for a while");
     }
 }

@@ -186,7 +186,7 @@ impl LocalFetch {
     }
 
     /// Returns the partitions to read, with their fetch offsets.
-    pub(crate) fn places(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
         self.parts.iter().map(|(_, part)| (part.partition, part.offset))
     }
 }
@@ -302,7 +302,7 @@ impl Requests {
 
     /// Returns the numbers of the waiting sub-fetches that read `topic`.
     pub(crate) fn fetches_of(&self, topic: TopicId) -> Vec<RequestNumber> {
-        let reads = |here: &LocalFetch| here.places().any(|(partition, _)| partition.topic == topic);
+        let reads = |here: &LocalFetch| here.positions().any(|(partition, _)| partition.topic == topic);
         let fetches = self
             .waiting
             .iter()

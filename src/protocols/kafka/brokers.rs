@@ -42,7 +42,7 @@ impl Brokers {
 
 /// The leader and replicas of a partition.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Leadership {
     /// The leader's broker ID; -1 while no leader is known.
     pub(super) leader_id: i32,
     /// -1 if unknown.
@@ -54,7 +54,7 @@ pub(super) struct Place {
     pub(super) offline: Vec<i32>,
 }
 
-impl Place {
+impl Leadership {
     /// Returns the error code to report for the partition.
     pub(super) fn error(&self) -> KafkaError {
         if self.leader_id < 0 { KafkaError::LeaderNotAvailable } else { KafkaError::None }
@@ -153,11 +153,16 @@ pub(super) fn controller_id(state: &ShardState, brokers: &Brokers) -> i32 {
 }
 
 /// Returns the leader and replicas of a partition.
-pub(super) fn placement_of(state: &ShardState, topic: &Topic, id: PartitionId, brokers: &Brokers) -> Place {
+pub(super) fn placement_of(
+    state: &ShardState,
+    topic: &Topic,
+    id: PartitionId,
+    brokers: &Brokers,
+) -> Leadership {
     let replica_list = topic.replicas(id.index);
     let (leader, epoch) = state.known_leader_among(id, &replica_list);
     // Tools consider a move complete once the new replicas are in sync.
-    let settled = state.catalog.layout().moving().contains(&id).then(|| topic.places.settled(id.index));
+    let settled = state.catalog.layout().moving().contains(&id).then(|| topic.placements.settled(id.index));
     // Without a cluster, all partitions are on this node.
     let nodes = replica_list.iter().copied().chain(replica_list.is_empty().then_some(state.identity.node));
     let (mut replicas, mut live, mut offline) =
@@ -171,7 +176,7 @@ pub(super) fn placement_of(state: &ShardState, topic: &Topic, id: PartitionId, b
         }
     }
     let leader_id = leader.and_then(|node| brokers.of(node)).map_or(-1, |broker| broker.id);
-    Place { leader_id, leader_epoch: epoch.get(), replicas, live, offline }
+    Leadership { leader_id, leader_epoch: epoch.get(), replicas, live, offline }
 }
 
 /// Returns a function that gives a partition's leader, if any, and leader epoch; or `None` if this broker leads it or does not know it.

@@ -242,9 +242,9 @@ mod tests {
             );
             let responses = connections.map(|connection| produced(&mut client, connection));
             for partition in 0..18 {
-                let mut places = responses.each_ref().map(|response| response[partition]);
-                places.sort_by_key(|&(_, base_offset)| base_offset);
-                assert_eq!(places, [0, 1, 2].map(|base_offset| (KafkaError::None, base_offset)));
+                let mut positions = responses.each_ref().map(|response| response[partition]);
+                positions.sort_by_key(|&(_, base_offset)| base_offset);
+                assert_eq!(positions, [0, 1, 2].map(|base_offset| (KafkaError::None, base_offset)));
             }
         }
     }

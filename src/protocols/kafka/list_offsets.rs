@@ -14,7 +14,7 @@ use ringmain_wire::kafka::list_offsets::{
 
 use super::errors::code_of;
 use super::offset_lookup::look_up_offsets;
-use super::offset_lookup::{Place, Sought};
+use super::offset_lookup::{PartitionLookup, Sought};
 use super::response_context::SavedRequest;
 use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Closing, IncomingRequest};
@@ -29,7 +29,7 @@ pub(super) fn kafka_list_offsets(
 
 fn read(context: &IncomingRequest<'_>) -> Result<Sought, Closing> {
     let request: ListOffsetsRequest<'_> = context.decode()?;
-    let lookup = |part: ListOffsetsPartition| Place {
+    let lookup = |part: ListOffsetsPartition| PartitionLookup {
         partition: part.partition_index,
         leader_epoch: part.current_leader_epoch,
         position: position(part.timestamp),

@@ -50,8 +50,8 @@ pub(super) fn kafka_list_partition_reassignments(
         topics.entry(name).or_default().push(OngoingPartitionReassignment {
             partition_index,
             replicas: but(&[]),
-            adding_replicas: but(&topic.places.settled(id.index)),
-            removing_replicas: but(&topic.places.target(id.index)),
+            adding_replicas: but(&topic.placements.settled(id.index)),
+            removing_replicas: but(&topic.placements.target(id.index)),
         });
     }
     let topic = |(name, partitions): (&str, _)| OngoingTopicReassignment {

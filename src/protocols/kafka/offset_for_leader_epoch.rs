@@ -14,7 +14,7 @@ use ringmain_wire::kafka::offset_for_leader_epoch::{
 
 use super::errors::code_of;
 use super::offset_lookup::look_up_offsets;
-use super::offset_lookup::{Place, Sought};
+use super::offset_lookup::{PartitionLookup, Sought};
 use super::response_context::SavedRequest;
 use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Closing, IncomingRequest};
@@ -29,7 +29,7 @@ pub(super) fn kafka_offset_for_leader_epoch(
 
 fn read(context: &IncomingRequest<'_>) -> Result<Sought, Closing> {
     let request: OffsetForLeaderEpochRequest<'_> = context.decode()?;
-    let lookup = |part: OffsetForLeaderPartition| Place {
+    let lookup = |part: OffsetForLeaderPartition| PartitionLookup {
         partition: part.partition,
         leader_epoch: part.current_leader_epoch,
         position: Position::EpochEnd(LeaderEpoch(part.leader_epoch)),

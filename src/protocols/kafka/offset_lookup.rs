@@ -30,7 +30,7 @@ const PARTITION_STEPS: usize = 2;
 
 /// The offset that a client looks up in one partition.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct PartitionLookup {
     pub(super) partition: i32,
     /// The leader epoch that the client knows; -1 if none.
     pub(super) leader_epoch: i32,
@@ -41,10 +41,10 @@ pub(super) struct Place {
 #[derive(Debug)]
 pub(super) struct Sought {
     /// The remaining topics, by name.
-    left: vec::IntoIter<(String, Vec<Place>)>,
+    left: vec::IntoIter<(String, Vec<PartitionLookup>)>,
     /// The current topic and its remaining partitions.
     topic: TopicId,
-    lookups: vec::IntoIter<Place>,
+    lookups: vec::IntoIter<PartitionLookup>,
     topics: Topics,
     wanted: Vec<OffsetLookup>,
     /// The partitions seen so far, for rejecting duplicates. `None` if duplicates are allowed.
@@ -54,7 +54,7 @@ pub(super) struct Sought {
 
 impl Sought {
     /// Creates a lookup for the partitions of a request, in request order, optionally rejecting duplicates.
-    pub(super) fn new(topics: Vec<(String, Vec<Place>)>, refuses_duplicates: bool) -> Self {
+    pub(super) fn new(topics: Vec<(String, Vec<PartitionLookup>)>, refuses_duplicates: bool) -> Self {
         Self {
             left: topics.into_iter(),
             topic: NO_TOPIC,
@@ -75,9 +75,9 @@ impl Sought {
     ) -> bool {
         let remote_leader_lookup = remote_leader_lookup(authorizer.state);
         while left.is_left() {
-            if let Some(Place { partition: index, leader_epoch, position }) = self.lookups.next() {
+            if let Some(PartitionLookup { partition: index, leader_epoch, position }) = self.lookups.next() {
                 left.spend(PARTITION_STEPS);
-                let (place, partition) =
+                let (location, partition) =
                     (self.wanted.len(), PartitionId::new(self.topic, PartitionIndex(index.cast_unsigned())));
                 self.wanted.push(OffsetLookup {
                     partition,
@@ -87,15 +87,15 @@ impl Sought {
                 });
                 if remote_leader_lookup(partition).is_some() {
                     // The client contacts the leader itself.
-                    self.topics.refuse(place, KafkaError::NotLeaderOrFollower);
+                    self.topics.refuse(location, KafkaError::NotLeaderOrFollower);
                 }
-                if let Some(first) = self.seen.as_mut().and_then(|seen| seen.note(index, place)) {
+                if let Some(first) = self.seen.as_mut().and_then(|seen| seen.note(index, location)) {
                     self.topics.refuse(first, KafkaError::InvalidRequest);
-                    self.topics.refuse(place, KafkaError::InvalidRequest);
+                    self.topics.refuse(location, KafkaError::InvalidRequest);
                 }
             } else if let Some((name, lookups)) = self.left.next() {
                 left.spend(TOPIC_STEPS);
-                let indexes = lookups.iter().map(|place| place.partition).collect();
+                let indexes = lookups.iter().map(|location| location.partition).collect();
                 let topic = requested_topic(authorizer, context, name, indexes);
                 if let Some(seen) = &mut self.seen {
                     seen.begin(&topic);
@@ -194,7 +194,7 @@ mod tests {
 
         client.node.pass(Duration::ZERO);
         let reported = codes(&mut client, patient).unwrap();
-        let of = |code| (0..reported.len()).filter(|&place| reported[place] == code).collect::<Vec<_>>();
+        let of = |code| (0..reported.len()).filter(|&index| reported[index] == code).collect::<Vec<_>>();
         assert_eq!(reported.len(), names.len());
         assert_eq!(of(KafkaError::InvalidRequest), [7, names.len() - 2], "it stands there twice");
         assert_eq!(of(KafkaError::UnknownTopicOrPartition), [names.len() - 1]);

@@ -66,7 +66,8 @@ pub(super) fn kafka_produce(
         1 => Acks::Leader,
         -1 => Acks::All,
         _ => {
-            (0..topics.partitions()).for_each(|place| topics.refuse(place, KafkaError::InvalidRequiredAcks));
+            (0..topics.partitions())
+                .for_each(|position| topics.refuse(position, KafkaError::InvalidRequiredAcks));
             return Ok(respond_all_refused(host, context, Acks::All, &topics));
         }
     };
@@ -77,13 +78,13 @@ pub(super) fn kafka_produce(
         let compressed = parts.enumerate().filter(|(_, part)| {
             BatchHeader::parse(batch_of(part)).is_ok_and(|header| header.codec() == Ok(Codec::Zstd))
         });
-        compressed.for_each(|(place, _)| topics.refuse(place, KafkaError::UnsupportedCompressionType));
+        compressed.for_each(|(position, _)| topics.refuse(position, KafkaError::UnsupportedCompressionType));
     }
     if request
         .transactional_id
         .is_some_and(|id| !is_transactional_id_authorized(host.authorizer(), context, id))
     {
-        (0..topics.partitions()).for_each(|place| topics.refuse(place, ID_DENIED));
+        (0..topics.partitions()).for_each(|position| topics.refuse(position, ID_DENIED));
     }
     keep_order(&mut host.data, context, &mut topics, &request);
     let sender = sender_of(context, &request);
@@ -119,11 +120,11 @@ fn keep_order(
         .topic_data
         .iter()
         .flat_map(|topic| topic.partition_data.iter().map(|part| ((topic.name, part.index), batch_of(part))));
-    for (place, (named, batch)) in parts.enumerate() {
-        if topics.is_refused(place) || is_too_large(batch) {
+    for (index, (named, batch)) in parts.enumerate() {
+        if topics.is_refused(index) || is_too_large(batch) {
             data.refusals.note(context.now.mono, context.from.connection, named, batch);
         } else if data.refusals.is_behind(context.now.mono, context.from.connection, named, batch) {
-            topics.mark_after_refused(place);
+            topics.mark_after_refused(index);
         }
     }
 }
@@ -172,8 +173,8 @@ pub(super) fn accepted_parts<'a>(
     let sent = topics.iter().zip(&request.topic_data).flat_map(|(topic, data)| {
         data.partition_data.iter().map(|part| (topic.partition(part.index), batch_of(part)))
     });
-    let part = |(place, (partition, batch))| {
-        let order = Order::ByBroker { is_behind: topics.is_after_refused(place) };
+    let part = |(position, (partition, batch))| {
+        let order = Order::ByBroker { is_behind: topics.is_after_refused(position) };
         ProducePart { partition, order, sender, batch }
     };
     topics.accepted(sent.enumerate().map(part))
@@ -186,9 +187,9 @@ fn batch_of<'a>(part: &PartitionProduceData<'a>) -> &'a [u8] {
     }
 }
 
-fn refused_record<'a>(RefusedRecord { place, reason }: RefusedRecord) -> BatchIndexAndErrorMessage<'a> {
+fn refused_record<'a>(RefusedRecord { position, reason }: RefusedRecord) -> BatchIndexAndErrorMessage<'a> {
     BatchIndexAndErrorMessage {
-        batch_index: i32::try_from(place).expect("the number of records is one"),
+        batch_index: i32::try_from(position).expect("the number of records is one"),
         batch_index_error_message: Some(reason.into()),
     }
 }
@@ -350,7 +351,7 @@ mod tests {
             let reply = client.query_shard(0, version, &request(-1, "orders", &[(0, &packed), (1, &plain)]));
             let response: ProduceResponse<'_> = reply.read();
             let parts = &response.responses[0].partition_responses;
-            [0, 1].map(|place| (parts[place].error_code, parts[place].base_offset))
+            [0, 1].map(|index| (parts[index].error_code, parts[index].base_offset))
         };
         assert_eq!(operation(6), [(KafkaError::UnsupportedCompressionType, -1), (KafkaError::None, 0)]);
         assert_eq!(operation(7), [(KafkaError::None, 0), (KafkaError::None, 1)]);

@@ -53,10 +53,10 @@ fn served(
     let connections = [0, 1, 0, 1].map(|shard| client.node.connect(shard, Listener::Kafka));
     let (mut served, mut has_response) = ([0; 4], [true; 4]);
     for _ in 0..400 {
-        for (place, &connection) in connections.iter().enumerate() {
-            let response = request(client, connection, has_response[place]);
-            has_response[place] = response.is_some();
-            served[place] += u32::from(response == Some(true));
+        for (index, &connection) in connections.iter().enumerate() {
+            let response = request(client, connection, has_response[index]);
+            has_response[index] = response.is_some();
+            served[index] += u32::from(response == Some(true));
         }
         client.node.pass(STEP);
     }

@@ -158,8 +158,8 @@ fn newest<'a, T: Request<'a>>(_: &T) -> i16 {
 /// Builds a batch of these values, with timestamps one millisecond apart starting at `time`.
 pub(super) fn batch(time: i64, values: &[&str]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
-    for (place, value) in (0..).zip(values) {
-        builder.append(TimestampMs(time + place), None, Some(value.as_bytes()), &[]);
+    for (position, value) in (0..).zip(values) {
+        builder.append(TimestampMs(time + position), None, Some(value.as_bytes()), &[]);
     }
     builder.finish().unwrap().to_vec()
 }

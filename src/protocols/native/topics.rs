@@ -328,7 +328,7 @@ fn partition_metadata(state: &ShardState, topic: &Topic) -> Vec<PartitionMetadat
             // The epoch of this node's shard, which forwards requests for partitions that another node leads.
             leader_epoch: match replicas.as_slice() {
                 [] => state.leader_epoch,
-                [only] if *only == state.identity.node && !topic.places.is_replicated(id.index) => {
+                [only] if *only == state.identity.node && !topic.placements.is_replicated(id.index) => {
                     state.leader_epoch
                 }
                 _ => LeaderEpoch(-1),

@@ -124,8 +124,8 @@ pub(super) fn replay_logs(
             report.rot.push((name, corruption));
             continue;
         };
-        let place = (generation, log);
-        let mut replayed = replay_log(directory, before, place, files, served_upto, &mut recovery)?;
+        let position = (generation, log);
+        let mut replayed = replay_log(directory, before, position, files, served_upto, &mut recovery)?;
         if served_upto.is_some() {
             // The boot that recorded the log has made these groups durable.
             replayed.past_durable_lsn.clear();
@@ -197,9 +197,9 @@ fn replay_log(
         }
         bytes += group.range.end - group.range.start;
         let charge = memory_per_batch(group);
-        let place = LogPosition { generation, sequence: group.sequence };
+        let position = LogPosition { generation, sequence: group.sequence };
         for (head, entry) in &group.entries {
-            recovery.apply(place, head, entry.clone(), charge);
+            recovery.apply(position, head, entry.clone(), charge);
             batches += u64::from(head.kind.is_batch());
             has_metadata |= head.partition == PartitionId::METADATA && supersedes_earlier_entries(head);
             if head.kind == EntryKind::TruncationPoint {

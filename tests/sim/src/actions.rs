@@ -80,11 +80,11 @@ impl World {
         let producer = self.any_producer(index);
         let records = self.random.workload.between(1, 6);
         let large = self.random.workload.chance(60);
-        let place = self.random.workload.number();
+        let position = self.random.workload.number();
         let client = &mut self.clients[index];
         let Ok(Some(topic)) = client.core.topic(name) else { return };
         let SimProducer { key, number, idempotent } = client.producers[producer];
-        let index_in_topic = PartitionIndex((place % u64::from(topic.partitions())) as u32);
+        let index_in_topic = PartitionIndex((position % u64::from(topic.partitions())) as u32);
         let partition = PartitionId::new(topic.id, index_in_topic);
         let timestamp = self.wall();
         if name == COMPACTED_TOPIC {
@@ -152,9 +152,9 @@ impl World {
 
     fn consume(&mut self, index: usize) {
         let name = *self.random.workload.pick(TOPICS);
-        let place = self.random.workload.number();
+        let position = self.random.workload.number();
         let Ok(Some(topic)) = self.clients[index].core.topic(name) else { return };
-        let partition = PartitionIndex((place % u64::from(topic.partitions())) as u32);
+        let partition = PartitionIndex((position % u64::from(topic.partitions())) as u32);
         let end =
             self.node.partition(PartitionId::new(topic.id, partition)).map_or(0, |found| found.end().get());
         let offset = Offset(self.random.workload.below(end as u64 + 2) as i64);

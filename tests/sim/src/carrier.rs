@@ -183,7 +183,7 @@ impl World {
         }
         let shards = self.node.shard(index).mail.len();
         let first = self.random.schedule.below(shards as u64) as usize;
-        for from in (0..shards).map(|place| (place + first) % shards) {
+        for from in (0..shards).map(|position| (position + first) % shards) {
             while let Some(mail) = self.node.shard(index).mail[from].pop_front() {
                 let event = Event::Mail { from: ShardId(from as u16), mail };
                 self.node.shard(index).host.handle(now, event, &mut effects);

@@ -238,15 +238,15 @@ impl World {
     fn delivered(&mut self, delivery: &Delivery, idempotent: bool) -> Step {
         match &delivery.outcome {
             Ok(stored) => {
-                for (place, record) in delivery.records.iter().enumerate() {
-                    let offset = stored.offset(place as u32);
+                for (index, record) in delivery.records.iter().enumerate() {
+                    let offset = stored.offset(index as u32);
                     if offset.is_none() && !idempotent {
                         // Sent with acks=0, so there is no guarantee.
                         continue;
                     }
                     let partition = self.checker.handle_acknowledged(record.tag, offset)?;
                     self.met.acknowledged += 1;
-                    if stored.duplicate && place == 0 && idempotent {
+                    if stored.duplicate && index == 0 && idempotent {
                         self.met.dedup += 1;
                         let recovered =
                             offset.is_some_and(|offset| self.node.had_recovered(partition, offset.get()));
@@ -285,8 +285,8 @@ impl World {
         match fetched {
             Fetched::Records { records, .. } => {
                 for record in records {
-                    let place = (record.topic, record.partition);
-                    let Some(reading) = self.clients[index].reading.get_mut(&place) else { continue };
+                    let position = (record.topic, record.partition);
+                    let Some(reading) = self.clients[index].reading.get_mut(&position) else { continue };
                     let may_skip =
                         self.checker.is_compacted(reading.partition) && record.offset > reading.next;
                     if record.offset != reading.next && !may_skip {

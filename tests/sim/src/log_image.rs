@@ -88,8 +88,9 @@ impl LogImage {
                 file == path && (*start..*start + seen.length).contains(position)
             })
         });
-        let damaged = hit
-            .filter(|(place, seen)| seen.intact && after.groups.get(*place).is_none_or(|left| !left.intact));
+        let damaged = hit.filter(|(location, seen)| {
+            seen.intact && after.groups.get(*location).is_none_or(|left| !left.intact)
+        });
         damaged.map(|(_, seen)| seen.group).filter(|group| after.proves_durable(group)).collect()
     }
 

@@ -121,11 +121,11 @@ fn many(arguments: &Arguments) -> bool {
         for _ in 0..arguments.jobs {
             scope.spawn(|| {
                 loop {
-                    let place = next.fetch_add(1, Ordering::Relaxed);
-                    if place >= seeds {
+                    let position = next.fetch_add(1, Ordering::Relaxed);
+                    if position >= seeds {
                         return;
                     }
-                    let outcome = run(arguments.from + place);
+                    let outcome = run(arguments.from + position);
                     let mut total = total.lock().expect("no thread panics with the totals in hand");
                     total.0.add(&outcome.coverage);
                     total.1 += outcome.events;

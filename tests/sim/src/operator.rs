@@ -122,8 +122,8 @@ impl World {
     ) -> Step {
         while let Some((id, cut)) = self.node.shard(shard).host.poll_truncated() {
             let wanted = &mut self.node.shard(shard).cuts_wanted;
-            if let Some(place) = wanted.iter().position(|wanted| *wanted == id) {
-                wanted.remove(place);
+            if let Some(position) = wanted.iter().position(|wanted| *wanted == id) {
+                wanted.remove(position);
             }
             match cut {
                 Ok(cut) => {

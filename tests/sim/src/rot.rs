@@ -64,8 +64,8 @@ impl Placed {
         (self.base..self.next).contains(&offset)
     }
 
-    fn covers(&self, place: u64) -> bool {
-        (self.position..self.end).contains(&place)
+    fn covers(&self, position: u64) -> bool {
+        (self.position..self.end).contains(&position)
     }
 }
 
@@ -129,15 +129,15 @@ impl World {
             let (disk, random) = (&mut self.disk, &mut self.random.disk);
             let flip =
                 |_| if is_index { disk.flip(inode, random) } else { found.as_ref()?.flip(disk, random) };
-            let Some(place) = (0..16).find_map(flip) else { continue };
-            self.note("segment rots", [u64::from(is_index), segment.base.get() as u64, place]);
+            let Some(position) = (0..16).find_map(flip) else { continue };
+            self.note("segment rots", [u64::from(is_index), segment.base.get() as u64, position]);
             if is_index {
                 self.met.index_flips += 1;
                 self.rot.indexes.insert(path);
                 continue;
             }
             let written = found.map(|found| found.written(&self.disk)).unwrap_or_default();
-            if let Some(batch) = placed(&written, segment.base).find(|batch| batch.covers(place)) {
+            if let Some(batch) = placed(&written, segment.base).find(|batch| batch.covers(position)) {
                 self.met.segment_flips += 1;
                 self.rot.hits.push(Hit { partition, segment, batch });
             }
@@ -243,12 +243,12 @@ impl World {
     fn hits_now(&self, partition: PartitionId, extent: SegmentExtent) -> Vec<Placed> {
         let Some(found) = Segment::find(&self.disk, partition, extent.name()) else { return Vec::new() };
         let mut rotten = found.rotten(&self.disk);
-        rotten.retain(|&place| place < extent.bytes);
+        rotten.retain(|&position| position < extent.bytes);
         if rotten.is_empty() {
             return Vec::new();
         }
         let written = found.written(&self.disk);
-        let is_hit = |batch: &Placed| rotten.iter().any(|&place| batch.covers(place));
+        let is_hit = |batch: &Placed| rotten.iter().any(|&position| batch.covers(position));
         let batches = placed(&written, extent.base);
         // Ignore batches that a truncation has removed.
         batches.take_while(|batch| batch.base < extent.end).filter(is_hit).collect()
@@ -303,7 +303,7 @@ impl World {
         let hits = self.hits_now(request.partition, request.extent);
         let found = Segment::find(&self.disk, request.partition, request.extent.name());
         let rotten = found.into_iter().flat_map(|found| found.rotten(&self.disk));
-        let rotten = rotten.filter(|&place| hits.iter().any(|hit| hit.covers(place))).collect();
+        let rotten = rotten.filter(|&position| hits.iter().any(|hit| hit.covers(position))).collect();
         self.node.shard(shard).rotten.insert(request.kind, rotten);
     }
 
@@ -337,12 +337,12 @@ impl World {
                 self.met.rot_inspected += 1;
             }
             Ok(Intact { index_damage, .. }) => {
-                let still = |place: &&u64| {
+                let still = |location: &&u64| {
                     let found = Segment::find(&self.disk, request.partition, request.extent.name());
-                    found.is_some_and(|found| found.rotten(&self.disk).contains(place))
+                    found.is_some_and(|found| found.rotten(&self.disk).contains(location))
                 };
-                if let Some(place) = rotten.iter().find(|place| still(place)) {
-                    return broken(format!("{request} is called sound, and byte {place} has rotted"));
+                if let Some(location) = rotten.iter().find(|location| still(location)) {
+                    return broken(format!("{request} is called sound, and byte {location} has rotted"));
                 }
                 let is_hit = self.rot.has_hit_file(&request.index_path());
                 self.met.indexes_mended += u64::from(index_damage.is_some() && is_hit);

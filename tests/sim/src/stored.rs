@@ -34,7 +34,7 @@ impl Segment {
 
     /// Returns the positions of the segment's corrupt bytes.
     pub(super) fn rotten(&self, disk: &Disk) -> Vec<u64> {
-        disk.rotten(self.inode).filter_map(|place| self.place_of(place)).collect()
+        disk.rotten(self.inode).filter_map(|position| self.position_of(position)).collect()
     }
 
     /// Flips one bit of the segment and returns its position. Does nothing while the file is part of a log, because log corruption is
@@ -44,17 +44,17 @@ impl Segment {
         if disk.paths_of(self.inode).iter().any(|path| path.starts_with("logs/")) {
             return None;
         }
-        let place = random.below(part.bytes());
-        let byte = part.locate(place, 1).next()?;
+        let position = random.below(part.bytes());
+        let byte = part.locate(position, 1).next()?;
         disk.flip_within(self.inode, &(byte.position.into()..byte.end()), random);
-        Some(place)
+        Some(position)
     }
 
     /// Converts a position in the file to a position in the segment.
-    fn place_of(&self, place: u64) -> Option<u64> {
-        let Some(part) = &self.part else { return Some(place) };
-        let before = part.pieces.iter().take_while(|piece| piece.end() <= place);
-        let within = place.checked_sub(part.pieces.get(before.clone().count())?.position.into())?;
+    fn position_of(&self, position: u64) -> Option<u64> {
+        let Some(part) = &self.part else { return Some(position) };
+        let before = part.pieces.iter().take_while(|piece| piece.end() <= position);
+        let within = position.checked_sub(part.pieces.get(before.clone().count())?.position.into())?;
         Some(before.map(|piece| u64::from(piece.length)).sum::<u64>() + within)
     }
 }

@@ -7,8 +7,8 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 
 use super::error::CommandsError;
-use super::place::Place;
 use super::shell;
+use super::workspace::Workspace;
 use crate::broker::Broker;
 use crate::crash::dice::Dice;
 
@@ -38,10 +38,10 @@ pub struct BytesReport {
 /// # Errors
 /// Fails if a line comes back changed or the trial cannot be run.
 pub fn run(lines: u64, seed: u64) -> Result<BytesReport, CommandsError> {
-    let place = Place::make()?;
-    let mut serve = Command::new(place.program());
+    let workspace = Workspace::make()?;
+    let mut serve = Command::new(workspace.program());
     serve.args(["serve", "--data-dir", "data", "--shards", "2", "--native", "127.0.0.1:0"]);
-    let broker = Broker::start_command(serve.current_dir(place.work()), &place.log())?;
+    let broker = Broker::start_command(serve.current_dir(workspace.work()), &workspace.log())?;
     let variables = [("RINGMAIN_BROKER", broker.address().to_string())];
     let mut report = BytesReport { lines: 0, bytes: 0, tombstones: 0 };
     for (concern, codec) in (0..).zip(CODECS) {
@@ -54,7 +54,7 @@ pub fn run(lines: u64, seed: u64) -> Result<BytesReport, CommandsError> {
         }
         report.lines += share;
         report.bytes += input.len() as u64;
-        let command = |line: String, stdin| shell::run(&place, &variables, &line, stdin)?.quietly(&line);
+        let command = |line: String, stdin| shell::run(&workspace, &variables, &line, stdin)?.quietly(&line);
         command(format!("ringmain topic create {codec} --partitions 1"), Vec::new())?;
         let produce = format!(
             r#"ringmain topic produce {codec} -z {codec} -Z -K '\x1f' -H 'source=a=b "ä"' -H empty="#

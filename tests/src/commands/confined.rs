@@ -11,8 +11,8 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, getuid, setrlimit};
 
 use super::error::CommandsError;
-use super::place::Place;
 use super::shell;
+use super::workspace::Workspace;
 use crate::broker::Broker;
 use crate::container::{IO_URING_CALLS, refuse_calls};
 
@@ -101,24 +101,25 @@ fn lower(resource: Resource, limit: Option<u64>) -> io::Result<()> {
 /// # Errors
 /// Fails if either does not work or the trial cannot be run.
 pub fn run(limits: &str, partitions: u32) -> Result<Vec<String>, CommandsError> {
-    let place = Place::make()?;
+    let workspace = Workspace::make()?;
     if getuid().is_root() {
-        let home = place.work().join("home");
+        let home = workspace.work().join("home");
         let data = home.join("data");
         fs::create_dir_all(&data)
             .and_then(|()| fs::set_permissions(home, fs::Permissions::from_mode(0o711)))
             .and_then(|()| {
-                [data, place.work()].iter().try_for_each(|path| chown(path, Some(NOBODY), Some(NOBODY)))
+                [data, workspace.work()].iter().try_for_each(|path| chown(path, Some(NOBODY), Some(NOBODY)))
             })
             .map_err(CommandsError::io("giving away a directory"))?;
     }
-    let log = place.log();
+    let log = workspace.log();
     let confined = format!("{NAME} --ordinary {limits} ringmain");
     let start = || {
         let serve = format!("exec {confined} serve --data-dir home/data --native 127.0.0.1:0 --memory 32MiB");
-        let path = format!("{}:{}", place.programs().display(), std::env::var("PATH").unwrap_or_default());
+        let path =
+            format!("{}:{}", workspace.programs().display(), std::env::var("PATH").unwrap_or_default());
         Broker::start_command(
-            Command::new("bash").args(["-c", &serve]).env("PATH", path).current_dir(place.work()),
+            Command::new("bash").args(["-c", &serve]).env("PATH", path).current_dir(workspace.work()),
             &log,
         )
     };
@@ -126,7 +127,7 @@ pub fn run(limits: &str, partitions: u32) -> Result<Vec<String>, CommandsError> 
     let broker = start()?;
     let address = broker.address().to_string();
     let command = |address: String, line: String| {
-        shell::run(&place, &[("RINGMAIN_BROKER", address)], &line, Vec::new())?.quietly(&line)
+        shell::run(&workspace, &[("RINGMAIN_BROKER", address)], &line, Vec::new())?.quietly(&line)
     };
     command(address.clone(), format!("{confined} topic create many --partitions {partitions}"))?;
     command(

@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::error::CommandsError;
-use super::place::Place;
 use super::shell;
+use super::workspace::Workspace;
 use crate::broker::Broker;
 
 /// The faults to inject, each into its own single-partition topic.
@@ -78,19 +78,19 @@ fn first_segment(directory: &Path) -> std::io::Result<PathBuf> {
 
 /// A trial's working directory, with helpers to start a broker and run commands.
 struct Trial {
-    place: Place,
+    workspace: Workspace,
 }
 
 impl Trial {
     fn start(&self) -> Result<Broker, CommandsError> {
-        let mut serve = Command::new(self.place.program());
+        let mut serve = Command::new(self.workspace.program());
         serve.args(["serve", "--data-dir", "data", "--shards", "1", "--native", "127.0.0.1:0"]);
         serve.args(["--memory", "64MiB", "--log-size", "64MiB"]);
-        Ok(Broker::start_command(serve.current_dir(self.place.work()), &self.place.log())?)
+        Ok(Broker::start_command(serve.current_dir(self.workspace.work()), &self.workspace.log())?)
     }
 
     fn run(&self, broker: &Broker, line: &str) -> Result<shell::Said, CommandsError> {
-        shell::run(&self.place, &[("RINGMAIN_BROKER", broker.address().to_string())], line, Vec::new())
+        shell::run(&self.workspace, &[("RINGMAIN_BROKER", broker.address().to_string())], line, Vec::new())
     }
 
     fn send_request(&self, broker: &Broker, line: &str) -> Result<String, CommandsError> {
@@ -112,8 +112,8 @@ impl Trial {
 /// # Errors
 /// Fails if an undamaged topic is affected or the trial cannot be run.
 pub fn run() -> Result<(), CommandsError> {
-    let trial = Trial { place: Place::make()? };
-    let partitions = trial.place.work().join("data/partitions");
+    let trial = Trial { workspace: Workspace::make()? };
+    let partitions = trial.workspace.work().join("data/partitions");
     let broker = trial.start()?;
     let mut directories = Vec::new();
     for mishap in MISHAPS {
@@ -136,7 +136,7 @@ pub fn run() -> Result<(), CommandsError> {
     broker.run_for(SETTLES_WITHIN)?;
     broker.stop()?;
 
-    let aside = |mishap: Mishap| trial.place.work().join(mishap.topic());
+    let aside = |mishap: Mishap| trial.workspace.work().join(mishap.topic());
     for (mishap, directory) in MISHAPS.iter().zip(&directories) {
         mishap.happen(directory, &aside(*mishap)).map_err(CommandsError::io("hurting a data directory"))?;
     }
@@ -161,16 +161,16 @@ pub fn run() -> Result<(), CommandsError> {
         broker.stop()?;
     }
 
-    let (place, directory) = (1, &directories[1]);
+    let (workspace, directory) = (1, &directories[1]);
     let put_back = fs::remove_dir_all(directory).or_else(|error| match error.kind() {
         std::io::ErrorKind::NotFound => Ok(()),
         _ => Err(error),
     });
     put_back
-        .and_then(|()| fs::rename(aside(MISHAPS[place]), directory))
+        .and_then(|()| fs::rename(aside(MISHAPS[workspace]), directory))
         .map_err(CommandsError::io("putting a directory back"))?;
     let broker = trial.start()?;
-    let topic = MISHAPS[place].topic();
+    let topic = MISHAPS[workspace].topic();
     trial.send_request(&broker, &format!("echo more | ringmain topic produce {topic}"))?;
     let found = trial.count(&broker, topic)?;
     if found != (LINES + 1).to_string() {

@@ -13,8 +13,8 @@ pub mod outputs;
 pub mod readme;
 pub mod restart;
 
-mod place;
 mod shell;
+mod workspace;
 
 /// The name under which the binary acts as the command line program.
 pub const PROGRAM: &str = "ringmain";

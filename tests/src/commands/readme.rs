@@ -1,9 +1,9 @@
 //! Runs the README's first commands verbatim with io_uring blocked, as in a container.
 
 use super::error::CommandsError;
-use super::place::Place;
+use super::workspace::Workspace;
 use super::{confined, shell};
-use crate::crash::place::free_address;
+use crate::crash::directory::free_address;
 
 const README: &str = include_str!("../../../README.md");
 /// The start of the block that serves, produces and consumes.
@@ -16,17 +16,17 @@ const RECORDS: [&str; 3] = ["customer-1=tea", "customer-2=coffee", "customer-1=c
 /// # Errors
 /// Fails if a command fails or a record does not come back.
 pub fn run() -> Result<String, CommandsError> {
-    let place = Place::make()?;
+    let workspace = Workspace::make()?;
     let address =
         free_address().map_err(|error| CommandsError::broken(format!("no port for a broker: {error}")))?;
-    let place_of_broker = [
+    let position_of_broker = [
         ("RINGMAIN_BROKER", address.to_string()),
         ("RINGMAIN_LISTEN__NATIVE", address.to_string()),
         ("RINGMAIN_LISTEN__KAFKA", "off".to_owned()),
         ("RINGMAIN_LISTEN__HTTP", "off".to_owned()),
     ];
     let line = format!("{} --io-uring-error 1 bash -m -e -o pipefail", confined::NAME);
-    let said = shell::run(&place, &place_of_broker, &line, commands(README)?.as_bytes().to_vec())?;
+    let said = shell::run(&workspace, &position_of_broker, &line, commands(README)?.as_bytes().to_vec())?;
     let (stdout, stderr) = (String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
     let ready = stdout.lines().find(|line| line.starts_with("ready "));
     let has_all = RECORDS.iter().all(|record| stdout.lines().any(|line| line.ends_with(record)));

@@ -8,10 +8,10 @@ use std::sync::mpsc;
 use std::thread;
 
 use super::error::CommandsError;
-use super::place::Place;
 use super::shell;
+use super::workspace::Workspace;
 use crate::broker::Broker;
-use crate::crash::place::free_address;
+use crate::crash::directory::free_address;
 
 /// Records between two kills.
 const RECORDS_PER_KILL: usize = 20_000;
@@ -32,16 +32,16 @@ pub struct RestartReport {
 /// # Errors
 /// Fails if a record is missing, duplicated or out of order, or if the trial cannot be run.
 pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
-    let place = Place::make()?;
+    let workspace = Workspace::make()?;
     let address =
         free_address().map_err(|error| CommandsError::broken(format!("no port for a broker: {error}")))?;
-    let start = || start(&place, address);
+    let start = || start(&workspace, address);
     let mut broker = start()?;
     let variables = [("RINGMAIN_BROKER", address.to_string())];
     let create = "ringmain topic create numbers --partitions 1";
-    shell::run(&place, &variables, create, Vec::new())?.quietly(create)?;
+    shell::run(&workspace, &variables, create, Vec::new())?.quietly(create)?;
 
-    let mut produce = Command::new(place.program())
+    let mut produce = Command::new(workspace.program())
         .args(["topic", "produce", "numbers", "--report", "--broker", &address.to_string()])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -86,15 +86,15 @@ pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
         )));
     }
     let consume = "ringmain topic consume numbers -e";
-    check(&shell::run(&place, &variables, consume, Vec::new())?.quietly(consume)?, records)?;
+    check(&shell::run(&workspace, &variables, consume, Vec::new())?.quietly(consume)?, records)?;
     broker.stop()?;
     Ok(RestartReport { records, kills })
 }
 
-fn start(place: &Place, address: SocketAddr) -> Result<Broker, CommandsError> {
-    let mut serve = Command::new(place.program());
+fn start(workspace: &Workspace, address: SocketAddr) -> Result<Broker, CommandsError> {
+    let mut serve = Command::new(workspace.program());
     serve.args(["serve", "--data-dir", "data", "--shards", "2", "--native", &address.to_string()]);
-    Ok(Broker::start_command(serve.current_dir(place.work()), &place.log())?)
+    Ok(Broker::start_command(serve.current_dir(workspace.work()), &workspace.log())?)
 }
 
 /// Checks that the output contains all record numbers in order.

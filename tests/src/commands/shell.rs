@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 
 use super::error::CommandsError;
-use super::place::Place;
+use super::workspace::Workspace;
 
 /// A command that takes longer is considered hung.
 const SECONDS_MAX: u32 = 120;
@@ -34,7 +34,7 @@ impl Said {
 
 /// Runs `line` in the trial's directory, with `stdin` and additional environment variables.
 pub(super) fn run(
-    place: &Place,
+    workspace: &Workspace,
     variables: &[(&str, String)],
     line: &str,
     stdin: Vec<u8>,
@@ -42,8 +42,8 @@ pub(super) fn run(
     let path = std::env::var("PATH").unwrap_or_default();
     let mut process = Command::new("timeout")
         .args(["--kill-after=5", &SECONDS_MAX.to_string(), "bash", "-o", "pipefail", "-c", line])
-        .current_dir(place.work())
-        .env("PATH", format!("{}:{path}", place.programs().display()))
+        .current_dir(workspace.work())
+        .env("PATH", format!("{}:{path}", workspace.programs().display()))
         // Reproduce the environment of a user who has configured nothing.
         .env_remove("RINGMAIN_BROKER")
         .env("COLUMNS", "100")

@@ -13,10 +13,10 @@ use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest, TopicDesc
 use super::churn::{self, Churn, ChurnCounts};
 use super::clock::Stopwatch;
 use super::dice::Dice;
+use super::directory;
 use super::error::{CrashError, Violation};
 use super::ledger::{Counts, Ledger};
 use super::log_scan::KilledLogs;
-use super::place;
 use super::producer::{Producer, ProducerOptions};
 use super::proxy::Proxy;
 use super::read_back::read_back;
@@ -95,7 +95,7 @@ pub struct KillReport {
 /// place.
 pub fn run(options: &KillOptions) -> Result<KillReport, CrashError> {
     let name = format!("kill-9-{}-{}", options.seed, std::process::id());
-    let directory = place::make_directory(options.directory.as_deref(), &name)?;
+    let directory = directory::make_directory(options.directory.as_deref(), &name)?;
     eprintln!("seed {}, data in {}", options.seed, directory.display());
     let report = Run::begin(options, directory.clone())?.run_all()?;
     report.check_proof()?;
@@ -119,7 +119,7 @@ struct Run {
 
 impl Run {
     fn begin(options: &KillOptions, directory: PathBuf) -> Result<Self, CrashError> {
-        let broker_options = BrokerOptions::hurried(directory.join("data"), place::free_address()?, 1);
+        let broker_options = BrokerOptions::hurried(directory.join("data"), directory::free_address()?, 1);
         let proxy = match options.proxy {
             true => Some(Proxy::start(broker_options.native, Dice::new(options.seed, u64::MAX))?),
             false => None,

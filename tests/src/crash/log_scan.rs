@@ -232,10 +232,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let salt = LogSalt(5);
         let mut block = vec![0; BLOCK_BYTES];
-        for place in [0, 1, 3] {
+        for position in [0, 1, 3] {
             // A group without entries only carries the durable LSN; its directory has the CRC of empty input.
-            group(place + 1, place, TOPIC, &[]).header.encode(salt, &mut block);
-            file.as_file().write_all_at(&block, place * BLOCK_BYTES as u64).unwrap();
+            group(position + 1, position, TOPIC, &[]).header.encode(salt, &mut block);
+            file.as_file().write_all_at(&block, position * BLOCK_BYTES as u64).unwrap();
         }
         let mut groups = Vec::new();
         scan_file(file.path(), salt, |header| header.log == LogId(0), &mut groups).unwrap();

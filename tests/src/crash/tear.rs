@@ -48,9 +48,9 @@ impl Tearing {
                 continue;
             }
             let first = dice.between(0, in_flight.len() as u64 - 1) as usize;
-            for (place, group) in in_flight[first..].iter().enumerate() {
+            for (index, group) in in_flight[first..].iter().enumerate() {
                 // Writes in flight complete in any order, so later groups may be intact.
-                if place == 0 || dice.once_in(2) {
+                if index == 0 || dice.once_in(2) {
                     self.tear_group(data_dir, killed, group, dice)
                         .map_err(CrashError::io("tearing a group"))?;
                 }

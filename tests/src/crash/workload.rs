@@ -25,7 +25,7 @@ pub(super) fn value(partition: PartitionIndex, number: u64) -> Vec<u8> {
     let mixed = (number ^ u64::from(partition.get()) << 48).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     let filler_bytes = if mixed.is_multiple_of(32) { mixed % 6_000 } else { mixed % 200 };
     let mut value = format!("{partition}-{number}-").into_bytes();
-    value.extend((0..filler_bytes).map(|place| b'a' + ((number + place) % 26) as u8));
+    value.extend((0..filler_bytes).map(|position| b'a' + ((number + position) % 26) as u8));
     value
 }
 

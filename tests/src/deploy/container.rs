@@ -64,7 +64,7 @@ impl Container {
 
     fn command(&self, host: &Host) -> Outcome<Command> {
         let mut command = Command::new("nsenter");
-        command.arg(format!("--net=/run/netns/{}", self.address)).current_dir(&host.place);
+        command.arg(format!("--net=/run/netns/{}", self.address)).current_dir(&host.scratch);
         command.args(["unshare", "--uts", "--mount", "sh", "-ec", ENTER, "sh", &self.hostname, &self.user]);
         // Unlike the released binary, test builds are linked dynamically.
         for path in ["/lib", "/lib64", "/proc", "/dev/null"].into_iter().filter(|it| Path::new(it).exists()) {

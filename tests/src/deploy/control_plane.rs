@@ -32,14 +32,14 @@ pub(super) struct ControlPlane<'a>(pub(super) &'a Host);
 impl<'a> ControlPlane<'a> {
     pub(super) fn start(host: &'a Host) -> Outcome<Self> {
         output(&mut host.tool("ringmain generate certificates --out api --names 127.0.0.1"))?;
-        fs::write(host.place.join("tokens"), format!("{TOKEN},admin,admin,system:masters\n"))?;
+        fs::write(host.scratch.join("tokens"), format!("{TOKEN},admin,admin,system:masters\n"))?;
         let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{"name": "test", "cluster": {"server": SERVER, "certificate-authority": "api/ca.pem"}}],
             "users": [{"name": "test", "user": {"token": TOKEN}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": NAMESPACE}}],
         });
-        fs::write(host.place.join("kubeconfig"), config.to_string())?;
+        fs::write(host.scratch.join("kubeconfig"), config.to_string())?;
         let plane = Self(host);
         let [etcd, server, controllers] = PROGRAMS;
         let start = |line| -> Outcome {
@@ -97,6 +97,6 @@ impl<'a> ControlPlane<'a> {
                 &body.to_string(),
             ]);
         }
-        output(curl.args(["--request", method, &format!("{SERVER}{path}")]).current_dir(&self.0.place))
+        output(curl.args(["--request", method, &format!("{SERVER}{path}")]).current_dir(&self.0.scratch))
     }
 }

@@ -55,7 +55,7 @@ case $1 in $2.*) ip -n $1 route add default via $2.1; esac
 
 pub(super) struct Host {
     /// The working directory.
-    pub(super) place: PathBuf,
+    pub(super) scratch: PathBuf,
     /// The binary of the image with the tag `old`, if it is not this build.
     pub(super) old: Option<PathBuf>,
     tools: PathBuf,
@@ -63,12 +63,12 @@ pub(super) struct Host {
 
 impl Host {
     /// Sets up the new namespaces that this process is in.
-    pub(super) fn new(place: &Path, tools: &Path, old: Option<PathBuf>) -> Outcome<Self> {
+    pub(super) fn new(scratch: &Path, tools: &Path, old: Option<PathBuf>) -> Outcome<Self> {
         if std::process::id() != 1 {
             return Err("--inside would change the network and the mounts of this host".into());
         }
-        let host = Self { place: place.to_owned(), old, tools: tools.to_owned() };
-        symlink(std::env::current_exe()?, place.join(PROGRAM))?;
+        let host = Self { scratch: scratch.to_owned(), old, tools: tools.to_owned() };
+        symlink(std::env::current_exe()?, scratch.join(PROGRAM))?;
         host.shell(SETUP, &[NET, PUBLIC_NET])?;
         host.attach(NEIGHBOR)?;
         host.attach(OUTSIDE)?;
@@ -76,20 +76,20 @@ impl Host {
     }
 
     pub(super) fn shell(&self, script: &str, arguments: &[&str]) -> Outcome<String> {
-        output(Command::new("sh").args(["-ec", script, "sh"]).args(arguments).current_dir(&self.place))
+        output(Command::new("sh").args(["-ec", script, "sh"]).args(arguments).current_dir(&self.scratch))
     }
 
     /// Returns a command for an installed program, with arguments that are separated by spaces.
     pub(super) fn tool(&self, line: &str) -> Command {
         let (name, arguments) = line.split_once(' ').unwrap_or((line, ""));
-        let mut command = Command::new(if name == PROGRAM { &self.place } else { &self.tools }.join(name));
-        command.args(arguments.split_whitespace()).current_dir(&self.place);
+        let mut command = Command::new(if name == PROGRAM { &self.scratch } else { &self.tools }.join(name));
+        command.args(arguments.split_whitespace()).current_dir(&self.scratch);
         command
     }
 
     /// Opens a log file for appending.
     pub(super) fn log(&self, name: &str) -> Outcome<File> {
-        Ok(File::options().create(true).append(true).open(self.place.join(format!("logs/{name}.log")))?)
+        Ok(File::options().create(true).append(true).open(self.scratch.join(format!("logs/{name}.log")))?)
     }
 
     /// Creates a network namespace, which is named after its address.
@@ -106,7 +106,7 @@ impl Host {
         let lines: String = names.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
         // The file is mounted, so it cannot be replaced, and readers must never find it truncated.
         let content = format!("127.0.0.1 localhost\n{lines:\n<4000}");
-        Ok(File::options().write(true).open(self.place.join(file))?.write_all_at(content.as_bytes(), 0)?)
+        Ok(File::options().write(true).open(self.scratch.join(file))?.write_all_at(content.as_bytes(), 0)?)
     }
 
     /// Replaces the forwarded ports. Each is an address of the host, a port, and the `ADDRESS:PORT` of a container.
@@ -120,7 +120,7 @@ impl Host {
 
     /// Returns the directory of a volume, and creates it like a new ext4 filesystem if it does not exist.
     pub(super) fn volume(&self, name: &str, owner: &str) -> Outcome<PathBuf> {
-        let path = self.place.join(format!("volume-{name}"));
+        let path = self.scratch.join(format!("volume-{name}"));
         if !fs::exists(&path)? {
             let script = r#"mkdir -m 2775 "$1"; mkdir -m 700 "$1/lost+found"; chown $2 "$1""#;
             self.shell(script, &[&path.to_string_lossy(), owner])?;

@@ -24,7 +24,7 @@ pub(super) struct Kcat<'a> {
 impl Kcat<'_> {
     fn run(&self, arguments: &str) -> Outcome<String> {
         let mut command = Command::new("timeout");
-        command.arg("120").current_dir(&self.host.place);
+        command.arg("120").current_dir(&self.host.scratch);
         if let Some(from) = self.from {
             let script = r#"mount --bind container-hosts /etc/hosts; exec "$@""#;
             command.args(["ip", "netns", "exec", from, "sh", "-ec", script, "sh"]);
@@ -42,7 +42,7 @@ impl Kcat<'_> {
         ensure(found == expected, || format!("{} advertises {found:?}, not {expected:?}", self.broker))?;
         let round = ROUND.fetch_add(1, Ordering::Relaxed);
         let records: Vec<String> = (0..60).map(|key| format!("{key}:{round}")).collect();
-        std::fs::write(self.host.place.join("records"), records.join("\n") + "\n")?;
+        std::fs::write(self.host.scratch.join("records"), records.join("\n") + "\n")?;
         self.run("-P -t kafka -K : -X enable.idempotence=true -l records")?;
         let read = self.run(&format!("-G group-{round} -X auto.offset.reset=earliest -e -K : kafka"))?;
         let is_whole = records.iter().all(|record| read.lines().filter(|line| line == record).count() == 1);

@@ -20,7 +20,7 @@ use std::process::{Command, Stdio};
 use clap::{Parser, ValueEnum};
 use serde_json::Value;
 
-use crate::failover::{Sweeper, obstacle, places};
+use crate::failover::{Sweeper, obstacle, scratch_root};
 use crate::skip::skip;
 use crate::tier::{Outcome, ensure};
 use host::Host;
@@ -61,8 +61,8 @@ enum Scenario {
 /// Fails at the first check that does not hold.
 pub fn run(options: &Options) -> Outcome {
     let old = options.old.as_ref().map(fs::canonicalize).transpose()?;
-    if let (Some(place), Some(tools), [scenario]) = (&options.inside, &options.tools, &*options.scenarios) {
-        let host = Host::new(place, tools, old)?;
+    if let (Some(scratch), Some(tools), [scenario]) = (&options.inside, &options.tools, &*options.scenarios) {
+        let host = Host::new(scratch, tools, old)?;
         return match scenario {
             Scenario::Compose => compose::run(&host),
             Scenario::Sizes => chart::sizes(&host),
@@ -86,19 +86,19 @@ pub fn run(options: &Options) -> Outcome {
 
 /// Runs this program again for one scenario, as the first process of new namespaces. Keeps the logs if it fails.
 fn isolate(scenario: &str, tools: &Path, old: Option<&Path>) -> Outcome {
-    let place = tempfile::Builder::new().prefix("deploy-").tempdir_in(places()?)?;
-    let _sweeper = Sweeper::removing(place.path())?;
+    let scratch = tempfile::Builder::new().prefix("deploy-").tempdir_in(scratch_root()?)?;
+    let _sweeper = Sweeper::removing(scratch.path())?;
     let logs = tempfile::Builder::new().prefix("deploy-logs-").tempdir()?;
-    std::os::unix::fs::symlink(logs.path(), place.path().join("logs"))?;
+    std::os::unix::fs::symlink(logs.path(), scratch.path().join("logs"))?;
     let mut command = Command::new("setpriv");
     command.args("--pdeathsig KILL unshare --net --mount --pid --kill-child --mount-proc".split(' '));
     command.arg(std::env::current_exe()?).arg(scenario);
-    command.arg("--inside").arg(place.path()).arg("--tools").arg(tools);
+    command.arg("--inside").arg(scratch.path()).arg("--tools").arg(tools);
     if let Some(old) = old {
         command.arg("--old").arg(old);
     }
     // Proxies and Kubernetes settings of the caller must not apply.
-    command.env_clear().env("PATH", container::PATH).env("HOME", place.path());
+    command.env_clear().env("PATH", container::PATH).env("HOME", scratch.path());
     ensure(command.status()?.success(), || {
         format!("{scenario} failed; the logs are in {}", logs.keep().display())
     })

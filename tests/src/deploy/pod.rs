@@ -93,7 +93,7 @@ fn prepare(plane: ControlPlane<'_>, pod: &Value, volume: &Value) -> Outcome<Path
     };
     let mode = files["defaultMode"].as_u64().ok_or_else(|| format!("unsupported: {volume}"))? as u32;
     let directory =
-        plane.0.place.join(format!("{}-{}", text(&pod["metadata"]["uid"]), text(&volume["name"])));
+        plane.0.scratch.join(format!("{}-{}", text(&pod["metadata"]["uid"]), text(&volume["name"])));
     fs::create_dir(&directory)?;
     for source in sources.iter().map(|source| &source["secret"]) {
         let name = source["secretName"].as_str().unwrap_or(text(&source["name"]));

@@ -71,10 +71,10 @@ impl<'a> Release<'a> {
             ))?;
         }
         self.plane.kubectl(&all)?;
-        fs::write(self.host.place.join("password"), PASSWORD)?;
+        fs::write(self.host.scratch.join("password"), PASSWORD)?;
         self.plane
             .kubectl("create secret generic admin --from-literal username=admin --from-file password")?;
-        let tls = Tls::trusting_file(self.host.place.join("certs/ca.pem"))?;
+        let tls = Tls::trusting_file(self.host.scratch.join("certs/ca.pem"))?;
         let security = Security::from(tls);
         self.security = if logs_in { security.with_login(Login::new("admin", PASSWORD)) } else { security };
         Ok(())
@@ -94,7 +94,7 @@ impl<'a> Release<'a> {
             "--set",
             values,
         ]);
-        let errors = self.host.place.join("helm-errors");
+        let errors = self.host.scratch.join("helm-errors");
         let mut helm = helm.stdout(self.host.log("helm")?).stderr(File::create(&errors)?).spawn()?;
         self.kubelet.until("Helm", |_| Ok(helm.try_wait()?.is_some()))?;
         let errors = fs::read_to_string(errors)?;
@@ -217,7 +217,7 @@ impl<'a> Release<'a> {
         let (tls, login) = (&endpoint["tlsConfig"], &endpoint["basicAuth"]);
         let mut options = String::new();
         if tls.is_object() {
-            fs::write(self.host.place.join("scrape-ca"), read(&tls["ca"]["secret"])?)?;
+            fs::write(self.host.scratch.join("scrape-ca"), read(&tls["ca"]["secret"])?)?;
             options += "--cacert scrape-ca";
         }
         if login.is_object() {

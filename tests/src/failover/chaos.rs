@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::commits::Commits;
 use super::load::Load;
-use super::network::{Network, Place};
+use super::network::{Host, Network};
 use super::nodes::Nodes;
 use super::report::{FailoverError, FailoverReport};
 use super::{NODES, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
@@ -121,9 +121,9 @@ fn mount_disks(nodes: &mut Nodes, bytes: u64) -> Result<(), FailoverError> {
         return Ok(());
     }
     for node in 0..NODES {
-        let image = nodes.place().join(format!("disk-{}.img", node + 1));
+        let image = nodes.scratch().join(format!("disk-{}.img", node + 1));
         make_ext4(&image, bytes).map_err(reported)?;
-        let point = nodes.place().join(format!("disk-{}", node + 1));
+        let point = nodes.scratch().join(format!("disk-{}", node + 1));
         let disk = Mounted::image(&image, point, Filesystem::Ext4).map_err(reported)?;
         nodes.set_data(node, disk.path().join("data"));
         nodes.disks.push(disk);
@@ -225,8 +225,8 @@ impl Chaos {
             }
             (Fault::DiskFull, _) => self.nodes.disks[node].leave(ROOM_BYTES).map_err(reported)?,
             (Fault::CutOff, Some(network)) => network.isolate(node)?,
-            (Fault::CutOneWay, Some(network)) => network.cut(Place::Node(node), other)?,
-            (Fault::CutFromClients, Some(network)) => network.cut(Place::Clients, node)?,
+            (Fault::CutOneWay, Some(network)) => network.cut(Host::Node(node), other)?,
+            (Fault::CutFromClients, Some(network)) => network.cut(Host::Clients, node)?,
             (Fault::CutOff | Fault::CutOneWay | Fault::CutFromClients, None) => {}
         }
         Ok(())

@@ -78,7 +78,7 @@ fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) 
 
     load.wait(CALM);
     nodes.kill(follower)?;
-    let empty = nodes.place().join("replaced");
+    let empty = nodes.scratch().join("replaced");
     nodes.set_data(follower, empty);
     load.begin_latencies();
     nodes.start(follower)?;

@@ -33,7 +33,7 @@ const DONE_WITHIN: &str = "120";
 
 type Done = Result<(), FailoverError>;
 /// The ids of the nodes that hold each partition, by topic.
-type Places = Vec<(String, Vec<Vec<u32>>)>;
+type Placements = Vec<(String, Vec<Vec<u32>>)>;
 
 /// Changes the cluster under a load of `rate` records per second.
 ///
@@ -130,7 +130,7 @@ impl Run<'_> {
     }
 
     fn try_command(&self, words: &[&str]) -> std::io::Result<(bool, String)> {
-        let mut command = Command::new(self.nodes.place().join(PROGRAM));
+        let mut command = Command::new(self.nodes.scratch().join(PROGRAM));
         command.arg("cluster").args(words).args(["--broker", &self.nodes.brokers()]).stdin(Stdio::null());
         let output = command.output()?;
         Ok((
@@ -144,7 +144,7 @@ impl Run<'_> {
         self.nodes.wait_until_replicas_in_sync(WHOLE_WITHIN)
     }
 
-    fn places(&self) -> Result<Places, FailoverError> {
+    fn placements(&self) -> Result<Placements, FailoverError> {
         let topics = self.nodes.connect(&self.nodes.brokers())?.layout(true)?.topics;
         let numbers = |nodes: Vec<ringmain_wire::ids::NodeId>| nodes.iter().map(|node| node.get()).collect();
         Ok(topics
@@ -154,28 +154,28 @@ impl Run<'_> {
     }
 
     /// Checks that the placement of every partition of every topic satisfies `is_so`.
-    fn expect_places(&self, should: &str, is_so: impl Fn(&[u32]) -> bool) -> Done {
-        let places = self.places()?;
-        let is_right = places.iter().all(|(_, partitions)| partitions.iter().all(|nodes| is_so(nodes)));
-        expect(is_right && places.len() > 2, || format!("all partitions should {should}: {places:?}"))
+    fn expect_positions(&self, should: &str, is_so: impl Fn(&[u32]) -> bool) -> Done {
+        let placements = self.placements()?;
+        let is_right = placements.iter().all(|(_, partitions)| partitions.iter().all(|nodes| is_so(nodes)));
+        expect(is_right && placements.len() > 2, || format!("all partitions should {should}: {placements:?}"))
     }
 
-    fn place_of(&self, topic: &str) -> Result<Vec<u32>, FailoverError> {
-        let found = self.places()?.into_iter().find(|(name, _)| name == topic);
+    fn position_of(&self, topic: &str) -> Result<Vec<u32>, FailoverError> {
+        let found = self.placements()?.into_iter().find(|(name, _)| name == topic);
         Ok(found.map(|(_, mut partitions)| partitions.swap_remove(0)).unwrap_or_default())
     }
 
     /// Requests a move of the first partition of a topic.
     fn reassign(&self, topic: &str, nodes: &[u32], further: &[&str]) -> Done {
-        let plan = self.nodes.place().join("plan.json");
+        let plan = self.nodes.scratch().join("plan.json");
         let partitions = [serde_json::json!({ "topic": topic, "partition": 0, "replicas": nodes })];
         std::fs::write(&plan, serde_json::json!({ "version": 1, "partitions": partitions }).to_string())?;
         self.command(&[&["reassign", "--plan", &plan.to_string_lossy()], further].concat()).map(drop)
     }
 
-    fn expect_place(&self, topic: &str, wanted: &[u32]) -> Done {
+    fn expect_position(&self, topic: &str, wanted: &[u32]) -> Done {
         self.wait_for_rest()?;
-        let found = self.place_of(topic)?;
+        let found = self.position_of(topic)?;
         expect(found == wanted, || format!("{topic} should be on {wanted:?}, and is on {found:?}"))
     }
 
@@ -196,7 +196,7 @@ impl Run<'_> {
         self.join(1)?;
         self.join(2)?;
         self.wait_for_rest()?;
-        self.expect_places("have three copies", |nodes| nodes.len() == 3)
+        self.expect_positions("have three copies", |nodes| nodes.len() == 3)
     }
 
     fn moved_bytes(&self) -> Result<u64, FailoverError> {
@@ -222,14 +222,14 @@ impl Run<'_> {
         expect(moved >= ARCHIVE_BYTES as u64, || format!("only {moved} bytes are counted as moved"))?;
         self.nodes.members.remove(0);
         expect(self.nodes.end(0, WHOLE_WITHIN)?, || "the node that has left does not stop".to_owned())?;
-        self.expect_places("have three copies, and none on node 1", |nodes| {
+        self.expect_positions("have three copies, and none on node 1", |nodes| {
             nodes.len() == 3 && !nodes.contains(&1)
         })
     }
 
     fn wipe(&mut self) -> Done {
         self.nodes.end(2, WHOLE_WITHIN)?;
-        self.nodes.set_data(2, self.nodes.place().join("replaced"));
+        self.nodes.set_data(2, self.nodes.scratch().join("replaced"));
         self.start_joining(2)?;
         wait_until_replicas_in_sync(self.nodes, self.load).map(drop)
     }
@@ -239,7 +239,7 @@ impl Run<'_> {
         self.join(5)?;
         for nodes in [&[2, 3, 4, 5, 6][..], &[6, 5, 2]] {
             self.reassign(TOPIC, nodes, &[])?;
-            self.expect_place(TOPIC, nodes)?;
+            self.expect_position(TOPIC, nodes)?;
         }
         Ok(())
     }
@@ -247,7 +247,7 @@ impl Run<'_> {
     /// Checks that a move whose target is killed reports what it waits for and can be cancelled, and that one whose controller is killed
     /// continues.
     fn lose_target_and_controller(&mut self) -> Done {
-        let before = self.place_of(ARCHIVE)?;
+        let before = self.position_of(ARCHIVE)?;
         self.reassign(ARCHIVE, &[5, 6, 2], &["--throttle", "1MiB"])?;
         self.nodes.kill(4)?;
         let mut said = String::new();
@@ -260,7 +260,7 @@ impl Run<'_> {
         }
         self.command(&["reassign", "--cancel"])?;
         self.nodes.start(4)?;
-        self.expect_place(ARCHIVE, &before)?;
+        self.expect_position(ARCHIVE, &before)?;
 
         self.reassign(ARCHIVE, &[5, 6, 2], &["--throttle", "8MiB"])?;
         let controller = self.nodes.connect(&self.nodes.brokers())?.describe_cluster()?.controller;
@@ -276,7 +276,7 @@ impl Run<'_> {
             self.nodes.kill(node)?;
             self.nodes.start(node)?;
         }
-        self.expect_place(ARCHIVE, &[5, 6, 2])
+        self.expect_position(ARCHIVE, &[5, 6, 2])
     }
 
     /// Removes a dead node without its cooperation, and redistributes its replicas.
@@ -286,7 +286,7 @@ impl Run<'_> {
         self.command(&["decommission", "2", "--wait", DONE_WITHIN])?;
         self.wait_for_rest()?;
         self.command(&["balance", "--measure", "1", "--wait", DONE_WITHIN])?;
-        self.expect_places("have three copies, and none on node 2", |nodes| {
+        self.expect_positions("have three copies, and none on node 2", |nodes| {
             nodes.len() == 3 && !nodes.contains(&2)
         })
     }

@@ -208,14 +208,14 @@ impl Load {
             history.check_tailing_reader(GROUP, partition);
         }
         let brokers: Vec<&str> = members.iter().map(|(_, address)| address.as_str()).collect();
-        let places = connect(&brokers.join(","))?.describe_replicas(TOPIC)?;
+        let placements = connect(&brokers.join(","))?.describe_replicas(TOPIC)?;
         let mut readers = vec![WHOLE; partitions as usize];
         for (node, address) in members {
             // A node serves reads from its own replica.
             let client = connect(address)?.through_one_node();
             let consumer = client.consumer(ConsumerConfig::default());
             for (partition, reader) in (0..).zip(&mut readers) {
-                if !places.partitions[partition as usize]
+                if !placements.partitions[partition as usize]
                     .replicas
                     .iter()
                     .any(|copy| copy.node.get() as usize == *node)

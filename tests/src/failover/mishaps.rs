@@ -83,13 +83,13 @@ fn start_twin(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let witness = Witness::of(nodes)?;
     let ports = LoopbackPorts::reserve(2)?;
     let addresses: Vec<String> = ports.addresses().map(|address| address.to_string()).collect();
-    let mut command = Command::new(nodes.place().join(PROGRAM));
+    let mut command = Command::new(nodes.scratch().join(PROGRAM));
     command.args(["serve", "--ends-with", &std::process::id().to_string()]);
     command.args(["--shards", "1", "--memory", "64MiB", "--log-size", "64MiB"]);
     command.args(["--kafka", "off", "--http", "off", "--native", &addresses[0], "--rpc", &addresses[1]]);
     command.args(["--node-id", &(OTHER + 1).to_string(), "--peers", &nodes.peers()]);
-    command.arg("--data-dir").arg(nodes.place().join("twin"));
-    let log = File::create(nodes.place().join("twin.log"))?;
+    command.arg("--data-dir").arg(nodes.scratch().join("twin"));
+    let log = File::create(nodes.scratch().join("twin.log"))?;
     let _twin = Guest(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?);
     witness.wait_for(nodes, &format!("two nodes have the id {}", OTHER + 1), || Ok(()))?;
     Ok(())
@@ -161,7 +161,7 @@ fn misname(nodes: &mut Nodes) -> Result<(), FailoverError> {
 
 /// Starts a node on an older copy of its data directory. The node must explain how to rebuild it, and that must work.
 fn start_on_older_copy(nodes: &mut Nodes) -> Result<(), FailoverError> {
-    let older = nodes.place().join("older");
+    let older = nodes.scratch().join("older");
     nodes.kill(OTHER)?;
     execute(Command::new("cp").arg("--archive").args([nodes.data(OTHER), older.as_path()]))?;
     nodes.start(OTHER)?;
@@ -241,8 +241,8 @@ impl Witness {
         let (mut logged, mut reported) = (None, None);
         while logged.is_none() || reported.is_none() {
             if watch.left_of(SAID_WITHIN).is_none() {
-                let place = if reported.is_none() { "`cluster health`" } else { "its log" };
-                return Err(FailoverError::Unsaid(format!("{words:?} is not in {place}")));
+                let position = if reported.is_none() { "`cluster health`" } else { "its log" };
+                return Err(FailoverError::Unsaid(format!("{words:?} is not in {position}")));
             }
             repeat()?;
             let log = fs::read(nodes.log(self.node))?;
@@ -265,7 +265,7 @@ fn line_with(words: &str, text: &[u8]) -> Option<String> {
 
 /// Returns the problems that `cluster health` reports, if the node responds and there are any.
 fn health(nodes: &Nodes, node: usize) -> io::Result<Option<Vec<u8>>> {
-    let mut command = Command::new(nodes.place().join(PROGRAM));
+    let mut command = Command::new(nodes.scratch().join(PROGRAM));
     command.args(["cluster", "health", "--broker", &nodes.broker(node)]).stdin(Stdio::null());
     let output = command.output()?;
     Ok((output.status.code() == Some(UNHEALTHY)).then_some(output.stdout))

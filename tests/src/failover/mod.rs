@@ -41,7 +41,7 @@ pub(crate) use load::Load;
 pub use mishaps::run as run_mishaps;
 pub use network::{Network, OwnNetwork, obstacle};
 pub use node::be_node;
-pub(crate) use nodes::{Nodes, places};
+pub(crate) use nodes::{Nodes, scratch_root};
 pub use partitions::run as run_partitions;
 pub use queues::{configure_queue, run as run_queues, run_if_queue_workers};
 pub(crate) use report::evaluate;

@@ -6,7 +6,7 @@ use std::io;
 use std::process::{Command, ExitStatus, Stdio};
 
 use super::NODES;
-use super::nodes::places;
+use super::nodes::scratch_root;
 use super::sweeper::Sweeper;
 
 /// The subnet. Clients have the last address.
@@ -32,12 +32,12 @@ exit "$failed"
 
 /// A participant in this network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Host {
     Node(usize),
     Clients,
 }
 
-impl Place {
+impl Host {
     const fn number(self) -> usize {
         match self {
             Self::Node(node) => node + 1,
@@ -91,23 +91,23 @@ impl OwnNetwork {
     /// Returns an error if the kernel refuses.
     pub fn make() -> io::Result<Self> {
         let network = Network { prefix: format!("ringmain-{}", std::process::id()) };
-        let directories = places()?.join(network.place_prefix());
+        let directories = scratch_root()?.join(network.position_prefix());
         // The clients come first, because they start nodes.
-        let everybody = [Place::Clients].into_iter().chain((0..NODES).map(Place::Node));
-        let names: Vec<String> = everybody.map(|place| network.name(place)).collect();
+        let everybody = [Host::Clients].into_iter().chain((0..NODES).map(Host::Node));
+        let names: Vec<String> = everybody.map(|host| network.name(host)).collect();
         let mut arguments = vec![directories.as_os_str()];
         arguments.extend(names.iter().map(OsStr::new));
         let sweeper = Sweeper::start(SWEEP, &arguments)?;
         let made = Self { network, _sweeper: sweeper };
         let network = &made.network;
-        let hub = network.name(Place::Clients);
+        let hub = network.name(Host::Clients);
         run(&["ip", "netns", "add", &hub])?;
         run(&["ip", "-n", &hub, "link", "set", "lo", "up"])?;
         run(&["ip", "-n", &hub, "link", "add", "bridge", "type", "bridge"])?;
-        let address = format!("{}/24", Place::Clients.address());
+        let address = format!("{}/24", Host::Clients.address());
         run(&["ip", "-n", &hub, "address", "add", &address, "dev", "bridge"])?;
         run(&["ip", "-n", &hub, "link", "set", "bridge", "up"])?;
-        for node in (0..NODES).map(Place::Node) {
+        for node in (0..NODES).map(Host::Node) {
             let (name, port) = (network.name(node), format!("node{}", node.number()));
             run(&["ip", "netns", "add", &name])?;
             run(&["ip", "-n", &name, "link", "set", "lo", "up"])?;
@@ -132,7 +132,7 @@ impl OwnNetwork {
     /// Returns an error if the program cannot be started.
     pub fn run_within(&self, arguments: impl Iterator<Item = impl AsRef<OsStr>>) -> io::Result<ExitStatus> {
         let Self { network, .. } = self;
-        let mut command = network.command(Place::Clients, std::env::current_exe()?);
+        let mut command = network.command(Host::Clients, std::env::current_exe()?);
         command.args(arguments).args(["--network", &network.prefix]).status()
     }
 }
@@ -144,39 +144,39 @@ impl Network {
     }
 
     /// Returns the name prefix of the directories that runs in this network create.
-    pub(super) fn place_prefix(&self) -> String {
+    pub(super) fn position_prefix(&self) -> String {
         format!("failover-{}-", self.prefix)
     }
 
-    fn name(&self, place: Place) -> String {
-        format!("{}-{}", self.prefix, place.number())
+    fn name(&self, host: Host) -> String {
+        format!("{}-{}", self.prefix, host.number())
     }
 
-    /// Returns a command that runs `program` in the namespace of `place`.
-    pub(super) fn command(&self, place: Place, program: impl AsRef<OsStr>) -> Command {
+    /// Returns a command that runs `program` in the namespace of `host`.
+    pub(super) fn command(&self, host: Host, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.name(place)]).arg(program);
+        command.args(["netns", "exec", &self.name(host)]).arg(program);
         command
     }
 
-    fn rule(&self, at: Place, words: &[&str]) -> io::Result<()> {
+    fn rule(&self, at: Host, words: &[&str]) -> io::Result<()> {
         let name = self.name(at);
         let nft = ["ip", "netns", "exec", &name, "nft"];
         run(&nft.into_iter().chain(words.iter().copied()).collect::<Vec<_>>())
     }
 
     /// Drops all traffic from `from` to `node`.
-    pub(super) fn cut(&self, from: Place, node: usize) -> io::Result<()> {
+    pub(super) fn cut(&self, from: Host, node: usize) -> io::Result<()> {
         let from = from.address();
-        self.rule(Place::Node(node), &["add", "rule", "inet", "cut", "heard", "ip", "saddr", &from, "drop"])
+        self.rule(Host::Node(node), &["add", "rule", "inet", "cut", "heard", "ip", "saddr", &from, "drop"])
     }
 
     /// Isolates `node` in both directions.
     pub(crate) fn isolate(&self, node: usize) -> io::Result<()> {
-        self.cut(Place::Clients, node)?;
+        self.cut(Host::Clients, node)?;
         for other in (0..NODES).filter(|other| *other != node) {
-            self.cut(Place::Node(other), node)?;
-            self.cut(Place::Node(node), other)?;
+            self.cut(Host::Node(other), node)?;
+            self.cut(Host::Node(node), other)?;
         }
         Ok(())
     }
@@ -184,7 +184,7 @@ impl Network {
     /// Restores all connectivity.
     pub(crate) fn heal(&self) -> io::Result<()> {
         (0..NODES)
-            .map(Place::Node)
+            .map(Host::Node)
             .try_for_each(|node| self.rule(node, &["flush", "chain", "inet", "cut", "heard"]))
     }
 }
@@ -219,9 +219,9 @@ mod tests {
         }
         let made = OwnNetwork::make().unwrap();
         let network = made.network.clone();
-        let directory = places().unwrap().join(format!("{}left", network.place_prefix()));
+        let directory = scratch_root().unwrap().join(format!("{}left", network.position_prefix()));
         std::fs::create_dir(&directory).unwrap();
-        let mut shell = network.command(Place::Node(0), "sh");
+        let mut shell = network.command(Host::Node(0), "sh");
         shell.args(["-c", "echo; exec sleep 600"]).stdout(Stdio::piped());
         let mut process = shell.spawn().unwrap();
         // The process is inside the namespace once it has written something.

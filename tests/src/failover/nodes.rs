@@ -10,7 +10,7 @@ use ringmain_server::serve::LoopbackPorts;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::network::{Network, Place};
+use super::network::{Host, Network};
 use super::sweeper::Sweeper;
 use super::{FailoverError, NODES, OTHER_BUILD, PROGRAM, wait_for};
 use crate::container;
@@ -38,7 +38,7 @@ const IN_SYNC_COUNTERS: &[&str] = &[
 pub(crate) struct Nodes {
     /// Dedicated filesystems of the nodes. They are unmounted before the enclosing directory is removed.
     pub(super) disks: Vec<Mounted>,
-    place: TempDir,
+    scratch: TempDir,
     /// Removes the directory if this process cannot. A run in its own network already has a sweeper for all cleanup.
     _sweeper: Option<Sweeper>,
     network: Option<Network>,
@@ -75,18 +75,18 @@ impl Nodes {
             let ports: Vec<u16> = reserved.addresses().map(|address| address.port()).collect();
             core::array::from_fn(|node| [0, 1, 2].map(|port| ports[3 * node + port]))
         });
-        let prefix = network.as_ref().map_or_else(|| "failover-".to_owned(), Network::place_prefix);
-        let place = tempfile::Builder::new().prefix(&prefix).tempdir_in(places()?)?;
+        let prefix = network.as_ref().map_or_else(|| "failover-".to_owned(), Network::position_prefix);
+        let scratch = tempfile::Builder::new().prefix(&prefix).tempdir_in(scratch_root()?)?;
         let sweeper = match network {
             Some(_) => None,
-            None => Some(Sweeper::removing(place.path())?),
+            None => Some(Sweeper::removing(scratch.path())?),
         };
         // Invoked under this name, the binary acts as the CLI.
-        std::os::unix::fs::symlink(std::env::current_exe()?, place.path().join(PROGRAM))?;
-        let data = core::array::from_fn(|node| place.path().join(format!("node-{}", node + 1)));
+        std::os::unix::fs::symlink(std::env::current_exe()?, scratch.path().join(PROGRAM))?;
+        let data = core::array::from_fn(|node| scratch.path().join(format!("node-{}", node + 1)));
         Ok(Self {
             disks: Vec::new(),
-            place,
+            scratch,
             _sweeper: sweeper,
             network,
             ports,
@@ -106,8 +106,8 @@ impl Nodes {
     }
 
     /// Returns the working directory of the run.
-    pub(crate) fn place(&self) -> &Path {
-        self.place.path()
+    pub(crate) fn scratch(&self) -> &Path {
+        self.scratch.path()
     }
 
     /// Returns a node's data directory.
@@ -145,7 +145,7 @@ impl Nodes {
     }
 
     fn address(&self, node: usize, port: usize) -> String {
-        let host = self.network.as_ref().map(|_| Place::Node(node).address());
+        let host = self.network.as_ref().map(|_| Host::Node(node).address());
         format!("{}:{}", host.as_deref().unwrap_or("127.0.0.1"), self.ports[node][port])
     }
 
@@ -182,7 +182,7 @@ impl Nodes {
 
     /// Returns the path of the file with a node's output since its first start.
     pub(crate) fn log(&self, node: usize) -> PathBuf {
-        self.place.path().join(format!("node-{}.log", node + 1))
+        self.scratch.path().join(format!("node-{}.log", node + 1))
     }
 
     pub(crate) fn start(&mut self, node: usize) -> std::io::Result<()> {
@@ -200,9 +200,9 @@ impl Nodes {
 
     /// Builds the command that starts a node. The node exits with this process, even if this process exits before the node first checks.
     fn command(&self, node: usize, peers: &str) -> Command {
-        let program = self.place.path().join(PROGRAM);
+        let program = self.scratch.path().join(PROGRAM);
         let mut command = match &self.network {
-            Some(network) => network.command(Place::Node(node), program),
+            Some(network) => network.command(Host::Node(node), program),
             None => Command::new(program),
         };
         command.args(["serve", "--ends-with", &std::process::id().to_string()]);
@@ -356,7 +356,7 @@ impl Nodes {
                 Ok(kept) => eprintln!("what the nodes said: {}", kept.display()),
                 Err(error) => eprintln!("what the nodes said could not be kept: {error}"),
             }
-            match std::env::var_os(KEPT_IN).map(|place| self.keep_data(Path::new(&place))) {
+            match std::env::var_os(KEPT_IN).map(|scratch| self.keep_data(Path::new(&scratch))) {
                 Some(Ok(kept)) => eprintln!("what they had stored: {}", kept.display()),
                 Some(Err(error)) => eprintln!("what they had stored could not be kept: {error}"),
                 None => eprintln!("what they had stored is removed; {KEPT_IN}=DIRECTORY keeps it there"),
@@ -365,9 +365,9 @@ impl Nodes {
         ended
     }
 
-    /// Stops the nodes and copies their data to a subdirectory of `place` that is specific to this run.
-    fn keep_data(&mut self, place: &Path) -> std::io::Result<PathBuf> {
-        let kept = place.join(format!("failover-{}", std::process::id()));
+    /// Stops the nodes and copies their data to a subdirectory of `scratch` that is specific to this run.
+    fn keep_data(&mut self, scratch: &Path) -> std::io::Result<PathBuf> {
+        let kept = scratch.join(format!("failover-{}", std::process::id()));
         std::fs::create_dir_all(&kept)?;
         for node in 0..ROOM {
             self.kill(node)?;
@@ -390,7 +390,7 @@ impl Nodes {
         std::fs::create_dir_all(&kept)?;
         for node in self.started() {
             let name = format!("node-{}.log", node + 1);
-            std::fs::copy(self.place.path().join(&name), kept.join(&name))?;
+            std::fs::copy(self.scratch.path().join(&name), kept.join(&name))?;
         }
         Ok(kept)
     }
@@ -406,7 +406,7 @@ impl Drop for Nodes {
 }
 
 /// Returns the parent directory for runs. It has to be on a disk, which the system's temporary directory may not be.
-pub(crate) fn places() -> std::io::Result<PathBuf> {
+pub(crate) fn scratch_root() -> std::io::Result<PathBuf> {
     let build = std::env::current_exe()?;
     Ok(build.parent().unwrap_or(&build).to_owned())
 }
@@ -457,8 +457,8 @@ mod tests {
             std::fs::create_dir(nodes.data(node)).unwrap();
             std::fs::write(nodes.data(node).join("superblock"), [node as u8; 9]).unwrap();
         }
-        let place = tempfile::tempdir().unwrap();
-        let kept = nodes.keep_data(place.path()).unwrap();
+        let scratch = tempfile::tempdir().unwrap();
+        let kept = nodes.keep_data(scratch.path()).unwrap();
         drop(nodes);
         assert_eq!(std::fs::read(kept.join("node-3/superblock")).unwrap(), [2; 9]);
     }

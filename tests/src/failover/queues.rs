@@ -72,7 +72,7 @@ fn inject_faults(nodes: &mut Nodes, duration: Duration) -> Result<(), FailoverEr
         vec![ConfigEntry { key: "errors.deadletterqueue.group.enable".into(), value: "true".into() }];
     client.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new(DEAD_LETTERS, 2) })?;
     configure_queue(&client, GROUP, SETTINGS)?;
-    let (log, brokers) = (nodes.place().join("jobs.log"), nodes.brokers());
+    let (log, brokers) = (nodes.scratch().join("jobs.log"), nodes.brokers());
     let mut processes =
         (0..PROCESSES).map(|_| Workers::start(&brokers, &log)).collect::<Result<Vec<_>, _>>()?;
     let workers = PROCESSES * WORKERS_PER_PROCESS;

@@ -29,8 +29,8 @@ const GIVEN_UP_GOAL: Goal = Goal::Below(1.0);
 pub fn run(rate: u32, reporting: Reporting) -> Result<(), FailoverError> {
     let mut figures = Figures::of(format!("from plain to TLS under {rate} records/s"));
     let mut nodes = Nodes::new(None)?;
-    let certificates = nodes.place().join("certificates");
-    generate(&nodes.place().join(PROGRAM), &certificates)?;
+    let certificates = nodes.scratch().join("certificates");
+    generate(&nodes.scratch().join(PROGRAM), &certificates)?;
     nodes.start_all()?;
     for is_required in [false, true] {
         let turned = turn(&mut nodes, &certificates, is_required, rate, &mut figures);

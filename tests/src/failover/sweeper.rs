@@ -44,8 +44,8 @@ mod tests {
 
     #[test]
     fn what_is_left_goes_when_nobody_holds_the_sweeper_any_more() {
-        let place = tempfile::tempdir().unwrap();
-        let left = place.path().join("left");
+        let scratch = tempfile::tempdir().unwrap();
+        let left = scratch.path().join("left");
         std::fs::create_dir(&left).unwrap();
         let sweeper = Sweeper::start("rmdir \"$0\"", &[left.as_os_str()]).unwrap();
         assert!(left.exists());

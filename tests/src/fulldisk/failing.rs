@@ -13,7 +13,7 @@ use super::ledger::{Ledger, PARTITIONS, Sent};
 use crate::broker::{Broker, BrokerOptions};
 use crate::crash::clock::Stopwatch;
 use crate::crash::dice::Dice;
-use crate::crash::place;
+use crate::crash::directory;
 use crate::crash::session::{Session, SessionError};
 use crate::siege::client::create_topic;
 use crate::siege::error::SiegeError;
@@ -50,7 +50,7 @@ fn fail_once(
     dice: &mut Dice,
 ) -> Result<(), SiegeError> {
     let disk = Mounted::image(image, directory.join("failing"), Filesystem::Ext4)?;
-    let options = BrokerOptions::hurried(disk.path().join("data"), place::free_address()?, 2);
+    let options = BrokerOptions::hurried(disk.path().join("data"), directory::free_address()?, 2);
     let broker = Broker::start(&options, log)?;
     let mut session = Session::connect(options.native)?.0;
     let topic = create_topic(&mut session, "orders", PARTITIONS)?;

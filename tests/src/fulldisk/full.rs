@@ -22,7 +22,7 @@ use super::ledger::{Ledger, PARTITIONS, Sent};
 use crate::broker::{Broker, BrokerOptions};
 use crate::crash::clock::Stopwatch;
 use crate::crash::dice::Dice;
-use crate::crash::place;
+use crate::crash::directory;
 use crate::crash::session::{Session, SessionError};
 use crate::siege::client::create_topic;
 use crate::siege::error::SiegeError;
@@ -50,7 +50,7 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
     let image = directory.join("full.img");
     filesystem.make(&image, DISK_BYTES)?;
     let disk = Mounted::image(&image, directory.join("full"), filesystem)?;
-    let hurried = BrokerOptions::hurried(disk.path().join("data"), place::free_address()?, 2);
+    let hurried = BrokerOptions::hurried(disk.path().join("data"), directory::free_address()?, 2);
     let options = BrokerOptions { trash: true, ..hurried };
     let log = directory.join("full.log");
     let mut seen = Seen::default();

@@ -45,13 +45,13 @@ impl Ledger {
         let number = self.next;
         self.next += 1;
         let partition = (number % u64::from(PARTITIONS)) as u32;
-        let place = (topic, partition);
-        let entry = self.batches.entry(place).or_default();
+        let position = (topic, partition);
+        let entry = self.batches.entry(position).or_default();
         let due = Offset(entry.len() as i64 * BATCH_RECORDS);
         match produce(session, topic, PartitionIndex(partition), &batch(number)) {
             Ok(offset) => {
                 let is_behind = offset.get() == due.get() + BATCH_RECORDS;
-                let before = self.doubts.remove(&place).filter(|_| is_behind);
+                let before = self.doubts.remove(&position).filter(|_| is_behind);
                 if offset != due && before.is_none() {
                     let what = format!("a batch landed at {offset}, {due} was due");
                     return Err(SiegeError::broken(what));
@@ -64,7 +64,7 @@ impl Ledger {
             Err(SessionError::Refused { error, message }) => match ErrorCode::from_number(error) {
                 Some(code @ (ErrorCode::DiskFull | ErrorCode::OverBudget)) => Ok(Sent::Refused(code)),
                 Some(code @ ErrorCode::TimedOut) => {
-                    self.doubts.insert(place, number);
+                    self.doubts.insert(position, number);
                     Ok(Sent::Refused(code))
                 }
                 _ => Err(SiegeError::broken(format!("a produce is refused with {error}: {message}"))),
@@ -88,16 +88,16 @@ impl Ledger {
     /// Reads back everything that was acknowledged. If a batch's outcome is unknown, one extra batch may be present.
     pub(super) fn read_back(&mut self, session: &mut Session) -> Result<(), SiegeError> {
         for (&(topic, partition), numbers) in &self.batches {
-            let mut place = 0;
-            while place < numbers.len() {
-                let from = Offset(place as i64 * BATCH_RECORDS);
+            let mut position = 0;
+            while position < numbers.len() {
+                let from = Offset(position as i64 * BATCH_RECORDS);
                 let parts = vec![fetch_part(topic, PartitionIndex(partition), from, FETCH_BYTES)];
                 let request = FetchRequest { wait_ms_max: 0, bytes_min: 1, bytes_max: FETCH_BYTES, parts };
                 let found = fetch(session, &request)?.pop().unwrap_or_default();
                 self.compared_bytes += found.len() as u64;
-                let read = compare(place, &numbers[place..], &found)
+                let read = compare(position, &numbers[position..], &found)
                     .map_err(|problem| SiegeError::broken(format!("partition {partition}: {problem}")))?;
-                place += read;
+                position += read;
             }
         }
         Ok(())
@@ -123,10 +123,10 @@ impl Ledger {
 }
 
 /// Checks that each batch in `found` is the expected one, and returns their count.
-fn compare(place: usize, due: &[u64], found: &[u8]) -> Result<usize, String> {
+fn compare(index: usize, due: &[u64], found: &[u8]) -> Result<usize, String> {
     let mut read = 0;
     for (found, &number) in Batches::new(found).zip(due) {
-        let offset = Offset((place + read) as i64 * BATCH_RECORDS);
+        let offset = Offset((index + read) as i64 * BATCH_RECORDS);
         let is_right = found.is_ok_and(|(header, bytes)| {
             header.base_offset == offset
                 && check(bytes).is_ok()
@@ -138,7 +138,7 @@ fn compare(place: usize, due: &[u64], found: &[u8]) -> Result<usize, String> {
         read += 1;
     }
     if read == 0 {
-        return Err(format!("{} batches from {place} on were acknowledged and are gone", due.len()));
+        return Err(format!("{} batches from {index} on were acknowledged and are gone", due.len()));
     }
     Ok(read)
 }
@@ -163,9 +163,9 @@ mod tests {
 
     #[test]
     fn a_lost_a_moved_and_a_changed_batch_are_reported() {
-        let stamped = |number, place: i64| {
+        let stamped = |number, position: i64| {
             let mut bytes = batch(number);
-            stamp(&mut bytes, Offset(place * BATCH_RECORDS), LeaderEpoch(2));
+            stamp(&mut bytes, Offset(position * BATCH_RECORDS), LeaderEpoch(2));
             bytes
         };
         let both = [stamped(7, 3), stamped(11, 4)].concat();

@@ -14,7 +14,7 @@ mod small;
 
 use std::path::PathBuf;
 
-use crate::crash::place;
+use crate::crash::directory;
 use crate::siege::error::SiegeError;
 
 pub use image::{Filesystem, obstacle};
@@ -25,5 +25,5 @@ pub(crate) use small::SmallDisk;
 /// # Errors
 /// Returns an error if the directory cannot be created.
 pub fn run_directory() -> Result<PathBuf, SiegeError> {
-    Ok(place::make_directory(None, &format!("fulldisk-{}", std::process::id()))?)
+    Ok(directory::make_directory(None, &format!("fulldisk-{}", std::process::id()))?)
 }

@@ -10,7 +10,7 @@ use super::image::{Filesystem, Mounted, run as run_program};
 use super::ledger::{Ledger, PARTITIONS, Sent};
 use crate::broker::{Broker, BrokerOptions};
 use crate::crash::clock::Stopwatch;
-use crate::crash::place;
+use crate::crash::directory;
 use crate::crash::session::Session;
 use crate::siege::client::create_topic;
 use crate::siege::error::SiegeError;
@@ -61,7 +61,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     if filesystem == Filesystem::Btrfs {
         run_program(btrfs(&["subvolume", "create"]).arg(&volume))?;
     }
-    let options = BrokerOptions::hurried(volume.join("data"), place::free_address()?, 2);
+    let options = BrokerOptions::hurried(volume.join("data"), directory::free_address()?, 2);
     let log = directory.join("shared.log");
     let broker = Broker::start(&options, &log)?;
     let mut session = Session::connect(options.native)?.0;

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::error::InteropError;
 use crate::broker::Broker;
 use crate::container;
-use crate::crash::place::free_address;
+use crate::crash::directory::free_address;
 
 /// Invoked under this name, the test binary acts as the user-facing CLI.
 pub const PROGRAM: &str = "ringmain";

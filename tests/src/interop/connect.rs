@@ -17,7 +17,7 @@ use super::process::Process;
 use super::program::{Program, Programs};
 use super::{Findings, Subject};
 use crate::crash::clock::Stopwatch;
-use crate::crash::place::free_address;
+use crate::crash::directory::free_address;
 use crate::http_client::Http;
 
 /// Connect's internal topics and their default partition counts.

@@ -64,8 +64,8 @@ fn migrate_group_protocol(
     clients: &[&'static Client],
 ) -> Result<String, InteropError> {
     group.assignor = Assignor::Range;
-    for (place, client) in clients.iter().enumerate() {
-        group.join(place, client, None)?;
+    for (index, client) in clients.iter().enumerate() {
+        group.join(index, client, None)?;
     }
     group.until("in ranges", CHANGE_AT_MOST, Members::are_ranges)?;
     let mut longest = Duration::ZERO;
@@ -95,10 +95,10 @@ fn read_by_pattern(
     let mut producer = programs.start_one(client, broker.address())?;
     let mut reader = programs.start_one(client, broker.address())?;
     let topics = [1, 2].map(|number| format!("picked-by-{name}-{number}"));
-    for (place, topic) in topics.iter().enumerate() {
-        let numbers = place * RECORDS..(place + 1) * RECORDS;
+    for (index, topic) in topics.iter().enumerate() {
+        let numbers = index * RECORDS..(index + 1) * RECORDS;
         produce(&mut producer, topic, numbers.clone())?;
-        if place == 0 {
+        if index == 0 {
             reader.send_request(&json!({
                 "do": "join",
                 "member": "one",

@@ -27,18 +27,18 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     let Some(mut running) = findings.take(programs.start(broker.address())) else { return findings };
     let mut written = Written::new();
-    for place in 0..running.len() {
+    for index in 0..running.len() {
         for &(name, codec) in CODECS {
-            let client = running[place].client;
+            let client = running[index].client;
             let topic = format!("{}-{name}", client.name);
             let records = samples(client, now_ms());
             // The first client creates topics for clients that cannot.
-            let creator = if client.is_library { place } else { 0 };
+            let creator = if client.is_library { index } else { 0 };
             let create = json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}});
             // The first codec is tested with a non-idempotent producer.
             let produce = json!({"do": "produce", "topic": topic, "codec": name, "idempotent": codec != Codec::None, "records": records});
             let requested =
-                running[creator].send_request(&create).and_then(|_| running[place].send_request(&produce));
+                running[creator].send_request(&create).and_then(|_| running[index].send_request(&produce));
             if findings.take(requested).is_some() {
                 findings.take(check_codec(broker, &topic, &records, codec));
                 written.insert(topic, records);

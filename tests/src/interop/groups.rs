@@ -143,12 +143,12 @@ fn grow_and_shrink(
     clients: &[&'static Client],
 ) -> Result<String, InteropError> {
     let mut reported = String::new();
-    for (place, client) in clients.iter().cycle().take(MEMBERS).enumerate() {
+    for (index, client) in clients.iter().cycle().take(MEMBERS).enumerate() {
         let before: Vec<Vec<u64>> = group.members.iter().map(|member| member.held.clone()).collect();
-        group.join(place, client, None)?;
+        group.join(index, client, None)?;
         let taken = match assignor {
             // 0 to 2, 3 to 5, 6 and 7, 8 and 9.
-            Assignor::Range if place > 0 => group.until("in ranges", REBALANCE_AT_MOST, Members::are_ranges),
+            Assignor::Range if index > 0 => group.until("in ranges", REBALANCE_AT_MOST, Members::are_ranges),
             _ => group.until("spread evenly", CHANGE_AT_MOST, Members::is_even),
         }?;
         let shares: Vec<String> =
@@ -209,26 +209,26 @@ pub(super) fn come_back(
     administrator
         .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = members(programs, broker, topic.to_owned(), assignor);
-    for (place, client) in clients.iter().enumerate() {
-        group.join(place, client, Some(client.name))?;
+    for (index, client) in clients.iter().enumerate() {
+        group.join(index, client, Some(client.name))?;
     }
     group.until("spread evenly", CHANGE_AT_MOST, |group| match assignor {
         Assignor::Range => group.are_ranges(),
         _ => group.is_even(),
     })?;
-    for (place, client) in clients.iter().enumerate() {
+    for (index, client) in clients.iter().enumerate() {
         let before: Vec<_> =
             group.members.iter().map(|member| (member.held.clone(), member.rebalances)).collect();
         if matches!(assignor, Assignor::Broker) {
             // A member that has not left explicitly cannot be replaced before its session expires.
-            group.leave(place)?;
+            group.leave(index)?;
         } else {
-            group.kill(place);
+            group.kill(index);
         }
-        group.join(place, client, Some(client.name))?;
-        group.until("as before", RETURN_AT_MOST, |group| group.members[place].held == before[place].0)?;
+        group.join(index, client, Some(client.name))?;
+        group.until("as before", RETURN_AT_MOST, |group| group.members[index].held == before[index].0)?;
         let disturbed = (0..clients.len())
-            .filter(|&other| other != place && group.members[other].rebalances != before[other].1);
+            .filter(|&other| other != index && group.members[other].rebalances != before[other].1);
         let disturbed: Vec<&str> = disturbed.map(|other| clients[other].name).collect();
         if !disturbed.is_empty() {
             return Err(InteropError::Wrong(format!(

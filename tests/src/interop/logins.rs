@@ -19,7 +19,7 @@ use super::members::{Assignor, Members, PARTITIONS};
 use super::program::{Program, Programs};
 use super::restart::{RECORDS_AT_A_TIME, begin, check, send};
 use crate::crash::clock::Stopwatch;
-use crate::crash::place::free_address;
+use crate::crash::directory::free_address;
 
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"];
 const USER: &str = "ann";
@@ -160,8 +160,8 @@ fn read_on(programs: &Programs, broker: SocketAddr) -> Result<String, InteropErr
     producer
         .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = Members::new(programs, broker, topic.to_owned(), Assignor::Range);
-    for (place, client) in clients.iter().enumerate() {
-        group.join(place, client, None)?;
+    for (index, client) in clients.iter().enumerate() {
+        group.join(index, client, None)?;
     }
     group.until("spread evenly", CHANGE_AT_MOST, Members::is_even)?;
     let (since, is_over) = (Stopwatch::start(), AtomicBool::new(false));

@@ -81,7 +81,7 @@ impl<'a> Members<'a> {
     /// Starts a client's program and has it join. It is added at the end of the list, or at the index of a previous member.
     pub(super) fn join(
         &mut self,
-        place: usize,
+        index: usize,
         client: &'static Client,
         instance: Option<&str>,
     ) -> Result<(), InteropError> {
@@ -94,20 +94,20 @@ impl<'a> Members<'a> {
             "assignor": self.assignor.name(),
             "instance": instance,
         }))?;
-        self.members.insert(place, Member { program, held: Vec::new(), rebalances: 0 });
+        self.members.insert(index, Member { program, held: Vec::new(), rebalances: 0 });
         Ok(())
     }
 
     /// Kills a member's program.
-    pub(super) fn kill(&mut self, place: usize) -> Member {
-        let mut killed = self.members.remove(place);
+    pub(super) fn kill(&mut self, index: usize) -> Member {
+        let mut killed = self.members.remove(index);
         killed.program.kill();
         killed
     }
 
     /// Has a member leave the group, and stops its program.
-    pub(super) fn leave(&mut self, place: usize) -> Result<Member, InteropError> {
-        let mut left = self.members.remove(place);
+    pub(super) fn leave(&mut self, index: usize) -> Result<Member, InteropError> {
+        let mut left = self.members.remove(index);
         left.program.send_request(&json!({"do": "leave", "member": "one"}))?;
         left.program.kill();
         Ok(left)
@@ -201,7 +201,7 @@ fn are_ranges(mut held: Vec<&[u64]>) -> bool {
 
 /// Returns the partition count of each member in an even assignment, smallest first.
 fn even_partition_counts(members: usize) -> Vec<usize> {
-    (0..members).map(|place| (PARTITIONS + place) / members).collect()
+    (0..members).map(|position| (PARTITIONS + position) / members).collect()
 }
 
 #[cfg(test)]

@@ -66,8 +66,8 @@ fn start() -> Result<Ours, InteropError> {
 /// Has several programs of one client each write a topic and read it back.
 fn exceed(sharing: &mut [Program]) -> Result<String, InteropError> {
     let name = sharing[0].client.name;
-    for (place, program) in sharing.iter_mut().enumerate() {
-        let topic = format!("{name}-{place}");
+    for (index, program) in sharing.iter_mut().enumerate() {
+        let topic = format!("{name}-{index}");
         program.send_request(
             &json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}),
         )?;
@@ -90,8 +90,8 @@ fn together(
 ) -> Result<f64, InteropError> {
     let since = Stopwatch::start();
     thread::scope(|scope| {
-        let working = sharing.iter_mut().enumerate().map(|(place, program)| {
-            let topic = format!("{}-{place}", program.client.name);
+        let working = sharing.iter_mut().enumerate().map(|(index, program)| {
+            let topic = format!("{}-{index}", program.client.name);
             scope.spawn(move || work(program, &topic))
         });
         working

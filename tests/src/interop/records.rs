@@ -65,12 +65,12 @@ pub(super) fn samples(client: &Client, time_ms: i64) -> Vec<Record> {
             && (has_something || client.sends_empty_records)
     };
     let encode = |bytes: &[u8]| BASE64_STANDARD.encode(bytes);
-    let record = |(place, (key, value, headers)): (usize, Sample<'_>)| Record {
-        partition: place as u32 % PARTITIONS,
+    let record = |(position, (key, value, headers)): (usize, Sample<'_>)| Record {
+        partition: position as u32 % PARTITIONS,
         key: key.map(encode),
         value: value.map(encode),
         headers: headers.iter().map(|(name, value)| ((*name).to_owned(), value.map(encode))).collect(),
-        timestamp: (!client.sends_texts_only).then_some(time_ms + place as i64),
+        timestamp: (!client.sends_texts_only).then_some(time_ms + position as i64),
         ..Record::default()
     };
     samples.into_iter().filter(is_sent).enumerate().map(record).collect()

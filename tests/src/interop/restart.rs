@@ -70,8 +70,8 @@ fn read_on(programs: &Programs, broker: &mut Ours, kills: usize) -> Result<Strin
     producer
         .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
     let mut group = Members::new(programs, broker.address(), topic.to_owned(), Assignor::Range);
-    for (place, client) in clients.iter().enumerate() {
-        group.join(place, client, None)?;
+    for (index, client) in clients.iter().enumerate() {
+        group.join(index, client, None)?;
     }
     group.until("spread evenly", CHANGE_AT_MOST, Members::is_even)?;
     let is_over = AtomicBool::new(false);

@@ -66,8 +66,8 @@ fn start(programs: &Programs, broker: &Subject, state: &Path) -> Result<Process,
 }
 
 fn send_lines(program: &mut Program) -> Result<(), InteropError> {
-    let record = |(place, line): (usize, &&str)| Record {
-        partition: place as u32 % 2,
+    let record = |(position, line): (usize, &&str)| Record {
+        partition: position as u32 % 2,
         value: Some(BASE64_STANDARD.encode(line)),
         timestamp: Some(now_ms()),
         ..Record::default()

@@ -15,7 +15,7 @@ use super::program::{Program, Programs};
 use super::restart::{RECORDS_AT_A_TIME, begin, check, send};
 use super::{Findings, install};
 use crate::crash::clock::Stopwatch;
-use crate::crash::place::free_address;
+use crate::crash::directory::free_address;
 
 const CLIENTS: [&str; 4] = ["java", "librdkafka", "franz-go", "kafkajs"];
 /// How long an authentication stays valid, and how long clients work with each key.

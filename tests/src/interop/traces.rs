@@ -15,7 +15,7 @@ use super::error::InteropError;
 use super::install::Package;
 use super::process::Process;
 use super::{Findings, Programs};
-use crate::crash::place::free_address;
+use crate::crash::directory::free_address;
 use crate::ended_spans;
 use crate::http_client::Http;
 
@@ -121,12 +121,12 @@ fn evaluate(spans: &[Value]) -> Option<String> {
     let child =
         |(service, name)| spans.iter().find(|span| span["service"] == service && span["name"] == name);
     let children: Vec<&Value> = CHILDREN.into_iter().map(child).collect::<Option<_>>()?;
-    let place = |span: &Value| {
+    let position = |span: &Value| {
         let names = ["messaging.destination.name", "messaging.destination.partition.id"];
         names.map(|name| span["attributes"][name].as_str().map(str::to_owned))
     };
     let is_child = |span: &&Value| {
-        span["trace"] == root["trace"] && span["parent"] == root["id"] && place(span) == place(root)
+        span["trace"] == root["trace"] && span["parent"] == root["id"] && position(span) == position(root)
     };
     let (began, stored) = (root["start"].as_i64()?, children[0]);
     let times =

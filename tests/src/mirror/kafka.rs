@@ -44,20 +44,20 @@ pub fn run() -> Outcome {
         // The installation has reported the skip.
         return Ok(());
     }
-    let kafka = start_kafka(&programs.packages, nodes.place())?;
+    let kafka = start_kafka(&programs.packages, nodes.scratch())?;
     nodes.start_all()?;
     with_logs(nodes, |nodes| migrate(nodes, &kafka, &programs))
         .map_err(|error| format!("{error}\nthe clients' logs: {}", logs.keep().display()).into())
 }
 
 /// Starts Kafka. Its third listener is for itself and its tools, and has no authentication.
-fn start_kafka<'a>(packages: &'a Path, place: &Path) -> Outcome<Kafka<'a>> {
+fn start_kafka<'a>(packages: &'a Path, scratch: &Path) -> Outcome<Kafka<'a>> {
     let mut generate = ringmain(None)?;
     let made =
-        generate.args(["generate", "certificates", "--names", "127.0.0.1", "--out"]).arg(place).output()?;
+        generate.args(["generate", "certificates", "--names", "127.0.0.1", "--out"]).arg(scratch).output()?;
     ensure(made.status.success(), || format!("no certificates: {made:?}"))?;
-    let store = place.join("keystore.pem");
-    fs::write(&store, [fs::read(place.join("node.key"))?, fs::read(place.join("node.pem"))?].concat())?;
+    let store = scratch.join("keystore.pem");
+    fs::write(&store, [fs::read(scratch.join("node.key"))?, fs::read(scratch.join("node.pem"))?].concat())?;
     let settings = |[clients, controller, internal]: [SocketAddr; 3]| {
         format!(
             "listeners=SASL_SSL://{clients},CONTROLLER://{controller},PLAINTEXT://{internal}\n\
@@ -79,18 +79,18 @@ fn start_kafka<'a>(packages: &'a Path, place: &Path) -> Outcome<Kafka<'a>> {
 }
 
 fn migrate(nodes: &Nodes, kafka: &Kafka<'_>, programs: &Programs) -> Outcome {
-    let ca = nodes.place().join("ca.pem");
+    let ca = nodes.scratch().join("ca.pem");
     let login =
         json!({"do": "log-in", "mechanism": "PLAIN", "user": "admin", "password": "secret", "ca": ca});
     let mut source = Clients::start(&programs.with_login(login), &kafka.address().to_string())?;
     let tools = kafka.addresses()[2];
     grant_access(&mut source, tools)?;
-    fill(&mut source, tools, nodes.place())?;
+    fill(&mut source, tools, nodes.scratch())?;
     source.join()?;
     source.consume([50; 3])?;
 
     let client = nodes.wait_until_healthy(TIMEOUT)?;
-    fs::write(nodes.place().join("password"), PASSWORD)?;
+    fs::write(nodes.scratch().join("password"), PASSWORD)?;
     let options = "--source-tls --source-ca ca.pem --source-user mirror --source-password-file password";
     run_command(nodes, &format!("mirror create move --from kafka://{} {options}", kafka.address()))?;
     wait_for_mirror(&client, "the first copy", |mirror| is_copying(mirror, 7) && mirror.groups.len() == 3)?;
@@ -148,7 +148,7 @@ fn grant_access(source: &mut Clients, tools: SocketAddr) -> Outcome {
 }
 
 /// Creates and writes the topics that exist before the mirror.
-fn fill(source: &mut Clients, tools: SocketAddr, place: &Path) -> Outcome {
+fn fill(source: &mut Clients, tools: SocketAddr, scratch: &Path) -> Outcome {
     let compacted =
         json!({"cleanup.policy": "compact", "segment.ms": "60000", "min.cleanable.dirty.ratio": "0.01"});
     source.create("table", 1, &compacted)?;
@@ -181,7 +181,7 @@ fn fill(source: &mut Clients, tools: SocketAddr, place: &Path) -> Outcome {
     // The new start is inside a batch.
     source.create("trimmed", 1, &json!({}))?;
     source.produce("trimmed", "lz4", &records(0..100, 1))?;
-    let file = place.join("starts.json");
+    let file = scratch.join("starts.json");
     fs::write(
         &file,
         json!({"version": 1, "partitions": [{"topic": "trimmed", "partition": 0, "offset": 37}]}).to_string(),

@@ -13,7 +13,7 @@ use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Source};
 
 use crate::broker::Broker;
 use crate::crash::clock::{Stopwatch, now_ms};
-use crate::failover::places;
+use crate::failover::scratch_root;
 use crate::interop::{Kafka, kafka_packages};
 use crate::tier::records::poll;
 use crate::tier::server::{check_log, ringmain};
@@ -61,8 +61,8 @@ pub fn run(options: &Options) -> Outcome {
     let consumer = tools.consume(options.records)?.max(tools.consume(options.records)?);
     println!("Kafka's consumer: {}", describe(consumer));
 
-    let mirror_maker = with_target(options, |client, target, place| {
-        let _running = start_mirror_maker(&mirror_maker_jars, kafka.address(), target, place)?;
+    let mirror_maker = with_target(options, |client, target, position| {
+        let _running = start_mirror_maker(&mirror_maker_jars, kafka.address(), target, position)?;
         copy_rate("MirrorMaker 2", client, options.records)
     })?;
     let mirror = with_target(options, |client, _, _| {
@@ -88,16 +88,16 @@ fn with_target<T>(
     options: &Options,
     steps: impl FnOnce(&Client, SocketAddr, &Path) -> Outcome<T>,
 ) -> Outcome<T> {
-    let (place, ports) = (tempfile::tempdir_in(places()?)?, LoopbackPorts::reserve(2)?);
+    let (scratch, ports) = (tempfile::tempdir_in(scratch_root()?)?, LoopbackPorts::reserve(2)?);
     let mut command = ringmain(options.binary.as_deref())?;
     command.args(["serve", "--http", "off", "--ends-with", &std::process::id().to_string()]);
     for (flag, address) in ["--native", "--kafka"].into_iter().zip(ports.addresses()) {
         command.args([flag, &address.to_string()]);
     }
-    let log = place.path().join("log");
-    let broker = Broker::start_command(command.arg("--data-dir").arg(place.path().join("data")), &log)?;
+    let log = scratch.path().join("log");
+    let broker = Broker::start_command(command.arg("--data-dir").arg(scratch.path().join("data")), &log)?;
     let client = Client::connect(&broker.address().to_string(), ClientConfig::default())?;
-    let outcome = steps(&client, broker.kafka_address(), place.path());
+    let outcome = steps(&client, broker.kafka_address(), scratch.path());
     let log = check_log(&log)?;
     outcome.map_err(|error| format!("{log}\n{error}").into())
 }
@@ -220,7 +220,12 @@ impl Drop for Running {
 }
 
 /// Starts MirrorMaker 2 with larger batches than its default, and a task for each core.
-fn start_mirror_maker(jars: &Path, source: SocketAddr, target: SocketAddr, place: &Path) -> Outcome<Running> {
+fn start_mirror_maker(
+    jars: &Path,
+    source: SocketAddr,
+    target: SocketAddr,
+    scratch: &Path,
+) -> Outcome<Running> {
     let tasks = std::thread::available_parallelism()?;
     let mut settings = format!(
         "clusters=source,target\nsource.bootstrap.servers={source}\ntarget.bootstrap.servers={target}\n\
@@ -239,9 +244,9 @@ fn start_mirror_maker(jars: &Path, source: SocketAddr, target: SocketAddr, place
     ] {
         settings += &format!("{topic}.replication.factor=1\n");
     }
-    let file = place.join("mirror-maker.properties");
+    let file = scratch.join("mirror-maker.properties");
     fs::write(&file, settings)?;
-    let log = File::options().append(true).open(place.join("log"))?;
+    let log = File::options().append(true).open(scratch.join("log"))?;
     let mut command = java(jars, "org.apache.kafka.connect.mirror.MirrorMaker");
     Ok(Running(
         command.arg(file).args(["--clusters", "target"]).stdout(log.try_clone()?).stderr(log).spawn()?,

@@ -93,12 +93,12 @@ impl Evaluator {
     pub(super) fn evaluate(&self, flip: &Flip) -> Result<Outcome, CorruptionError> {
         let violation = |what: String| CorruptionError::Violation { flip: flip.to_string(), what };
         let findings = look_through(&self.root)?;
-        let is_place = |finding: &&Finding| {
+        let is_position = |finding: &&Finding| {
             finding.path == flip.path && finding.position.is_none_or(|position| position <= flip.position)
         };
-        let place = findings.iter().find(is_place);
+        let location = findings.iter().find(is_position);
         let is_damage = findings.iter().any(|finding| finding.kind.is_damage());
-        if place.is_none() && !findings.is_empty() {
+        if location.is_none() && !findings.is_empty() {
             return Err(violation(format!("told at another place: {findings:?}")));
         }
         let after = match start(&self.root, &self.written).map_err(violation)? {

@@ -70,7 +70,7 @@ impl DataFiles {
             let stretches = (0_u64..).step_by(STRETCH_BYTES).zip(bytes.chunks_exact(STRETCH_BYTES));
             let is_written = |stretch: &[u8]| stretch.iter().any(|&byte| byte != 0);
             let written =
-                stretches.filter(|(_, stretch)| is_written(stretch)).map(|(place, _)| place).collect();
+                stretches.filter(|(_, stretch)| is_written(stretch)).map(|(position, _)| position).collect();
             files.push(DataFile { kind, path, bytes: bytes.len() as u64, written });
         }
         files.retain(|file| file.bytes > 0);

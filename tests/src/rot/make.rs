@@ -17,7 +17,7 @@ use super::served::read_partition;
 use super::workload::{SETTINGS, STARTS, TOPICS, Written, WrittenPartition};
 use crate::broker::{Broker, BrokerOptions};
 use crate::crash::clock::Stopwatch;
-use crate::crash::place;
+use crate::crash::directory;
 
 /// Number of shards in every run.
 pub(super) const SHARDS: u16 = 2;
@@ -34,7 +34,7 @@ pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, Cor
         written.partitions.extend((0..topic.partitions).map(partition));
     }
     for start in 0..STARTS {
-        let native = place::free_address()?;
+        let native = directory::free_address()?;
         let options = BrokerOptions::hurried(data_dir.to_owned(), native, SHARDS);
         let sealed = missing_indexes(data_dir)?;
         let broker = Broker::start(&options, log)?;

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use crate::crash::clock::Stopwatch;
 use crate::crash::dice::Dice;
-use crate::crash::place;
+use crate::crash::directory;
 use error::CorruptionError;
 use evaluation::Evaluator;
 use files::{DataFiles, Flip, KINDS, copy_directory};
@@ -56,7 +56,7 @@ pub struct CorruptionOptions {
 /// Returns an error if corruption went undetected, the run covered too little, or it could not continue. The data is then kept.
 pub fn run(options: &CorruptionOptions) -> Result<CorruptionReport, CorruptionError> {
     let name = format!("rot-{}-{}", options.seed, std::process::id());
-    let directory = place::make_directory(options.directory.as_deref(), &name)?;
+    let directory = directory::make_directory(options.directory.as_deref(), &name)?;
     eprintln!("seed {}, data in {}", options.seed, directory.display());
     let report = rot(options, &directory)?;
     report.check_proof()?;

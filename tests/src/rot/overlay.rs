@@ -63,8 +63,8 @@ impl ReadDirectory for Overlay {
         let (first, last) = (position / BLOCK_BYTES, (position + length as u64) / BLOCK_BYTES);
         for ((_, number), block) in self.blocks.range((path.to_owned(), first)..=(path.to_owned(), last)) {
             let start = number * BLOCK_BYTES;
-            for (place, byte) in (start..).zip(block) {
-                if let Some(at) = place.checked_sub(position)
+            for (location, byte) in (start..).zip(block) {
+                if let Some(at) = location.checked_sub(position)
                     && let Some(slot) = usize::try_from(at).ok().and_then(|at| buffer.get_mut(at))
                 {
                     *slot = *byte;

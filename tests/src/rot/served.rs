@@ -11,7 +11,7 @@ use super::make::SHARDS;
 use super::reader::Reader;
 use super::workload::{Written, WrittenPartition};
 use crate::broker::{Broker, BrokerError, BrokerOptions, BrokerProblem};
-use crate::crash::place;
+use crate::crash::directory;
 
 /// Number of records between two read start offsets. Every large segment contains at least one such offset.
 const SEEK_INTERVAL_RECORDS: i64 = 500;
@@ -50,7 +50,7 @@ pub(super) fn serve_and_read(
     log: &Path,
     written: &Written,
 ) -> Result<Served, CorruptionError> {
-    let native = place::free_address()?;
+    let native = directory::free_address()?;
     let options = BrokerOptions::hurried(data_dir.to_owned(), native, SHARDS);
     let broker = match Broker::start(&options, log) {
         Ok(broker) => broker,
@@ -89,8 +89,8 @@ pub(super) fn read_partition(
     let (_, end) = reader.ends()?;
     let mut refused = false;
     // Index files are used only by reads that start in the middle of a segment.
-    for place in (SEEK_INTERVAL_RECORDS / 2..end.get()).step_by(SEEK_INTERVAL_RECORDS as usize) {
-        reader.next = Offset(place);
+    for index in (SEEK_INTERVAL_RECORDS / 2..end.get()).step_by(SEEK_INTERVAL_RECORDS as usize) {
+        reader.next = Offset(index);
         refused |= !reader.fetch(&mut check)?;
     }
     reader.next = Offset::ZERO;

@@ -16,7 +16,7 @@ use super::served::{is_named, is_refused, read_partition};
 use super::workload::Written;
 use crate::broker::{Broker, BrokerOptions};
 use crate::crash::dice::Dice;
-use crate::crash::place;
+use crate::crash::directory;
 
 /// The inputs of a sweep.
 pub(super) struct Sweep<'a> {
@@ -101,7 +101,7 @@ impl Sweep<'_> {
         }
         let log = self.directory.join("swept.log");
         fs::write(&log, []).map_err(CorruptionError::io("emptying the broker's log"))?;
-        let native = place::free_address()?;
+        let native = directory::free_address()?;
         let options = BrokerOptions::hurried(copy.clone(), native, SHARDS);
         let broker = Broker::start(&options, &log)?;
         let mut serving = Serving { broker, reader: Reader::connect(native)?, copy, log };

@@ -69,7 +69,7 @@ impl WrittenPartition {
         let mixed = (number ^ u64::from(index.get()) << 40).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         let mut value = format!("{}-{index}-{number}-", topic.name).into_bytes();
         let filler_bytes = mixed % topic.filler_bytes_max;
-        value.extend((0..filler_bytes).map(|place| b'a' + ((number + place) % 26) as u8));
+        value.extend((0..filler_bytes).map(|position| b'a' + ((number + position) % 26) as u8));
         let timestamp = TimestampMs(1_000_000 + i64::try_from(number).unwrap_or(i64::MAX));
         let key = (!number.is_multiple_of(3)).then(|| format!("key-{}", mixed % 100).into_bytes());
         Content { timestamp, key, value: Some(value), headers: Vec::new() }
@@ -105,10 +105,10 @@ mod tests {
         };
         let content = partition(0, 1).content(7);
         assert_eq!(partition(0, 1).check(Offset(7), &content), Ok(()));
-        for (place, offset) in
+        for (position, offset) in
             [(partition(0, 1), 8), (partition(0, 2), 7), (partition(1, 1), 7), (partition(0, 1), 10)]
         {
-            assert!(place.check(Offset(offset), &content).is_err(), "{place} at {offset}");
+            assert!(position.check(Offset(offset), &content).is_err(), "{position} at {offset}");
         }
         let rotten = Content { timestamp: TimestampMs(1), ..content };
         assert!(partition(0, 1).check(Offset(7), &rotten).is_err());

@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
-use super::run::{Place, raise_open_files, run_at_idle_priority};
+use super::run::{Workspace, raise_open_files, run_at_idle_priority};
 use crate::broker::BrokerOptions;
 use crate::crash::clock::Stopwatch;
 
@@ -47,15 +47,15 @@ pub fn run(options: &ArrivalsOptions) -> Result<(), SiegeError> {
     raise_open_files()?;
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(SiegeError::io("making a runtime for clients"))?;
-    let mut place = Place::make(options.directory.as_deref(), "arrivals")?;
-    let broker = place.start()?;
-    let native = place.options.native.to_string();
+    let mut workspace = Workspace::make(options.directory.as_deref(), "arrivals")?;
+    let broker = workspace.start()?;
+    let native = workspace.options.native.to_string();
     runtime.block_on(make_user(&native)).map_err(refused)?;
     broker.stop()?;
-    let certificates = place.options.data_dir.with_file_name("certificates");
+    let certificates = workspace.options.data_dir.with_file_name("certificates");
     write_certificates(&certificates).map_err(SiegeError::io("writing certificates"))?;
-    place.options.certificates = Some(certificates.clone());
-    let broker = place.start()?;
+    workspace.options.certificates = Some(certificates.clone());
+    let broker = workspace.start()?;
     let tls = Tls::trusting_file(certificates.join(BrokerOptions::AUTHORITY)).map_err(refused)?;
     let security = Security::from(tls).with_login(Login::new(USER, PASSWORD));
     // Real clients run on their own machines, and they do most of the work.
@@ -72,7 +72,7 @@ pub fn run(options: &ArrivalsOptions) -> Result<(), SiegeError> {
     figures.add("longest turn of a shard with them", turn, "ms", TURN_GOAL);
     figures.finish(options.reporting)?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 fn refused(error: ClientError) -> SiegeError {

@@ -19,7 +19,7 @@ use super::error::SiegeError;
 use super::healthy::{Healthy, Seen};
 use super::owners::Owners;
 use super::process::Process;
-use super::run::{Place, pause};
+use super::run::{Workspace, pause};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 use crate::fuzz::dice::Dice;
@@ -83,15 +83,15 @@ struct Highs {
 /// # Errors
 /// Returns [`SiegeError::Broken`] or another error if a guarantee was violated or the run could not continue.
 pub fn run(options: &BulkOptions) -> Result<(), SiegeError> {
-    let mut place = Place::make(options.directory.as_deref(), "bulk")?;
-    place.options.memory_bytes = options.memory_bytes;
-    place.options.log_bytes = options.log_bytes;
-    let shards = u64::from(place.options.shards);
-    let broker = place.start()?;
-    let native = place.options.native;
+    let mut workspace = Workspace::make(options.directory.as_deref(), "bulk")?;
+    workspace.options.memory_bytes = options.memory_bytes;
+    workspace.options.log_bytes = options.log_bytes;
+    let shards = u64::from(workspace.options.shards);
+    let broker = workspace.start()?;
+    let native = workspace.options.native;
     let (mut session, _) = Session::connect(native)?;
     let topic = create_topic(&mut session, "bulk", PARTITIONS)?;
-    let watch = Watch::start(Process::of(broker.process_id()), place.options.data_dir.join("logs"));
+    let watch = Watch::start(Process::of(broker.process_id()), workspace.options.data_dir.join("logs"));
 
     let maker = BatchMaker::new();
     let batches = options.bytes.div_ceil((BATCH_RECORDS * RECORD_BYTES) as u64);
@@ -121,7 +121,7 @@ pub fn run(options: &BulkOptions) -> Result<(), SiegeError> {
     println!("{report}");
     report.check()?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 /// Writes the batches round-robin to all partitions. Returns how many had to be resent.
@@ -139,7 +139,7 @@ fn write(session: &mut Session, topic: TopicId, maker: &BatchMaker, batches: u64
         }
         let mut sent = Vec::with_capacity(round.len());
         for &number in &round {
-            let (partition, _) = place_of(number);
+            let (partition, _) = position_of(number);
             let batch = maker.make(number);
             sent.push(session.send(Api::Produce, &produce_request(topic, partition, &batch), &batch)?);
         }
@@ -166,11 +166,11 @@ fn read_back(
     let (mut session, _) = Session::connect(broker)?;
     let mut bytes = 0;
     for partition in (0..PARTITIONS).map(PartitionIndex) {
-        let due = (0..batches).filter(|&number| place_of(number).0 == partition).count() as u64;
-        let mut place = 0;
-        while place < due {
+        let due = (0..batches).filter(|&number| position_of(number).0 == partition).count() as u64;
+        let mut position = 0;
+        while position < due {
             let offset =
-                Offset(i64::try_from(place * BATCH_RECORDS as u64).expect("a run has fewer records"));
+                Offset(i64::try_from(position * BATCH_RECORDS as u64).expect("a run has fewer records"));
             let parts = vec![fetch_part(topic, partition, offset, FETCH_BYTES)];
             let request = FetchRequest { wait_ms_max: 0, bytes_min: 1, bytes_max: FETCH_BYTES, parts };
             let found = fetch(&mut session, &request)?.pop().unwrap_or_default();
@@ -180,7 +180,7 @@ fn read_back(
                 )));
             }
             bytes += found.len() as u64;
-            place += check_batches(partition, place, &found, maker)?;
+            position += check_batches(partition, position, &found, maker)?;
         }
     }
     Ok(bytes)
@@ -193,25 +193,25 @@ fn check_batches(
     found: &[u8],
     maker: &BatchMaker,
 ) -> Result<u64, SiegeError> {
-    let mut place = first;
+    let mut position = first;
     for batch in Batches::new(found) {
-        let number = place * u64::from(PARTITIONS) + u64::from(partition.get());
+        let number = position * u64::from(PARTITIONS) + u64::from(partition.get());
         let is_right = batch.is_ok_and(|(header, bytes)| {
-            let is_there = u64::try_from(header.base_offset.get()) == Ok(place * BATCH_RECORDS as u64);
+            let is_there = u64::try_from(header.base_offset.get()) == Ok(position * BATCH_RECORDS as u64);
             is_there && check(bytes).is_ok() && bytes[STAMPED_BYTES..] == maker.make(number)[STAMPED_BYTES..]
         });
         if !is_right {
             return Err(SiegeError::broken(format!(
-                "partition {partition}: batch {place} is not what was produced"
+                "partition {partition}: batch {position} is not what was produced"
             )));
         }
-        place += 1;
+        position += 1;
     }
-    Ok(place - first)
+    Ok(position - first)
 }
 
 /// Returns the partition of a batch and its index within that partition.
-fn place_of(number: u64) -> (PartitionIndex, u64) {
+fn position_of(number: u64) -> (PartitionIndex, u64) {
     let partitions = u64::from(PARTITIONS);
     (PartitionIndex((number % partitions) as u32), number / partitions)
 }
@@ -337,13 +337,13 @@ mod tests {
     #[test]
     fn batches_are_reported_apart_and_a_changed_byte_is_found() {
         let maker = BatchMaker::new();
-        let stamped = |number: u64, place: i64| {
+        let stamped = |number: u64, position: i64| {
             let mut batch = maker.make(number);
-            stamp(&mut batch, Offset(place * BATCH_RECORDS as i64), LeaderEpoch(3));
+            stamp(&mut batch, Offset(position * BATCH_RECORDS as i64), LeaderEpoch(3));
             batch
         };
-        let (partition, place) = place_of(203);
-        assert_eq!((partition, place), (PartitionIndex(3), 2));
+        let (partition, position) = position_of(203);
+        assert_eq!((partition, position), (PartitionIndex(3), 2));
         let both = [stamped(203, 2), stamped(303, 3)].concat();
         assert_eq!(check_batches(partition, 2, &both, &maker).unwrap(), 2);
         assert!(check_batches(partition, 2, &stamped(303, 2), &maker).is_err(), "another batch");

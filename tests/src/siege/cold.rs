@@ -21,7 +21,7 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::healthy::Healthy;
 use super::latencies::{milliseconds, ratio};
-use super::run::{Place, pause};
+use super::run::{Workspace, pause};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
@@ -53,14 +53,14 @@ pub struct ColdOptions {
 /// # Errors
 /// Returns [`SiegeError::Broken`] or another error if a guarantee was violated, a goal was missed, or the run could not continue.
 pub fn run(options: &ColdOptions) -> Result<(), SiegeError> {
-    let mut place = Place::make(options.directory.as_deref(), "cold")?;
-    place.options.memory_bytes = MEMORY_BYTES;
-    let broker = place.start()?;
-    let native = place.options.native;
+    let mut workspace = Workspace::make(options.directory.as_deref(), "cold")?;
+    workspace.options.memory_bytes = MEMORY_BYTES;
+    let broker = workspace.start()?;
+    let native = workspace.options.native;
     let (mut session, _) = Session::connect(native)?;
     let topic = create_topic(&mut session, "cold", PARTITIONS)?;
     let batches = fill(&mut session, topic, PARTITIONS, options.bytes)?;
-    let partitions = place.options.data_dir.join("partitions");
+    let partitions = workspace.options.data_dir.join("partitions");
 
     let healthy = Healthy::start(native, 2)?;
     pause(CALM);
@@ -86,7 +86,7 @@ pub fn run(options: &ColdOptions) -> Result<(), SiegeError> {
     figures.add("produce p99, times that without", times, "x", Goal::BelowWhenQuiet(3.0));
     figures.finish(options.reporting)?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 /// Reads every segment file, bypassing the page cache. Returns the throughput in MiB/s.

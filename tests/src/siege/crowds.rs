@@ -32,7 +32,7 @@ use super::client::create_topic;
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::latencies::milliseconds;
-use super::run::{Place, pause};
+use super::run::{Workspace, pause};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
@@ -85,11 +85,11 @@ pub struct CrowdsOptions {
 /// Returns [`SiegeError::Broken`] or another error if a request was rejected, a goal was missed, or the run could not continue.
 pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     let CrowdsOptions { topics, members, groups, .. } = *options;
-    let mut place = Place::make(options.directory.as_deref(), "crowds")?;
-    place.options.kafka = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    place.options.shards = 1;
-    let broker = place.start()?;
-    let (mut session, _) = Session::connect(place.options.native)?;
+    let mut workspace = Workspace::make(options.directory.as_deref(), "crowds")?;
+    workspace.options.kafka = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    workspace.options.shards = 1;
+    let broker = workspace.start()?;
+    let (mut session, _) = Session::connect(workspace.options.native)?;
     create_topic(&mut session, WIDE, topics)?;
     for number in 0..topics {
         create_topic(&mut session, &format!("topic-{number}"), 1)?;
@@ -98,11 +98,11 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
 
     let mut figures =
         Figures::of(format!("{topics} topics, {members} consumers of {topics} partitions, {groups} groups"));
-    let native = place.options.native;
+    let native = workspace.options.native;
     let mut starts = Vec::new();
     let mut measure = |name: &'static str, crowd: &dyn Fn(&mut Crowd) -> Result<(), SiegeError>| {
         // Restart the node for each crowd, so that leftover work from the previous one is not measured.
-        let broker = place.start()?;
+        let broker = workspace.start()?;
         let mut connection = Crowd::connect(broker.kafka_address())?;
         connection.commit("first", 0..1)?;
         connection.list()?;
@@ -205,7 +205,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     figures.add("starts, at most", long as f64, "turns above 10 ms", Goal::Below(LONG_TURNS));
     figures.add("  the longest of that took", longest as f64, "ms", Goal::Reported);
     figures.finish(options.reporting)?;
-    place.remove()
+    workspace.remove()
 }
 
 /// Returns the longest loop iteration of a newly started node in milliseconds, and the number of iterations above 10 ms.

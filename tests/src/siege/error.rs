@@ -27,7 +27,7 @@ pub enum SiegeError {
     /// One of the test's own requests failed.
     Session(SessionError),
     /// The run's directory or ports are unavailable.
-    Place(CrashError),
+    Workspace(CrashError),
     /// An operation on a file, process or socket failed.
     Io {
         /// The operation that failed.
@@ -61,7 +61,7 @@ impl From<SessionError> for SiegeError {
 
 impl From<CrashError> for SiegeError {
     fn from(error: CrashError) -> Self {
-        Self::Place(error)
+        Self::Workspace(error)
     }
 }
 
@@ -75,7 +75,7 @@ impl fmt::Display for SiegeError {
                 write!(out, "BROKEN: the client that means well, {during}: {error}")
             }
             Self::Session(error) => write!(out, "{error}"),
-            Self::Place(error) => write!(out, "{error}"),
+            Self::Workspace(error) => write!(out, "{error}"),
             Self::Io { during, error } => write!(out, "{during}: {error}"),
         }
     }

@@ -32,9 +32,9 @@ fn append(session: &mut Session, topic: TopicId, batch: &[u8], bytes: usize) {
 }
 
 /// Fetches as much as possible from both partitions, at the given offsets and in the given order.
-fn fetch_both(session: &mut Session, topic: TopicId, places: [(u32, Offset); 2]) -> [Vec<u8>; 2] {
+fn fetch_both(session: &mut Session, topic: TopicId, positions: [(u32, Offset); 2]) -> [Vec<u8>; 2] {
     let bytes_max = 8 * MEBIBYTE as u32;
-    let parts = places.map(|(index, offset)| fetch_part(topic, PartitionIndex(index), offset, bytes_max));
+    let parts = positions.map(|(index, offset)| fetch_part(topic, PartitionIndex(index), offset, bytes_max));
     let request = FetchRequest { wait_ms_max: 0, bytes_min: 1, bytes_max, parts: parts.to_vec() };
     fetch(session, &request).unwrap().try_into().unwrap()
 }

@@ -117,7 +117,7 @@ fn run_producer(
         if let Some(left) = started.left_of(due) {
             pause(left);
         }
-        let (partition, sequence) = place_of(number);
+        let (partition, sequence) = position_of(number);
         let begun = Stopwatch::start();
         produce(&mut session, topic, partition, &batch(producer, sequence, number))?;
         samples[shared.part.load(Ordering::Relaxed)].add(begun.elapsed());
@@ -199,7 +199,7 @@ fn check_batches(partition: u32, first: u64, batches: &[u8]) -> Result<u64, Sieg
 }
 
 /// Returns the partition of a record and its index within that partition.
-fn place_of(number: u64) -> (PartitionIndex, u64) {
+fn position_of(number: u64) -> (PartitionIndex, u64) {
     let partitions = u64::from(PARTITIONS);
     (PartitionIndex((number % partitions) as u32), number / partitions)
 }
@@ -234,6 +234,6 @@ mod tests {
         assert!(check_batches(1, 0, &stamped(3, 0)).is_err(), "another record");
         assert!(check_batches(1, 0, &stamped(3, 1)).is_err(), "a hole");
         assert!(check_batches(0, 0, &stamped(1, 0)).is_err(), "another partition");
-        assert_eq!(place_of(3), (PartitionIndex(1), 1));
+        assert_eq!(position_of(3), (PartitionIndex(1), 1));
     }
 }

@@ -12,7 +12,7 @@ use ringmain_wire::kafka::metadata::MetadataRequest;
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::process::Process;
-use super::run::{Place, pause, raise_open_files};
+use super::run::{Workspace, pause, raise_open_files};
 
 /// Number of connections opened before measuring, because the first ones cause allocations that all share.
 const FIRST: usize = 16;
@@ -44,9 +44,9 @@ pub struct IdleOptions {
 pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
     let connections = options.connections;
     raise_open_files()?;
-    let mut place = Place::make(options.directory.as_deref(), "idle")?;
-    place.options.kafka = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    let mut broker = place.start()?;
+    let mut workspace = Workspace::make(options.directory.as_deref(), "idle")?;
+    workspace.options.kafka = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let mut broker = workspace.start()?;
     let process = Process::of(broker.process_id());
     let mut clients = Vec::with_capacity(FIRST + connections);
     let mut connect = |upto: usize| -> Result<(), SiegeError> {
@@ -62,7 +62,7 @@ pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
         Ok(process.resident_bytes()?.saturating_sub(before) as f64 / f64::from(1 << 20))
     };
     let mut figures =
-        Figures::of(format!("{connections} idle Kafka connections on {} shards", place.options.shards));
+        Figures::of(format!("{connections} idle Kafka connections on {} shards", workspace.options.shards));
     connect(connections / 2)?;
     figures.add("memory of half of them", grown_mebibytes()?, "MiB", Goal::Reported);
     connect(connections)?;
@@ -83,7 +83,7 @@ pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
     broker.check_alive()?;
     figures.finish(options.reporting)?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 /// A client that has sent only the usual initial requests.

@@ -25,8 +25,8 @@ impl Latencies {
     pub(crate) fn permille(&self, permille: usize) -> Duration {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();
-        let place = (sorted.len() * permille).div_ceil(1000).saturating_sub(1);
-        sorted.get(place).copied().unwrap_or_default()
+        let index = (sorted.len() * permille).div_ceil(1000).saturating_sub(1);
+        sorted.get(index).copied().unwrap_or_default()
     }
 }
 

@@ -18,7 +18,7 @@ use super::client::create_topic;
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::owners::Owners;
-use super::run::{Place, pause};
+use super::run::{Workspace, pause};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
@@ -59,12 +59,12 @@ struct Cost {
 /// Returns [`SiegeError::Broken`] if a figure misses its goal, or another error if the run could not continue.
 pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
     let records = options.records;
-    let mut place = Place::make(options.directory.as_deref(), "native")?;
-    place.options.shards = 1;
-    place.options.memory_bytes = 1 << 30;
-    place.options.log_bytes = 4 << 30;
-    let broker = place.start()?;
-    let address = place.options.native;
+    let mut workspace = Workspace::make(options.directory.as_deref(), "native")?;
+    workspace.options.shards = 1;
+    workspace.options.memory_bytes = 1 << 30;
+    workspace.options.log_bytes = 4 << 30;
+    let broker = workspace.start()?;
+    let address = workspace.options.native;
     create_topic(&mut Session::connect(address)?.0, TOPIC, PARTITIONS)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(SiegeError::io("starting a runtime"))?;
@@ -86,7 +86,7 @@ pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
         costs[0].push(generate(address)?);
     }
     broker.stop()?;
-    place.remove()?;
+    workspace.remove()?;
     report(options, costs.map(median))
 }
 

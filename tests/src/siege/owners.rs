@@ -63,8 +63,8 @@ impl Owners {
 impl fmt::Display for Owners {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("owners:")?;
-        for (place, (owner, &(bytes, bytes_max))) in self.memory.iter().enumerate() {
-            let separator = if place == 0 { "" } else { "," };
+        for (index, (owner, &(bytes, bytes_max))) in self.memory.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "," };
             write!(out, "{separator} {owner} {}", bytes >> 20)?;
             if let Some(bytes_max) = bytes_max {
                 write!(out, " of {}", bytes_max >> 20)?;

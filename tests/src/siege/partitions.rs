@@ -14,7 +14,7 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, ratio};
 use super::process::Process;
-use super::run::{Place, pause};
+use super::run::{Workspace, pause};
 use crate::broker::Broker;
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
@@ -74,24 +74,24 @@ pub fn run(options: &PartitionsOptions) -> Result<(), SiegeError> {
     let total = each * options.topics;
     let make = |name: &str| {
         let directory = options.directory.as_ref().map(|directory| directory.join(name));
-        let mut place = Place::make(directory.as_deref(), name)?;
-        place.options.memory_bytes = MEMORY_BYTES;
-        Ok::<_, SiegeError>(place)
+        let mut workspace = Workspace::make(directory.as_deref(), name)?;
+        workspace.options.memory_bytes = MEMORY_BYTES;
+        Ok::<_, SiegeError>(workspace)
     };
-    let few_place = make("few")?;
-    let shards = few_place.options.shards;
+    let few_position = make("few")?;
+    let shards = few_position.options.shards;
     let mut figures =
         Figures::of(format!("{total} partitions in {} topics on {shards} shards", options.topics));
 
-    let few_broker = few_place.start()?;
-    let (mut few_session, _) = Session::connect(few_place.options.native)?;
+    let few_broker = few_position.start()?;
+    let (mut few_session, _) = Session::connect(few_position.options.native)?;
     let few = Topics { ids: vec![create_topic(&mut few_session, "few", FEW)?], partitions: FEW };
     produce_everywhere(&mut few_session, &few)?;
 
     // Pick the second port only now: the first broker's port looks free until that broker listens on it.
-    let place = make("partitions")?;
-    let broker = place.start()?;
-    let (mut session, _) = Session::connect(place.options.native)?;
+    let workspace = make("partitions")?;
+    let broker = workspace.start()?;
+    let (mut session, _) = Session::connect(workspace.options.native)?;
     let empty_bytes = Process::of(broker.process_id()).resident_bytes()?;
     let started = Stopwatch::start();
     let topics = create(&mut session, options.topics, each)?;
@@ -107,27 +107,32 @@ pub fn run(options: &PartitionsOptions) -> Result<(), SiegeError> {
     measure_idle(&mut figures, &broker)?;
     few_broker.stop()?;
     drop(session);
-    restart(&mut figures, &place, broker, &topics)?;
+    restart(&mut figures, &workspace, broker, &topics)?;
     figures.finish(options.reporting)?;
-    few_place.remove()?;
-    place.remove()
+    few_position.remove()?;
+    workspace.remove()
 }
 
 /// Restarts the broker after a clean stop and after a kill. Every partition must have its records both times.
-fn restart(figures: &mut Figures, place: &Place, broker: Broker, topics: &Topics) -> Result<(), SiegeError> {
+fn restart(
+    figures: &mut Figures,
+    workspace: &Workspace,
+    broker: Broker,
+    topics: &Topics,
+) -> Result<(), SiegeError> {
     let goal = Goal::Below(3.0);
     figures.add("stopped in", broker.stop()?.as_secs_f64(), "s", goal);
     for name in ["ready after a stop in", "ready after kill -9 in"] {
         let started = Stopwatch::start();
-        let broker = place.start()?;
+        let broker = workspace.start()?;
         figures.add(name, started.elapsed().as_secs_f64(), "s", goal);
-        let (mut session, _) = Session::connect(place.options.native)?;
+        let (mut session, _) = Session::connect(workspace.options.native)?;
         check_everywhere(&mut session, topics)?;
         // Give the next start, which follows a kill, something to replay.
         produce_everywhere(&mut session, topics)?;
         drop(broker);
     }
-    let broker = place.start()?;
+    let broker = workspace.start()?;
     figures.add("stopped after that in", broker.stop()?.as_secs_f64(), "s", goal);
     Ok(())
 }
@@ -140,7 +145,7 @@ pub(super) fn create(session: &mut Session, topics: u32, partitions: u32) -> Res
 /// Writes one batch to every partition, waiting while the broker is busy.
 pub(super) fn produce_everywhere(session: &mut Session, topics: &Topics) -> Result<(), SessionError> {
     let batch = batch();
-    let mut due: VecDeque<_> = topics.places().collect();
+    let mut due: VecDeque<_> = topics.positions().collect();
     let mut under_way = VecDeque::new();
     while !due.is_empty() || !under_way.is_empty() {
         while under_way.len() < BATCHES_IN_FLIGHT
@@ -165,9 +170,9 @@ pub(super) fn produce_everywhere(session: &mut Session, topics: &Topics) -> Resu
 
 /// Reads the first batches of every partition and checks that none is empty.
 fn check_everywhere(session: &mut Session, topics: &Topics) -> Result<(), SiegeError> {
-    let places: Vec<_> = topics.places().collect();
-    for places in places.chunks(PARTS_IN_FETCH) {
-        let mut left = places.to_vec();
+    let positions: Vec<_> = topics.positions().collect();
+    for positions in positions.chunks(PARTS_IN_FETCH) {
+        let mut left = positions.to_vec();
         // A response need not have data for every partition, so the remaining ones are fetched again.
         while !left.is_empty() {
             let parts = left.iter().map(|&(topic, index)| fetch_part(topic, index, Offset(0), PART_BYTES));
@@ -181,7 +186,7 @@ fn check_everywhere(session: &mut Session, topics: &Topics) -> Result<(), SiegeE
             if left.len() == requested {
                 return Err(SiegeError::broken(format!(
                     "every partition keeps its records over a start: {requested} of {} have none",
-                    places.len()
+                    positions.len()
                 )));
             }
         }
@@ -226,7 +231,7 @@ pub(super) fn load(
         if let Some(left) = started.left_of(due) {
             pause(left);
         }
-        let (topic, partition) = topics.place(dice.number());
+        let (topic, partition) = topics.position(dice.number());
         let begun = Stopwatch::start();
         produce(session, topic, partition, &batch)?;
         latencies.add(begun.elapsed());
@@ -247,7 +252,7 @@ fn measure_idle(figures: &mut Figures, broker: &Broker) -> Result<(), SiegeError
 
 impl Topics {
     /// Returns every partition.
-    fn places(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
+    fn positions(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
         let partitions = self.partitions;
         self.ids
             .iter()
@@ -255,9 +260,9 @@ impl Topics {
     }
 
     /// Maps a number to a partition.
-    fn place(&self, number: u64) -> (TopicId, PartitionIndex) {
-        let place = number % (self.ids.len() as u64 * u64::from(self.partitions));
-        let (topic, index) = (place / u64::from(self.partitions), place % u64::from(self.partitions));
+    fn position(&self, number: u64) -> (TopicId, PartitionIndex) {
+        let position = number % (self.ids.len() as u64 * u64::from(self.partitions));
+        let (topic, index) = (position / u64::from(self.partitions), position % u64::from(self.partitions));
         (self.ids[topic as usize], PartitionIndex(index as u32))
     }
 }
@@ -277,8 +282,8 @@ mod tests {
     #[test]
     fn a_number_stands_for_every_partition() {
         let topics = Topics { ids: vec![TopicId([1; 16]), TopicId([2; 16])], partitions: 3 };
-        let places: Vec<_> = topics.places().collect();
-        assert_eq!(places.len(), 6);
-        assert_eq!((6..12).map(|number| topics.place(number)).collect::<Vec<_>>(), places);
+        let positions: Vec<_> = topics.positions().collect();
+        assert_eq!(positions.len(), 6);
+        assert_eq!((6..12).map(|number| topics.position(number)).collect::<Vec<_>>(), positions);
     }
 }

@@ -15,7 +15,7 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::healthy::Healthy;
 use super::latencies::{Latencies, milliseconds, ratio};
-use super::run::{Place, pause, raise_open_files, run_at_idle_priority};
+use super::run::{Workspace, pause, raise_open_files, run_at_idle_priority};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
@@ -53,9 +53,9 @@ pub struct RebalancesOptions {
 /// Returns [`SiegeError::Broken`] or another error if a guarantee was violated, a goal was missed, or the run could not continue.
 pub fn run(options: &RebalancesOptions) -> Result<(), SiegeError> {
     raise_open_files()?;
-    let place = Place::make(options.directory.as_deref(), "rebalances")?;
-    let mut broker = place.start()?;
-    let native = place.options.native;
+    let workspace = Workspace::make(options.directory.as_deref(), "rebalances")?;
+    let mut broker = workspace.start()?;
+    let native = workspace.options.native;
     let healthy = Healthy::start(native, 3)?;
     pause(options.calm);
     let besieging = || -> Result<Latencies, SiegeError> {
@@ -85,7 +85,7 @@ pub fn run(options: &RebalancesOptions) -> Result<(), SiegeError> {
     figures.add("the slowest time", milliseconds(taken.percentile(100)), "ms", Goal::Reported);
     figures.finish(options.reporting)?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 /// Rebalances all groups repeatedly for `time`, and returns the duration of each round.

@@ -9,7 +9,7 @@ use super::client::{FILL_BATCH_RECORDS, create_topic, fetch, fetch_part, fill};
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::process::Process;
-use super::run::Place;
+use super::run::Workspace;
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
@@ -38,27 +38,27 @@ pub fn run(options: &ReplayOptions) -> Result<(), SiegeError> {
     for shards in [1, 2] {
         let directory =
             options.directory.as_ref().map(|directory| directory.join(format!("shards-{shards}")));
-        let mut place = Place::make(directory.as_deref(), &format!("replay-{shards}"))?;
-        place.options.shards = shards;
-        place.options.memory_bytes = usize::try_from(options.bytes * MEMORY_TIMES).unwrap_or(usize::MAX);
-        place.options.log_bytes = options.bytes * MEMORY_TIMES;
-        replay(options, &place, &mut figures)?;
-        place.remove()?;
+        let mut workspace = Workspace::make(directory.as_deref(), &format!("replay-{shards}"))?;
+        workspace.options.shards = shards;
+        workspace.options.memory_bytes = usize::try_from(options.bytes * MEMORY_TIMES).unwrap_or(usize::MAX);
+        workspace.options.log_bytes = options.bytes * MEMORY_TIMES;
+        replay(options, &workspace, &mut figures)?;
+        workspace.remove()?;
     }
     figures.finish(options.reporting)
 }
 
-fn replay(options: &ReplayOptions, place: &Place, figures: &mut Figures) -> Result<(), SiegeError> {
-    let broker = place.start()?;
-    let (mut session, _) = Session::connect(place.options.native)?;
+fn replay(options: &ReplayOptions, workspace: &Workspace, figures: &mut Figures) -> Result<(), SiegeError> {
+    let broker = workspace.start()?;
+    let (mut session, _) = Session::connect(workspace.options.native)?;
     let topic = create_topic(&mut session, "replayed", PARTITIONS)?;
     let batches = fill(&mut session, topic, PARTITIONS, options.bytes)?;
     // Dropping the broker kills it.
     drop(broker);
 
     let started = Stopwatch::start();
-    let broker = place.start()?;
-    let names = match place.options.shards {
+    let broker = workspace.start()?;
+    let names = match workspace.options.shards {
         1 => ["ready after kill -9, 1 shard", "resident memory then, 1 shard"],
         _ => ["ready after kill -9, 2 shards", "resident memory then, 2 shards"],
     };
@@ -70,7 +70,7 @@ fn replay(options: &ReplayOptions, place: &Place, figures: &mut Figures) -> Resu
         Goal::Reported,
     );
 
-    let (mut session, _) = Session::connect(place.options.native)?;
+    let (mut session, _) = Session::connect(workspace.options.native)?;
     for partition in (0..PARTITIONS).map(PartitionIndex) {
         let its = (batches + u64::from(PARTITIONS - 1 - partition.get())) / u64::from(PARTITIONS);
         let Some(last) = (its * FILL_BATCH_RECORDS as u64).checked_sub(1) else { continue };

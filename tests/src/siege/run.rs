@@ -11,7 +11,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::error::SiegeError;
 use crate::broker::{Broker, BrokerOptions, Upkeep};
-use crate::crash::place;
+use crate::crash::directory;
 use crate::crash::session::Session;
 
 /// Default number of shards of the broker under test.
@@ -23,22 +23,22 @@ pub(super) const LOG_BYTES: u64 = 256 << 20;
 
 /// The directory and options of a run's broker.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Workspace {
     directory: PathBuf,
     /// Whether the user chose the directory, in which case it is kept.
     chosen: bool,
     pub(super) options: BrokerOptions,
 }
 
-impl Place {
+impl Workspace {
     /// Creates a directory and picks a free port for the test called `name`.
     pub(super) fn make(chosen: Option<&Path>, name: &str) -> Result<Self, SiegeError> {
-        let directory = place::make_directory(chosen, &format!("siege-{name}-{}", std::process::id()))?;
+        let directory = directory::make_directory(chosen, &format!("siege-{name}-{}", std::process::id()))?;
         let stays = if chosen.is_some() { "stay there" } else { "go when all was well" };
         eprintln!("siege {name}: data and broker.log lie in {} and {stays}", directory.display());
         let options = BrokerOptions {
             data_dir: directory.join("data"),
-            native: place::free_address()?,
+            native: directory::free_address()?,
             shards: SHARDS,
             memory_bytes: MEMORY_BYTES,
             log_bytes: LOG_BYTES,

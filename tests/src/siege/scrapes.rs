@@ -12,7 +12,7 @@ use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, milliseconds, ratio};
 use super::partitions::{MEMORY_BYTES, Topics, create, load, produce_everywhere};
 use super::process::Process;
-use super::run::{Place, pause, run_at_idle_priority};
+use super::run::{Workspace, pause, run_at_idle_priority};
 use crate::broker::Broker;
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
@@ -45,29 +45,29 @@ pub struct ScrapesOptions {
 pub fn run(options: &ScrapesOptions) -> Result<(), SiegeError> {
     let start = |name: &str, http: Option<SocketAddr>| {
         let directory = options.directory.as_ref().map(|directory| directory.join(name));
-        let mut place = Place::make(directory.as_deref(), name)?;
-        place.options.memory_bytes = MEMORY_BYTES;
-        place.options.http = http;
-        let broker = place.start()?;
-        Ok::<_, SiegeError>((place, broker))
+        let mut workspace = Workspace::make(directory.as_deref(), name)?;
+        workspace.options.memory_bytes = MEMORY_BYTES;
+        workspace.options.http = http;
+        let broker = workspace.start()?;
+        Ok::<_, SiegeError>((workspace, broker))
     };
-    let (place_without, without) = start("without-http", None)?;
-    let (place, broker) = start("scrapes", Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))?;
+    let (position_without, without) = start("without-http", None)?;
+    let (workspace, broker) = start("scrapes", Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))?;
     let each = options.partitions.div_ceil(TOPICS);
     let total = each * TOPICS;
     let mut figures = Figures::of(format!("{total} partitions in {TOPICS} topics, scraped every second"));
     measure_unused(&mut figures, &without, &broker)?;
     without.stop()?;
-    place_without.remove()?;
+    position_without.remove()?;
 
-    let (mut session, _) = Session::connect(place.options.native)?;
+    let (mut session, _) = Session::connect(workspace.options.native)?;
     let topics = create(&mut session, TOPICS, each)?;
     produce_everywhere(&mut session, &topics)?;
     let http = Http::at(broker.http_address());
     measure_scraped(&mut figures, &http, total as usize, &mut session, &topics)?;
     figures.finish(options.reporting)?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 /// Measures the extra resources that an idle broker uses when HTTP is enabled.

@@ -13,7 +13,7 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, milliseconds};
 use super::owners::Owners;
-use super::run::{Place, pause};
+use super::run::{Workspace, pause};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
@@ -53,13 +53,13 @@ pub fn run(options: &SettlingOptions) -> Result<(), SiegeError> {
         ("off", ["p50, not settling", "p99, not settling", "p99.9, not settling", "settled then"], MUCH),
     ] {
         let directory = options.directory.as_ref().map(|directory| directory.join(name));
-        let mut place = Place::make(directory.as_deref(), &format!("settling-{name}"))?;
-        place.options.memory_bytes = memory_bytes;
-        place.options.log_bytes = log_bytes;
-        let broker = place.start()?;
-        let (mut session, _) = Session::connect(place.options.native)?;
+        let mut workspace = Workspace::make(directory.as_deref(), &format!("settling-{name}"))?;
+        workspace.options.memory_bytes = memory_bytes;
+        workspace.options.log_bytes = log_bytes;
+        let broker = workspace.start()?;
+        let (mut session, _) = Session::connect(workspace.options.native)?;
         let topic = create_topic(&mut session, "steady", PARTITIONS)?;
-        let latencies = load(place.options.native, topic, options)?;
+        let latencies = load(workspace.options.native, topic, options)?;
         let settled = Owners::send_request(&mut session)?.count("settled_bytes_total");
         for (name, permille) in names.into_iter().zip([500, 990, 999]) {
             figures.add(name, milliseconds(latencies.permille(permille)), "ms", Goal::Reported);
@@ -69,7 +69,7 @@ pub fn run(options: &SettlingOptions) -> Result<(), SiegeError> {
             return Err(SiegeError::broken(format!("settling is {name}: {settled} bytes were settled")));
         }
         broker.stop()?;
-        place.remove()?;
+        workspace.remove()?;
     }
     figures.finish(options.reporting)
 }

@@ -19,7 +19,7 @@ use super::latencies::{Latencies, ratio};
 use super::memory::{MemorySeen, MemoryWatch};
 use super::owners::Owners;
 use super::process::{CoreTimes, Process};
-use super::run::{Place, SYSCALL_BYTES_MAX, pause, ports, run_at_idle_priority};
+use super::run::{SYSCALL_BYTES_MAX, Workspace, pause, ports, run_at_idle_priority};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
@@ -85,10 +85,10 @@ struct StalledReport {
 /// # Errors
 /// Returns [`SiegeError::Broken`] or another error if a guarantee was violated or the run could not continue.
 pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
-    let mut place = Place::make(options.directory.as_deref(), "stalled")?;
-    place.options.memory_bytes = options.memory_bytes;
-    let mut broker = place.start()?;
-    let native = place.options.native;
+    let mut workspace = Workspace::make(options.directory.as_deref(), "stalled")?;
+    workspace.options.memory_bytes = options.memory_bytes;
+    let mut broker = workspace.start()?;
+    let native = workspace.options.native;
     let (mut session, _) = Session::connect(native)?;
     let topic = create_topic(&mut session, "much", PARTITIONS)?;
     let batches = fill(&mut session, topic, PARTITIONS, options.data_bytes)?;
@@ -124,7 +124,7 @@ pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
     report.check()?;
     report.figures().finish(options.reporting)?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 impl StalledReport {
@@ -193,9 +193,9 @@ fn besiege(
     for (number, port) in (0..clients).zip(ports.iter().cycle()) {
         stalled.push(Stalled::connect(*port, half_frame.clone())?);
         // These clients send complete requests: only the responses are left unread.
-        let places = batches / u64::from(PARTITIONS) * FILL_BATCH_RECORDS as u64;
-        let offset = places * number as u64 / clients as u64;
-        stalled.push(Stalled::connect(*port, fetches(topic, offset, places))?);
+        let positions = batches / u64::from(PARTITIONS) * FILL_BATCH_RECORDS as u64;
+        let offset = positions * number as u64 / clients as u64;
+        stalled.push(Stalled::connect(*port, fetches(topic, offset, positions))?);
     }
     Ok(stalled)
 }
@@ -211,9 +211,9 @@ fn half_frame(topic: TopicId) -> Vec<u8> {
 }
 
 /// Builds fetches for several positions at and after `offset`, so that no two clients get the same bytes.
-fn fetches(topic: TopicId, offset: u64, places: u64) -> Vec<u8> {
+fn fetches(topic: TopicId, offset: u64, positions: u64) -> Vec<u8> {
     let parts = (0..FETCH_PARTS).flat_map(|part| {
-        let offset = (offset + places * u64::from(part) / u64::from(FETCH_PARTS)) % places;
+        let offset = (offset + positions * u64::from(part) / u64::from(FETCH_PARTS)) % positions;
         let offset = Offset(i64::try_from(offset).expect("offsets are below 2^63"));
         (0..PARTITIONS)
             .map(move |partition| fetch_part(topic, PartitionIndex(partition), offset, FETCH_BYTES))

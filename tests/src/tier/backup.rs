@@ -37,7 +37,7 @@ pub fn run() -> Outcome {
         let arguments: Vec<_> =
             arguments.split(' ').chain(["--auth", "optional", "--http", "off"]).map(str::to_owned).collect();
         (0..3).for_each(|node| nodes.set_extra_args(node, arguments.clone()));
-        std::fs::write(nodes.place().join("password"), "correct horse")?;
+        std::fs::write(nodes.scratch().join("password"), "correct horse")?;
         nodes.start_all()?;
         Ok(nodes)
     };
@@ -292,7 +292,7 @@ pub(crate) fn run_command(nodes: &Nodes, line: &str) -> Outcome<String> {
     let output = command
         .args(line.split(' '))
         .args(["--broker", &nodes.brokers()])
-        .current_dir(nodes.place())
+        .current_dir(nodes.scratch())
         .output()?;
     let text = String::from_utf8(output.stdout)?;
     ensure(output.status.success(), || format!("{line}: {text}{}", String::from_utf8_lossy(&output.stderr)))?;

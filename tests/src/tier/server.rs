@@ -29,7 +29,7 @@ pub(super) struct Server {
 impl Server {
     /// Prepares a node, but does not start it. `arguments` are separated by spaces.
     pub(super) fn new(arguments: &str, variables: Variables) -> Outcome<Self> {
-        let directory = tempfile::tempdir_in(crate::failover::places()?)?;
+        let directory = tempfile::tempdir_in(crate::failover::scratch_root()?)?;
         let arguments = arguments.split_whitespace().map(str::to_owned).collect();
         Ok(Self {
             broker: None,

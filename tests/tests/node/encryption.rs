@@ -134,7 +134,7 @@ fn clients_of_every_port_are_served_with_tls_and_those_without_as_before() {
     for reader in [&client, &without] {
         let values: Vec<String> =
             read(reader, "orders", 3, 500).into_iter().map(|(_, value)| value).collect();
-        assert!(values.iter().enumerate().all(|(place, value)| *value == (4 * place + 3).to_string()));
+        assert!(values.iter().enumerate().all(|(index, value)| *value == (4 * index + 3).to_string()));
     }
 }
 
@@ -155,19 +155,19 @@ fn a_cluster_turns_to_tls_node_by_node_and_loses_nobody() {
     create(&cluster.client(0), "orders", 4, 3);
     let mut written = 0;
     for is_required in [false, true] {
-        for place in 0..3 {
-            cluster.stop_node(place);
-            let node = u32::try_from(place).unwrap() + 1;
-            cluster.encrypt(place, authority.settings(node, is_required), authority.file());
-            cluster.start_node(place);
-            (0..3).for_each(|place| cluster.wait_for(place));
-            produce(&cluster.client((place + 1) % 3), "orders", written..written + 4);
+        for position in 0..3 {
+            cluster.stop_node(position);
+            let node = u32::try_from(position).unwrap() + 1;
+            cluster.encrypt(position, authority.settings(node, is_required), authority.file());
+            cluster.start_node(position);
+            (0..3).for_each(|position| cluster.wait_for(position));
+            produce(&cluster.client((position + 1) % 3), "orders", written..written + 4);
             written += 4;
         }
     }
-    for place in 0..3 {
+    for position in 0..3 {
         let values: Vec<_> =
-            read(&cluster.client(place), "orders", 1, 6).into_iter().map(|(_, value)| value).collect();
+            read(&cluster.client(position), "orders", 1, 6).into_iter().map(|(_, value)| value).collect();
         assert_eq!(values, ["1", "5", "9", "13", "17", "21"]);
     }
 }

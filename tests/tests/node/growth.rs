@@ -114,8 +114,8 @@ fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_rec
         let layout = nodes.at_rest(1, 3);
         nodes.stop(0);
         assert_eq!(layout.former_nodes, [first]);
-        let mut places = layout.topics.iter().flat_map(|topic| &topic.partitions);
-        assert!(places.all(|replicas| replicas.len() == 3 && !replicas.contains(&first)), "{layout:?}");
+        let mut placements = layout.topics.iter().flat_map(|topic| &topic.partitions);
+        assert!(placements.all(|replicas| replicas.len() == 3 && !replicas.contains(&first)), "{layout:?}");
 
         // The node finds the others without its seed node.
         nodes.stop(2);
@@ -256,11 +256,11 @@ fn partitions_whose_only_replicas_are_lost_are_listed_by_a_node_of_several_shard
     nodes.wait_until_fault_tolerant(3);
     let client = nodes.client(1);
     client.create_topic_with_replicas(CreateTopicRequest::new("clicks", 12)).unwrap();
-    let places =
+    let placements =
         wait(|| client.layout(true).unwrap().topics, |topics| !topics.is_empty()).remove(0).partitions;
-    let lost = (0..).zip(&places).filter(|(_, replicas)| **replicas != [NodeId(2)]);
+    let lost = (0..).zip(&placements).filter(|(_, replicas)| **replicas != [NodeId(2)]);
     let lost: Vec<u32> = lost.map(|(index, _)| index).collect();
-    assert_eq!(lost.len(), 8, "{places:?}");
+    assert_eq!(lost.len(), 8, "{placements:?}");
 
     [0, 2].into_iter().for_each(|node_index| nodes.stop(node_index));
     for node_index in [0, 2] {

@@ -22,8 +22,8 @@ fn every_node_reports_the_hot_partition_and_key_and_lists_unresponsive_nodes() {
             all.filter_map(|busy| Some((busy.index.get(), busy.keys.as_ref()?.first()?.head.clone()?)));
         keys.collect::<Vec<_>>()
     };
-    for place in 0..3 {
-        let requested = cluster.client(place);
+    for position in 0..3 {
+        let requested = cluster.client(position);
         let request = || {
             (0..30).for_each(|_| order());
             requested.hot_partitions(HotRequest::default()).unwrap()

@@ -189,8 +189,8 @@ fn whatever_is_sent_comes_back_as_it_was() {
         { "value": null, "key": "gone" },
     ]);
     let stored = http.post(path, &json!({ "messages": messages }));
-    let places: Vec<Value> = (0..3).map(|offset| json!({ "partition": 0, "offset": offset })).collect();
-    assert_eq!((stored.status, stored.json()), (201, json!({ "messages": places })));
+    let positions: Vec<Value> = (0..3).map(|offset| json!({ "partition": 0, "offset": offset })).collect();
+    assert_eq!((stored.status, stored.json()), (201, json!({ "messages": positions })));
     let lines = http.send(
         "POST",
         path,

@@ -20,23 +20,23 @@ fn now() -> Instant {
 }
 
 /// Starts three nodes that know each other.
-fn start_three(place: &Path, ports: &LoopbackPorts) -> Vec<(Beside, Http)> {
-    (1..).zip(ports.addresses()).map(|(node, rpc)| start_one(place, ports, node, rpc)).collect()
+fn start_three(scratch: &Path, ports: &LoopbackPorts) -> Vec<(Beside, Http)> {
+    (1..).zip(ports.addresses()).map(|(node, rpc)| start_one(scratch, ports, node, rpc)).collect()
 }
 
 /// Starts one of the three nodes.
-fn start_one(place: &Path, ports: &LoopbackPorts, node: u32, rpc: SocketAddr) -> (Beside, Http) {
+fn start_one(index: &Path, ports: &LoopbackPorts, node: u32, rpc: SocketAddr) -> (Beside, Http) {
     let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
         node: NodeId(node),
         host: rpc.ip().to_string(),
         port: rpc.port(),
     };
     let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
-    start(setup(place, node).with_peers(rpc, peers))
+    start(setup(index, node).with_peers(rpc, peers))
 }
 
-fn setup(place: &Path, node: u32) -> Setup {
-    Setup::new(ServeOptions { node: NodeId(node), ..ServeOptions::small(place.join(node.to_string()), 1) })
+fn setup(index: &Path, node: u32) -> Setup {
+    Setup::new(ServeOptions { node: NodeId(node), ..ServeOptions::small(index.join(node.to_string()), 1) })
 }
 
 fn start(setup: Setup) -> (Beside, Http) {

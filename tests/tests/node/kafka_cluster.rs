@@ -41,7 +41,7 @@ fn wait_for<T>(what: &str, mut request: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Starts three nodes that know each other.
-fn start(place: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
+fn start(scratch: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
     let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
         node: NodeId(node),
         host: rpc.ip().to_string(),
@@ -50,7 +50,7 @@ fn start(place: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
     let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
     let start = |(node, rpc): (u32, SocketAddr)| {
         let options =
-            ServeOptions { node: NodeId(node), ..ServeOptions::small(place.join(node.to_string()), 2) };
+            ServeOptions { node: NodeId(node), ..ServeOptions::small(scratch.join(node.to_string()), 2) };
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let setup =
             Setup::new(options).with_peers(rpc, peers.clone()).with_kafka(any, KafkaSettings::default());
@@ -181,9 +181,9 @@ fn coordinator(broker: SocketAddr, group: &str) -> i32 {
 #[test]
 fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
     // Avoid the system's temporary directory, which may be in memory.
-    let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let scratch = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let mut nodes = start(place.path(), &ports);
+    let mut nodes = start(scratch.path(), &ports);
     let mut brokers: Vec<SocketAddr> = nodes.iter().filter_map(Beside::kafka).collect();
 
     // With two replicas, each partition has one node without a replica, which must be notified of the leader.

@@ -88,10 +88,10 @@ impl Team {
         timeout(WITHIN, shared_out).await.unwrap_or_else(|_| panic!("{:?}", self.shares));
     }
 
-    /// Waits until `places` distinct offsets have been read, and returns how often each was read.
-    async fn read(&mut self, places: usize) -> BTreeMap<(u32, i64), usize> {
+    /// Waits until `positions` distinct offsets have been read, and returns how often each was read.
+    async fn read(&mut self, positions: usize) -> BTreeMap<(u32, i64), usize> {
         let mut read = BTreeMap::new();
-        while read.len() < places {
+        while read.len() < positions {
             let record = timeout(WITHIN, self.records.recv()).await.expect("records are missing").unwrap();
             *read.entry((record.partition.get(), record.offset.get())).or_default() += 1;
         }
@@ -173,7 +173,7 @@ async fn others_go_on_where_a_member_that_died_had_committed() {
     let mut team = Team::of(&node);
     team.join(1, GroupConfig::default()).await;
     let read = team.read(13).await;
-    assert!(committed.iter().all(|place| !read.contains_key(place)), "{committed:?} {read:?}");
+    assert!(committed.iter().all(|position| !read.contains_key(position)), "{committed:?} {read:?}");
 
     let error = client.delete_group("readers").await.unwrap_err();
     assert!(matches!(error, ClientError::Group { code: GroupErrorCode::NotEmpty, .. }), "{error}");

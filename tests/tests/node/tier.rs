@@ -221,7 +221,8 @@ fn no_node_uploads_under_a_token_from_before_its_start() {
     let settings = settings(&tier);
     let mut cluster = Cluster::start_configured(move |setup| setup.with_tier(settings.clone()));
     let objects = || BTreeSet::from_iter(files(&tier.join("topics")));
-    let token = |path: &PathBuf, place| path.to_str().unwrap().rsplit('-').nth(place).unwrap().to_owned();
+    let token =
+        |path: &PathBuf, position| path.to_str().unwrap().rsplit('-').nth(position).unwrap().to_owned();
     cluster::create(&cluster.client(0), "orders", 4, 3);
     produce(&cluster.client(0), "orders", 0..4);
     cluster.client(0).back_up().unwrap();

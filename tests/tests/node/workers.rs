@@ -98,7 +98,7 @@ async fn take(member: &mut GroupConsumer, records: usize) -> Vec<Job> {
     jobs
 }
 
-fn places(jobs: &[Job]) -> Vec<(u32, i64)> {
+fn positions(jobs: &[Job]) -> Vec<(u32, i64)> {
     jobs.iter().map(|job| (job.partition.get(), job.offset.get())).collect()
 }
 
@@ -181,14 +181,14 @@ async fn a_partition_waits_for_its_job_while_the_others_are_read_and_committed()
     let (staying, going): (Vec<Job>, Vec<Job>) = in_hand.into_iter().partition(|job| job.partition == kept);
     shop.order(1..2).await;
     let more = take(&mut slow, 1).await;
-    assert_eq!(places(&more), [(kept.get(), 1)]);
+    assert_eq!(positions(&more), [(kept.get(), 1)]);
     staying.into_iter().chain(more).for_each(Job::done);
     slow.committer().commit().await.unwrap();
     assert_eq!(shop.committed().await[kept.get() as usize], 2);
     assert!(newcomer.assignment().is_empty() && !going[0].is_lost());
 
     going.into_iter().for_each(Job::done);
-    assert_eq!(places(&take(&mut newcomer, 1).await), [(1 - kept.get(), 1)]);
+    assert_eq!(positions(&take(&mut newcomer, 1).await), [(1 - kept.get(), 1)]);
 }
 
 #[tokio::test]
@@ -211,7 +211,7 @@ async fn jobs_are_done_in_any_order_and_come_again_if_they_are_not() {
         again.push(timeout(WITHIN, stream.next()).await.unwrap().unwrap().unwrap());
     }
     drop(stream);
-    assert_eq!(places(&again), [(0, 1), (0, 3), (0, 4)]);
+    assert_eq!(positions(&again), [(0, 1), (0, 3), (0, 4)]);
     assert!(member.next_chunk(9, Duration::ZERO).await.unwrap().is_empty());
     assert!(matches!(member.next_chunk(0, WITHIN).await, Err(ClientError::Refused { .. })));
     again.into_iter().for_each(Job::done);
@@ -232,14 +232,14 @@ async fn a_paused_partition_keeps_its_place_and_several_are_committed_at_once() 
     jobs.extend(take(&mut member, 3).await);
     member.resume("orders", FIRST);
     jobs.extend(take(&mut member, 2).await);
-    assert_eq!(places(&jobs), [(0, 0), (1, 0), (1, 1), (1, 2), (0, 1), (0, 2)]);
+    assert_eq!(positions(&jobs), [(0, 0), (1, 0), (1, 1), (1, 2), (0, 1), (0, 2)]);
 
-    let places = [
+    let positions = [
         ("orders", FIRST, Offset(2)),
         ("orders", PartitionIndex(7), Offset(1)),
         ("orders", SECOND, Offset(1)),
     ];
-    assert!(matches!(member.committer().commit_upto(&places).await, Err(ClientError::Group { .. })));
+    assert!(matches!(member.committer().commit_upto(&positions).await, Err(ClientError::Group { .. })));
     assert_eq!(shop.committed().await, [2, 1]);
 }
 

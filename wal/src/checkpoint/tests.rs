@@ -94,11 +94,11 @@ fn each_reason_has_its_error() {
     assert_eq!(choose(&newer, &b), Err(CheckpointError::NewerFormat { found: 9 }));
 
     let (count, log) = (HEADER_BYTES + 4, HEADER_BYTES + 12);
-    for (place, value) in [(count, u32::MAX), (count, 1), (log, 2), (log, 1 << 16)] {
+    for (position, value) in [(count, u32::MAX), (count, 1), (log, 2), (log, 1 << 16)] {
         let mut malformed = a.clone();
-        put(&mut malformed, place, &value.to_le_bytes());
+        put(&mut malformed, position, &value.to_le_bytes());
         seal(&mut malformed);
-        assert_eq!(choose(&malformed, &b), Err(CheckpointError::Malformed), "{value} at {place}");
+        assert_eq!(choose(&malformed, &b), Err(CheckpointError::Malformed), "{value} at {position}");
     }
 }
 

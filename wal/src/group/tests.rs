@@ -60,9 +60,9 @@ fn seal(mut bytes: Vec<u8>, heads: &[EntryHead]) -> (GroupHeader, Vec<u8>) {
 }
 
 /// Overwrites a header field and recomputes the header's CRC.
-fn forge(bytes: &[u8], place: usize, field: &[u8]) -> Vec<u8> {
+fn forge(bytes: &[u8], index: usize, field: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
-    put(&mut bytes, place, field);
+    put(&mut bytes, index, field);
     let crc = crc32c::crc32c(&bytes[..60]);
     put(&mut bytes, 60, &crc.to_le_bytes());
     bytes
@@ -143,8 +143,8 @@ fn headers_that_contradict_themselves_are_out_of_bounds() {
         (48, &u32::MAX.to_le_bytes()),
         (56, &u32::MAX.to_le_bytes()),
     ];
-    for (place, field) in fields {
-        assert_eq!(damage(&forge(&bytes, place, field)), GroupDamage::Bounds, "{field:?} at {place}");
+    for (position, field) in fields {
+        assert_eq!(damage(&forge(&bytes, position, field)), GroupDamage::Bounds, "{field:?} at {position}");
     }
 }
 
@@ -223,10 +223,10 @@ fn every_kind_parses_back_with_bytes_exactly_if_it_has_any() {
 #[test]
 fn unknown_kinds_and_flags_are_refused_not_ignored() {
     let (_, heads, bytes) = sample();
-    for (place, value) in [(0, 15), (0, 0), (1, 1), (2, 1), (55, 1)] {
+    for (position, value) in [(0, 15), (0, 0), (1, 1), (2, 1), (55, 1)] {
         let mut changed = bytes[..5164].to_vec();
         let mut directory: Vec<u8> = heads.iter().flat_map(EntryHead::encode).collect();
-        directory[ENTRY_HEAD_BYTES + place] = value;
+        directory[ENTRY_HEAD_BYTES + position] = value;
         let directory_crc = crc32c::crc32c(&directory);
         changed.extend(directory);
         changed.resize(bytes.len(), 0);
@@ -250,8 +250,8 @@ proptest! {
         hits in prop::collection::vec((prop_oneof![16..60_usize, 5164..5332_usize], any::<u8>()), 0..4),
     ) {
         let (_, _, mut bytes) = sample();
-        for (place, value) in hits {
-            bytes[place] = value;
+        for (index, value) in hits {
+            bytes[index] = value;
         }
         let start = u32_at(&bytes, 48) as usize;
         let length = (u32_at(&bytes, 56) as usize).saturating_mul(ENTRY_HEAD_BYTES);

@@ -59,7 +59,7 @@ pub(super) fn scan_ahead(
             if lost_upto.is_some_and(|lost_upto| lost_upto <= ahead.durable_upto) {
                 return Ok(ahead);
             }
-            let place = LogPosition { file, position };
+            let location = LogPosition { file, position };
             let block = window.peek(source, file, position, BLOCK_BYTES)?;
             if block.is_empty() {
                 break;
@@ -82,7 +82,7 @@ pub(super) fn scan_ahead(
             let is_complete = group::parse(window.peek(source, file, position, length)?, config.salt).is_ok();
             if ours && header.sequence > newest {
                 newest = header.sequence;
-                ahead.first.get_or_insert((place, header.sequence));
+                ahead.first.get_or_insert((location, header.sequence));
                 ahead.durable_upto = ahead.durable_upto.max(header.durable_upto);
                 if is_complete {
                     ahead.groups_complete += 1;

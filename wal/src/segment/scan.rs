@@ -261,19 +261,19 @@ mod tests {
         #[test]
         fn a_flipped_bit_ends_the_scan_where_its_batch_begins_or_is_one_that_no_checksum_covers(
             batches in prop::collection::vec(1..6_u32, 1..8),
-            place in any::<prop::sample::Index>(),
+            index in any::<prop::sample::Index>(),
             bit in 0..8_u32,
         ) {
             let (mut bytes, lengths) = segment(&batches);
-            let place = place.index(bytes.len());
-            bytes[place] ^= 1 << bit;
+            let index = index.index(bytes.len());
+            bytes[index] ^= 1 << bit;
             let (mut victim, mut start) = (0, 0);
-            while start + lengths[victim] <= place {
+            while start + lengths[victim] <= index {
                 start += lengths[victim];
                 victim += 1;
             }
             let (given, end) = scan(&bytes, Some(Offset(10)));
-            match place - start {
+            match index - start {
                 0..8 => {
                     let is_reported = matches!(end, ScanEnd::Damaged { .. });
                     prop_assert!(given == victim && is_reported);

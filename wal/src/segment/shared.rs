@@ -200,12 +200,12 @@ mod tests {
         let table = Table { parts: vec![part(0, &[(64, 100), (4160, 7)]), part(1, &[(164, 9)])] };
         let trailer = table.encode().unwrap();
         assert_eq!(&trailer[..12], b"RMSH\x01\0\0\0\x02\0\0\0");
-        for place in (0..120).chain([9_000, TABLE_BYTES - 1]) {
+        for index in (0..120).chain([9_000, TABLE_BYTES - 1]) {
             let mut flipped = trailer.to_vec();
-            flipped[place] ^= 4;
-            assert_eq!(Table::decode(&flipped), None, "{place}");
+            flipped[index] ^= 4;
+            assert_eq!(Table::decode(&flipped), None, "{index}");
             assert_eq!(Table::decode_trailer(&flipped).as_ref(), Some(&table));
-            flipped[TABLE_BYTES + place] ^= 4;
+            flipped[TABLE_BYTES + index] ^= 4;
             assert_eq!(Table::decode_trailer(&flipped), None);
         }
         assert_eq!(Table::decode_trailer(&trailer[1..]), None);
@@ -219,7 +219,7 @@ mod tests {
             assert_eq!(Table::decode(&Table { parts: vec![part(0, pieces)] }.encode().unwrap()), None);
         }
         let of = |count: u32| {
-            let pieces: Vec<_> = (0..count).map(|place| (place, 1)).collect();
+            let pieces: Vec<_> = (0..count).map(|position| (position, 1)).collect();
             Table { parts: vec![part(0, &pieces)] }.encode()
         };
         assert!(of(4_090).is_some() && of(4_091).is_none());

@@ -68,9 +68,9 @@ fn linked_segments_precede_a_state_that_older_versions_refuse() {
         assert_eq!(entry_kind_of(&encoded), crate::group::EntryKind::LinkedState);
         assert_eq!(PartitionState::decode(&encoded), Ok(state));
         // Corrupt the bytes to name a nonexistent segment, and a table that starts inside a block.
-        for place in [9, 20] {
+        for index in [9, 20] {
             let mut changed = encoded.clone();
-            changed[place] = 1;
+            changed[index] = 1;
             assert_eq!(PartitionState::decode(&changed), Err(StateDamage::Order));
         }
     }
@@ -168,9 +168,9 @@ fn state_with_nothing_flushed_is_valid() {
 #[test]
 fn other_versions_flags_and_lengths_are_refused() {
     let encoded = sample().encode();
-    let with = |place: usize, value: u8| {
+    let with = |index: usize, value: u8| {
         let mut changed = encoded.clone();
-        changed[place] = value;
+        changed[index] = value;
         PartitionState::decode(&changed)
     };
     assert_eq!(with(0, 6), Err(StateDamage::FormatVersion { found: 6 }));
@@ -201,7 +201,7 @@ fn inconsistent_state_is_neither_read_nor_written() {
         |state| state.epochs[1].1 = Offset(501),
         |state| state.producers.swap(0, 1),
         |state| state.producers[0].batches.clear(),
-        |state| state.producers[0].batches = (0..6).map(|place| batch(place, place + 1)).collect(),
+        |state| state.producers[0].batches = (0..6).map(|position| batch(position, position + 1)).collect(),
         |state| state.producers[1].batches[1].base_offset = Offset(9),
         |state| state.producers[1].batches[1].next_offset = Offset(12),
     ];
@@ -287,9 +287,9 @@ proptest! {
         state in states(),
     ) {
         let mut bytes = state.encode();
-        for (place, value) in hits {
-            let place = place.index(bytes.len());
-            bytes[place] = value;
+        for (index, value) in hits {
+            let index = index.index(bytes.len());
+            bytes[index] = value;
         }
         if let Ok(decoded) = PartitionState::decode(&bytes) {
             prop_assert_eq!(decoded.encode(), bytes);

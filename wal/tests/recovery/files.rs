@@ -140,8 +140,8 @@ fn unreadable_blocks_after_the_last_group_lose_nothing() {
     let behind = last.position + last.bytes.len() as u64;
     // The next file was prepared but never used.
     let rest = (behind..131_072).step_by(4096).map(|position| (last.file, position));
-    let places: Vec<_> = rest.chain([(last.file + 1, 0)]).collect();
-    for unreadable in [&places[..1], &places[places.len() - 1..], &places[..]] {
+    let positions: Vec<_> = rest.chain([(last.file + 1, 0)]).collect();
+    for unreadable in [&positions[..1], &positions[positions.len() - 1..], &positions[..]] {
         log.disk.unreadable = unreadable.iter().copied().collect();
         log.disk.read_bytes = 0;
         let (groups, report) = replay(&mut log.disk).unwrap();
@@ -256,18 +256,18 @@ fn first_group_after_recycled_files_was_durable_regardless_of_the_lsns_on_disk()
         log.append(0, 10_000);
         log.pump();
     }
-    let [first, second] = [5, 6].map(|place| log.writes[place].clone());
+    let [first, second] = [5, 6].map(|index| log.writes[index].clone());
     assert_eq!((first.file, first.position, header(&second).durable_upto), (1, 0, Sequence(5)));
     log.disk.files.remove(&0);
     log.disk.write(&first);
     let entry = &first.entries[0];
     let (byte, directory) = (entry.head.position as usize, header(&first).directory_position as usize);
-    for (place, lost) in [(byte, Lost::Entries(vec![entry.head])), (directory, Lost::Groups)] {
-        log.disk.group_mut(&first)[place] ^= 1;
+    for (index, lost) in [(byte, Lost::Entries(vec![entry.head])), (directory, Lost::Groups)] {
+        log.disk.group_mut(&first)[index] ^= 1;
         let (groups, report) = replay(&mut log.disk).unwrap();
         assert_eq!((groups.len(), report.cut), (usize::from(lost != Lost::Groups), None));
         assert_eq!((report.rot.len(), &report.rot[0].lost, report.durable_upto), (1, &lost, Sequence(6)));
-        log.disk.group_mut(&first)[place] ^= 1;
+        log.disk.group_mut(&first)[index] ^= 1;
     }
     log.disk.group_mut(&first).fill(0);
     log.disk.write(&second);

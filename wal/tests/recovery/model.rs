@@ -385,9 +385,9 @@ pub(crate) fn sequences(groups: &[ReplayedGroup]) -> Vec<u64> {
 pub(crate) fn batch_with_planted_blocks(planted: &[u8], blocks: usize) -> Bytes {
     let mut batch = vec![0xcc; blocks * BLOCK_BYTES];
     for block in 1..blocks {
-        let place = block * BLOCK_BYTES - group::GROUP_HEADER_BYTES;
-        let length = planted.len().min(batch.len() - place);
-        batch[place..place + length].copy_from_slice(&planted[..length]);
+        let position = block * BLOCK_BYTES - group::GROUP_HEADER_BYTES;
+        let length = planted.len().min(batch.len() - position);
+        batch[position..position + length].copy_from_slice(&planted[..length]);
     }
     batch.into()
 }

@@ -37,15 +37,15 @@ proptest! {
     fn bit_flip_at_or_below_the_durable_lsn_is_reported_and_loses_only_what_it_hit(
         groups in 2..40_usize,
         victim in any::<prop::sample::Index>(),
-        place in any::<prop::sample::Index>(),
+        index in any::<prop::sample::Index>(),
         bit in 0..8_u32,
     ) {
         let mut log = log_of(groups, 1);
         let last = log.writes.len() as u64;
         let durable_upto = durable_upto(&log);
         let write = log.writes[victim.index(usize::try_from(durable_upto).unwrap())].clone();
-        let place = place.index(meaningful_bytes(&write));
-        log.disk.group_mut(&write)[place] ^= 1 << bit;
+        let index = index.index(meaningful_bytes(&write));
+        log.disk.group_mut(&write)[index] ^= 1 << bit;
 
         let (groups, report) = replay(&mut log.disk).unwrap();
         prop_assert_eq!(report.cut, None, "rot is never cut");
@@ -54,10 +54,10 @@ proptest! {
         prop_assert_eq!((corruption.first, corruption.last), (write.sequence, write.sequence));
 
         let directory = header(&write).directory_position as usize;
-        let hit = write.entries.iter().find(|entry| entry.head.range().contains(&place));
+        let hit = write.entries.iter().find(|entry| entry.head.range().contains(&index));
         match (&corruption.lost, hit) {
             (Lost::Entries(lost), Some(hit)) => prop_assert_eq!(lost, &vec![hit.head]),
-            (Lost::Groups, None) => prop_assert!(place < GROUP_HEADER_BYTES || place >= directory),
+            (Lost::Groups, None) => prop_assert!(index < GROUP_HEADER_BYTES || index >= directory),
             other => prop_assert!(false, "{other:?}"),
         }
         let expected: Vec<_> = (1..=last).filter(|&sequence| hit.is_some() || sequence != write.sequence.0).collect();

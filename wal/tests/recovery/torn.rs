@@ -104,15 +104,15 @@ fn one_wrong_bit_in_the_header_of_the_last_group_hides_nothing() {
     log.append_durably(2000);
     let last = log.writes[1].clone();
     for bit in 0..8 * GROUP_HEADER_BYTES {
-        let place = bit / 8;
-        log.disk.group_mut(&last)[place] ^= 1 << (bit % 8);
+        let index = bit / 8;
+        log.disk.group_mut(&last)[index] ^= 1 << (bit % 8);
         let (groups, report) = replay(&mut log.disk).unwrap();
         assert_eq!((sequences(&groups), report.cut, report.rot.len()), (vec![1, 2], None, 0), "bit {bit}");
         log.assert_same(&groups[1], 0);
-        let position = last.position + place as u64;
-        let mended = RepairedHeader { file: 0, position, sequence: Sequence(2), byte: last.bytes[place] };
+        let position = last.position + index as u64;
+        let mended = RepairedHeader { file: 0, position, sequence: Sequence(2), byte: last.bytes[index] };
         assert_eq!(report.mended, [mended]);
-        log.disk.group_mut(&last)[place] = last.bytes[place];
+        log.disk.group_mut(&last)[index] = last.bytes[index];
     }
 }
 

@@ -35,10 +35,10 @@ pub(super) fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
 const POWERS: [u32; 32] = {
     // x^8: a polynomial's highest bit is its lowest power.
     let mut powers = [1 << 23; 32];
-    let mut place = 1;
-    while place < powers.len() {
-        powers[place] = multiply(powers[place - 1], powers[place - 1]);
-        place += 1;
+    let mut index = 1;
+    while index < powers.len() {
+        powers[index] = multiply(powers[index - 1], powers[index - 1]);
+        index += 1;
     }
     powers
 };

@@ -188,12 +188,12 @@ mod tests {
     fn mixed_bytes(length: usize) -> Vec<u8> {
         let mut state = 0x2545_f491_4f6c_dd1d_u64;
         (0..length)
-            .map(|place| {
+            .map(|position| {
                 state ^= state << 13;
                 state ^= state >> 7;
                 state ^= state << 17;
-                match place / 50_000 % 3 {
-                    0 => (place % 251) as u8 & (state >> 60) as u8,
+                match position / 50_000 % 3 {
+                    0 => (position % 251) as u8 & (state >> 60) as u8,
                     1 => b'a',
                     _ => state as u8,
                 }
@@ -269,9 +269,9 @@ mod tests {
                 prop_assert!(out.len() <= limit);
                 let mut compressed = Vec::new();
                 codec.compress(&input, &mut compressed);
-                for (place, byte) in &damage {
-                    let place = place.index(compressed.len());
-                    compressed[place] = *byte;
+                for (index, byte) in &damage {
+                    let index = index.index(compressed.len());
+                    compressed[index] = *byte;
                 }
                 compressed.truncate(1 + cut.index(compressed.len()));
                 out.clear();

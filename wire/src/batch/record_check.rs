@@ -15,7 +15,7 @@ pub struct RecordCheck {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFacts {
     /// The record's index in the batch, from 0.
-    pub place: u32,
+    pub position: u32,
     /// The record's offset minus the base offset. Equals its index if the producer numbers records correctly.
     pub offset_delta: u32,
     /// The time that its producer gave it.
@@ -56,11 +56,11 @@ impl RecordCheck {
         let checked = reader.and_then(|reader| {
             let base_offset = reader.header().base_offset.get();
             let mut newest = TimestampMs(i64::MIN);
-            for (record, place) in reader.records().zip(0..) {
+            for (record, position) in reader.records().zip(0..) {
                 let record = record?;
                 newest = newest.max(record.timestamp);
                 let facts = RecordFacts {
-                    place,
+                    position,
                     offset_delta: (record.offset.get() - base_offset) as u32,
                     timestamp: record.timestamp,
                     has_key: record.key.is_some(),

@@ -404,8 +404,8 @@ mod tests {
 
     #[test]
     fn kinds_are_numbered_consecutively_outside_the_api_range() {
-        for (place, kind) in (KINDS_FROM..).zip(Kind::ALL) {
-            assert_eq!((kind.number(), Kind::from_number(place)), (place, Some(*kind)));
+        for (position, kind) in (KINDS_FROM..).zip(Kind::ALL) {
+            assert_eq!((kind.number(), Kind::from_number(position)), (position, Some(*kind)));
             assert!((1..=VERSION).contains(&kind.since()));
         }
         let next = KINDS_FROM + u16::try_from(Kind::ALL.len()).expect("few");

@@ -45,7 +45,7 @@ impl Axis {
     }
 
     /// Returns the position of `value`, from 0 at the start of the axis to 1 at its end.
-    pub(super) fn place(&self, value: f64) -> f64 {
+    pub(super) fn position(&self, value: f64) -> f64 {
         let along = |value: f64| match self.scale {
             Scale::Linear => value,
             Scale::Logarithmic => value.max(f64::MIN_POSITIVE).log10(),
@@ -116,7 +116,7 @@ mod tests {
     fn a_linear_axis_begins_at_zero_and_ends_at_a_round_number() {
         assert_eq!(around(Scale::Linear, &[31.0, 47.0]).ticks, [0.0, 10.0, 20.0, 30.0, 40.0, 50.0]);
         assert_eq!(around(Scale::Linear, &[10.0]).ticks, [0.0, 2.0, 4.0, 6.0, 8.0, 10.0]);
-        assert_eq!(around(Scale::Linear, &[0.0]).place(0.0), 0.0);
+        assert_eq!(around(Scale::Linear, &[0.0]).position(0.0), 0.0);
     }
 
     #[test]
@@ -125,15 +125,15 @@ mod tests {
         assert_eq!(around(Scale::Logarithmic, &[198.0, 392.0]).ticks, [150.0, 200.0, 250.0, 300.0, 400.0]);
         let wide = around(Scale::Logarithmic, &[3.0, 70_000.0]);
         assert_eq!(wide.ticks, [10.0, 100.0, 1_000.0, 10_000.0, 100_000.0]);
-        assert!(wide.place(3.0) > 0.0 && wide.place(70_000.0) < 1.0, "{wide:?}");
+        assert!(wide.position(3.0) > 0.0 && wide.position(70_000.0) < 1.0, "{wide:?}");
         assert_eq!(around(Scale::Logarithmic, &[100.0]).ticks, [100.0, 120.0]);
     }
 
     #[test]
     fn equal_factors_are_equal_distances() {
         let axis = Axis::over(Scale::Logarithmic, &[1.0, 100.0], std::iter::empty());
-        assert!((axis.place(10.0) - 0.5).abs() < 1e-9);
+        assert!((axis.position(10.0) - 0.5).abs() < 1e-9);
         let alone = Axis::over(Scale::Linear, &[2.0], std::iter::empty());
-        assert_eq!(alone.place(2.0), 0.5);
+        assert_eq!(alone.position(2.0), 0.5);
     }
 }

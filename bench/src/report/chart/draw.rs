@@ -45,11 +45,11 @@ impl Frame {
     }
 
     fn x(&self, value: f64) -> f64 {
-        self.left + self.x.place(value) * (self.right - self.left)
+        self.left + self.x.position(value) * (self.right - self.left)
     }
 
     fn y(&self, value: f64) -> f64 {
-        BOTTOM - self.y.place(value) * (BOTTOM - TOP)
+        BOTTOM - self.y.position(value) * (BOTTOM - TOP)
     }
 }
 
@@ -94,10 +94,10 @@ fn write_grid(chart: &Chart, frame: &Frame, out: &mut String) -> std::fmt::Resul
     }
     let ticks = &frame.x.ticks;
     let every = (1..=ticks.len()).find(|&every| has_room(chart, frame, every)).unwrap_or(1);
-    for (place, &tick) in ticks.iter().enumerate() {
+    for (index, &tick) in ticks.iter().enumerate() {
         let x = frame.x(tick);
         write!(out, "<path d=\"M{x:.1} {BOTTOM}v4\" stroke=\"{QUIET}\"/>")?;
-        if place % every == 0 {
+        if index % every == 0 {
             let (y, text) = (BOTTOM + 17.0, chart.x.unit.show(tick));
             write!(out, "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"middle\">{text}</text>")?;
         }
@@ -159,14 +159,14 @@ fn write_labels(chart: &Chart, frame: &Frame, out: &mut String) -> std::fmt::Res
     let ends: Vec<(&Series, &Point)> =
         chart.series.iter().filter_map(|series| Some((series, series.points.last()?))).collect();
     let wanted: Vec<f64> = ends.iter().map(|(_, point)| frame.y(point.median)).collect();
-    let places = spread(&wanted, LINE_HEIGHT, TOP, BOTTOM);
-    for (((series, point), wanted), place) in ends.into_iter().zip(wanted).zip(places) {
+    let positions = spread(&wanted, LINE_HEIGHT, TOP, BOTTOM);
+    for (((series, point), wanted), position) in ends.into_iter().zip(wanted).zip(positions) {
         let (x, paint) = (frame.x(point.x), series.paint);
         write!(out, "<g class=\"{}\" color=\"{}\">", paint.class(), paint.on_white())?;
-        if (wanted - place).abs() > 5.0 {
+        if (wanted - position).abs() > 5.0 {
             write!(
                 out,
-                "<path d=\"M{:.1} {wanted:.1}L{:.1} {place:.1}\" stroke=\"currentColor\" stroke-width=\"0.7\"/>",
+                "<path d=\"M{:.1} {wanted:.1}L{:.1} {position:.1}\" stroke=\"currentColor\" stroke-width=\"0.7\"/>",
                 x + 2.0,
                 x + 8.0
             )?;
@@ -176,7 +176,7 @@ fn write_labels(chart: &Chart, frame: &Frame, out: &mut String) -> std::fmt::Res
             "<text class=\"halo\" x=\"{:.1}\" y=\"{:.1}\" fill=\"currentColor\" stroke=\"{PAPER}\" \
              stroke-width=\"3\" stroke-linejoin=\"round\" paint-order=\"stroke\">{}</text></g>",
             x + 9.0,
-            place + 4.0,
+            position + 4.0,
             escape(&shortened(&series.label))
         )?;
     }
@@ -192,9 +192,9 @@ fn axis(dimension: &Dimension, values: impl Iterator<Item = f64> + Clone) -> Axi
     }
 }
 
-fn path(frame: &Frame, places: impl Iterator<Item = (f64, f64)>) -> String {
+fn path(frame: &Frame, positions: impl Iterator<Item = (f64, f64)>) -> String {
     let mut path = String::new();
-    for (x, y) in places {
+    for (x, y) in positions {
         let step = if path.is_empty() { 'M' } else { 'L' };
         write!(path, "{step}{:.1} {:.1}", frame.x(x), frame.y(y)).expect("writing to a String does not fail");
     }

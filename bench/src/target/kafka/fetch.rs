@@ -60,7 +60,7 @@ impl KafkaConsumer {
     }
 
     /// Returns a partition's index in `positions`. Tries `expected` first, because brokers respond in request order.
-    fn place_of(&self, topic: &str, index: i32, expected: usize) -> Option<usize> {
+    fn position_of(&self, topic: &str, index: i32, expected: usize) -> Option<usize> {
         let is_there = |&slot: &usize| {
             self.positions.get(slot).is_some_and(|(partition, _)| {
                 i64::from(partition.index) == i64::from(index)
@@ -83,7 +83,7 @@ impl KafkaConsumer {
             return Err(ProtocolError::new(format!("{code} for partition {index} of topic {topic}")));
         }
         let Records::Within(records) = records else { unreachable!("decoded messages hold their records") };
-        let slot = self.place_of(topic, index, expected).ok_or_else(|| {
+        let slot = self.position_of(topic, index, expected).ok_or_else(|| {
             ProtocolError::new(format!("partition {index} of topic {topic} was not asked for"))
         })?;
         let (partition, position) = &mut self.positions[slot];

@@ -194,9 +194,9 @@ proptest! {
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut bytes = if fetched { FETCHED.to_vec() } else { PRODUCED.to_vec() };
-        for (place, byte) in flips {
-            let place = place.index(bytes.len());
-            bytes[place] = byte;
+        for (index, byte) in flips {
+            let index = index.index(bytes.len());
+            bytes[index] = byte;
         }
         let _ = KafkaConsumer::new(topics(), &partitions(3)).parse(&bytes, &mut Vec::new(), &mut |_, _| {});
         let _ = KafkaProducer::new(topics(), Acks::All, Codec::None, None).parse(&bytes, &mut Vec::new());

@@ -209,7 +209,7 @@ fn more_is_asked_for_when_half_has_come_and_never_too_many_bytes() {
         consumer.parse(delivery.as_bytes(), &mut out, &mut |_, _| {}).unwrap();
         requested.push(String::from_utf8(out).unwrap());
     }
-    let requests: Vec<usize> = (0..8).filter(|&place| !requested[place].is_empty()).collect();
+    let requests: Vec<usize> = (0..8).filter(|&index| !requested[index].is_empty()).collect();
     assert_eq!(requests, [6], "three of them are 6 MiB, and 1 is left of the first 8: {requested:?}");
     assert!(requested[6].contains("NEXT.0 _INBOX.next 11\r\n{\"batch\":2}"), "{requested:?}");
 }

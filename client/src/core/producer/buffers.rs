@@ -56,10 +56,10 @@ mod tests {
     fn memory_of_a_batch_that_is_over_is_used_again() {
         let mut buffers = BufferPool::default();
         let over = batch(1000);
-        let place = over.as_ptr();
+        let position = over.as_ptr();
         buffers.give(over);
         let buffer = buffers.take(500);
-        assert_eq!((buffer.as_ptr(), buffer.len(), buffers.bytes), (place, 0, 0));
+        assert_eq!((buffer.as_ptr(), buffer.len(), buffers.bytes), (position, 0, 0));
         let other = buffers.take(500);
         assert_ne!(other.as_ptr(), buffer.as_ptr(), "there was one");
     }

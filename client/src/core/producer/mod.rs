@@ -228,9 +228,9 @@ impl Producer {
         }
         let sent = SentRecord { tag, timestamp: record.timestamp.unwrap_or(NO_TIMESTAMP) };
         let opening = NewBatchContext { now, serial: self.serial_next, buffers: &mut self.buffers };
-        let BatchSlot { batch, place, fills_batch } =
+        let BatchSlot { batch, position, fills_batch } =
             queue.append(&self.config, opening, record, sent, bytes);
-        let begins = place == 0;
+        let begins = position == 0;
         // Without a free slot, sending is triggered by the response that frees one.
         let is_due = (begins || fills_batch) && queue.has_slot(in_flight_max(&self.config));
         if begins {
@@ -241,7 +241,7 @@ impl Producer {
         if fills_batch && sticky {
             self.move_sticky(topic.id, topic.partitions());
         }
-        Ok(Appended { batch, place, is_due })
+        Ok(Appended { batch, place: position, is_due })
     }
 
     /// Stops accepting records.

@@ -99,7 +99,7 @@ pub(super) struct Queue {
 pub(super) struct BatchSlot {
     pub(super) batch: BatchSerial,
     /// The record's index in the batch.
-    pub(super) place: u32,
+    pub(super) position: u32,
     /// Whether the batch is now full.
     pub(super) fills_batch: bool,
 }
@@ -183,10 +183,10 @@ impl Queue {
         let Content::Open(builder) = &mut batch.content else { unreachable!("the last batch is open") };
         builder.append(sent.timestamp, record.key, record.value, record.headers);
         batch.closed = builder.size_estimate_bytes() >= config.batch_bytes;
-        let place = batch.records.len() as u32;
+        let position = batch.records.len() as u32;
         batch.records.push(sent);
         batch.bytes += bytes;
-        BatchSlot { batch: BatchSerial(batch.serial), place, fills_batch: batch.closed }
+        BatchSlot { batch: BatchSerial(batch.serial), position, fills_batch: batch.closed }
     }
 
     /// Closes the open batch, so that it is sent without lingering.
@@ -259,11 +259,11 @@ impl Queue {
         send_rules: SendRules,
         connection: ConnectionId,
     ) -> Result<(u64, Bytes), BatchError> {
-        let place = self.in_flight();
-        if place == 0 {
+        let index = self.in_flight();
+        if index == 0 {
             (self.draining, self.is_refused) = (false, false);
         }
-        let batch = &mut self.batches[place];
+        let batch = &mut self.batches[index];
         batch.closed = true;
         let needs_sequence = send_rules.idempotent && batch.sequence.is_none();
         let identity = needs_sequence
@@ -291,7 +291,7 @@ impl Queue {
             self.ordinal_next += 1;
             self.sequence_next = self.sequence_next.plus(batch.records.len() as u32);
         }
-        (batch.in_flight, batch.may_have_overtaken) = (true, place > 0);
+        (batch.in_flight, batch.may_have_overtaken) = (true, index > 0);
         batch.tries.handle_sent();
         self.in_flight_on = Some(connection);
         let Content::Sealed(bytes) = &batch.content else { unreachable!("sealed above") };
@@ -300,22 +300,22 @@ impl Queue {
 
     /// Takes the batch that could not be built.
     pub(super) fn take_next(&mut self) -> Batch {
-        let place = self.in_flight();
-        self.batches.remove(place).expect("send has looked at it")
+        let position = self.in_flight();
+        self.batches.remove(position).expect("send has looked at it")
     }
 
     /// Removes a batch that the broker stored or will not acknowledge (acks=0). Returns `None` if it was already abandoned.
     pub(super) fn handle_stored(&mut self, serial: u64) -> Option<Batch> {
-        let place = self.place(serial)?;
+        let position = self.position(serial)?;
         self.attempts = 0;
         self.last_error = None;
-        self.batches.remove(place)
+        self.batches.remove(position)
     }
 
     /// Handles a retriable failure: the batch is resent at `retry_at`, after the later in-flight batches have completed.
     pub(super) fn handle_retriable(&mut self, serial: u64, error: ClientError, retry_at: Duration) {
-        let Some(place) = self.place(serial) else { return };
-        let batch = &mut self.batches[place];
+        let Some(position) = self.position(serial) else { return };
+        let batch = &mut self.batches[position];
         batch.in_flight = false;
         batch.may_be_stored |= matches!(error.code(), ErrorCode::TimedOut | ErrorCode::StorageFailed);
         batch.may_be_replicated |= error.code() == ErrorCode::NotLeader;
@@ -335,16 +335,16 @@ impl Queue {
 
     /// Handles a connection that was lost with a batch in flight. The batch may have been stored, and is resent.
     pub(super) fn handle_lost(&mut self, serial: u64) {
-        if let Some(place) = self.place(serial) {
-            self.batches[place].may_be_stored = true;
+        if let Some(position) = self.position(serial) {
+            self.batches[position].may_be_stored = true;
             self.handle_gap(serial);
         }
     }
 
     /// Handles a batch that was rejected because an earlier one is missing. It is resent after that one.
     pub(super) fn handle_gap(&mut self, serial: u64) {
-        if let Some(place) = self.place(serial) {
-            self.batches[place].in_flight = false;
+        if let Some(position) = self.position(serial) {
+            self.batches[position].in_flight = false;
             self.draining = true;
         }
     }
@@ -375,8 +375,8 @@ impl Queue {
 
     /// Records that an attempt stored nothing.
     pub(super) fn note_refused(&mut self, serial: u64) {
-        if let Some(place) = self.place(serial) {
-            self.batches[place].tries.handle_refused();
+        if let Some(position) = self.position(serial) {
+            self.batches[position].tries.handle_refused();
         }
     }
 
@@ -387,16 +387,16 @@ impl Queue {
 
     /// Returns whether a gap before this batch may be due to an earlier batch that failed or arrived later, so that resending closes it.
     pub(super) fn explains_gap(&self, serial: u64) -> bool {
-        self.place(serial).is_some_and(|place| {
-            let batch = &self.batches[place];
-            place > 0 || batch.may_have_overtaken || batch.sequence.is_none()
+        self.position(serial).is_some_and(|index| {
+            let batch = &self.batches[index];
+            index > 0 || batch.may_have_overtaken || batch.sequence.is_none()
         })
     }
 
     /// Removes a batch that failed permanently. Returns it and the batches that must fail with it.
     pub(super) fn handle_failed(&mut self, serial: u64, fate: StoreStatus) -> Vec<Batch> {
-        let Some(place) = self.place(serial) else { return Vec::new() };
-        let failed = self.batches.remove(place).expect("found above");
+        let Some(position) = self.position(serial) else { return Vec::new() };
+        let failed = self.batches.remove(position).expect("found above");
         let broke_sequence = failed.sequence.is_some();
         // A batch rejected now may have been accepted earlier, along with those after it.
         let fate = if failed.may_be_stored || failed.may_be_replicated { StoreStatus::Unknown } else { fate };
@@ -409,13 +409,13 @@ impl Queue {
             match fate {
                 // The gap proves that no later batch was stored, so they get new sequences when resent.
                 StoreStatus::NotStored => {
-                    for batch in self.batches.iter_mut().skip(place) {
+                    for batch in self.batches.iter_mut().skip(position) {
                         (batch.sequence, batch.may_be_stored, batch.may_be_replicated) = (None, false, false);
                     }
                 }
                 StoreStatus::Unknown => {
-                    while self.batches.get(place).is_some_and(|batch| batch.sequence.is_some()) {
-                        taken.extend(self.batches.remove(place));
+                    while self.batches.get(position).is_some_and(|batch| batch.sequence.is_some()) {
+                        taken.extend(self.batches.remove(position));
                     }
                 }
             }
@@ -491,7 +491,7 @@ impl Queue {
         self.batches.iter().take(IN_FLIGHT_MAX).filter(|batch| batch.in_flight).count()
     }
 
-    fn place(&self, serial: u64) -> Option<usize> {
+    fn position(&self, serial: u64) -> Option<usize> {
         self.batches.binary_search_by_key(&serial, |batch| batch.serial).ok()
     }
 }

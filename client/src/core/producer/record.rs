@@ -131,9 +131,9 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// Returns the offset of the record at index `place` in the batch.
-    pub fn offset(&self, place: u32) -> Option<Offset> {
-        self.base_offset.map(|base| base.plus(place))
+    /// Returns the offset of the record at index `index` in the batch.
+    pub fn offset(&self, index: u32) -> Option<Offset> {
+        self.base_offset.map(|base| base.plus(index))
     }
 }
 

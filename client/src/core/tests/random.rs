@@ -61,8 +61,8 @@ fn check(seed: u64, faults: Faults, config: ProducerConfig) -> u64 {
         }
         for delivery in world.deliveries(producer) {
             let stored = delivery.outcome.expect("no fault lasts as long as the delivery timeout");
-            for (place, record) in (0..).zip(&delivery.records) {
-                let offset = stored.offset(place).expect("recent enough to be known").get();
+            for (position, record) in (0..).zip(&delivery.records) {
+                let offset = stored.offset(position).expect("recent enough to be known").get();
                 assert_eq!(
                     acknowledged.insert(record.tag.0, (delivery.partition, offset)),
                     None,

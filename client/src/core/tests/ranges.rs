@@ -30,8 +30,8 @@ fn reading(start: i64, end: i64) -> (World, ConsumerKey) {
 
 #[test]
 fn every_range_gives_its_records_and_ends_without_a_further_fetch() {
-    let places = [0, 1, 9, 10, 11, 20, 29, 30];
-    for (start, end) in places.into_iter().flat_map(|start| places.map(|end| (start, end.max(start)))) {
+    let positions = [0, 1, 9, 10, 11, 20, 29, 30];
+    for (start, end) in positions.into_iter().flat_map(|start| positions.map(|end| (start, end.max(start)))) {
         let (mut world, consumer) = reading(start, end);
         for offset in start..end {
             assert!(!world.core.is_at_end(consumer));

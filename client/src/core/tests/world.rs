@@ -251,8 +251,8 @@ impl World {
     fn inflict(&mut self) {
         if self.happens(self.faults.cut)
             && let Some(connection) = {
-                let place = self.random.next_u32() as usize % self.pipes.len().max(1);
-                self.pipes.keys().nth(place).copied()
+                let index = self.random.next_u32() as usize % self.pipes.len().max(1);
+                self.pipes.keys().nth(index).copied()
             }
         {
             self.cut(connection);

@@ -105,7 +105,7 @@ impl Epoll {
     /// Attempts the operation `id` unless it has ended. Returns its completion, or `None` if it has to wait.
     fn attempt(&mut self, id: OperationId) -> Option<Completion> {
         let Some((operation, &mut Stage::Started)) = self.slots.find(id) else { return None };
-        let (descriptor, owner, side) = sockets::place(operation);
+        let (descriptor, owner, side) = sockets::position(operation);
         let attempt = sockets::attempt(operation, &mut self.lent);
         if side == Direction::In && matches!(attempt, Attempt::Waits | Attempt::Ended { emptied: true, .. }) {
             self.watched.emptied(descriptor, owner);
@@ -119,7 +119,7 @@ impl Epoll {
     /// Parks the operation `id` until epoll reports readiness. Returns a failed completion if it cannot be registered.
     fn wait(&mut self, id: OperationId) -> Option<Completion> {
         let (operation, stage) = self.slots.find(id).expect("it was begun");
-        let (descriptor, owner, side) = sockets::place(operation);
+        let (descriptor, owner, side) = sockets::position(operation);
         match self.watched.wait(id, descriptor, owner, side) {
             Ok(()) => {
                 *stage = Stage::Waits;
@@ -232,7 +232,7 @@ impl Engine for Epoll {
             }
             operation => self.slots.put(id, operation),
         };
-        let (descriptor, owner, _) = sockets::place(operation);
+        let (descriptor, owner, _) = sockets::position(operation);
         let completion = match operation {
             Operation::Send { outgoing, .. } => {
                 self.has_sends = true;
@@ -265,7 +265,7 @@ impl Engine for Epoll {
         let Some((operation, stage)) = self.slots.find(id) else { return };
         match stage {
             Stage::Ended => return,
-            Stage::Waits => self.watched.forget(id, sockets::place(operation).0),
+            Stage::Waits => self.watched.forget(id, sockets::position(operation).0),
             // The operation stays queued and is skipped when it is reached.
             Stage::Started => {}
         }

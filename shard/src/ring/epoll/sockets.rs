@@ -32,7 +32,7 @@ pub(super) enum Attempt {
 ///
 /// # Panics
 /// Panics for a file operation, which does not use epoll.
-pub(super) fn place(operation: &Operation) -> (RawFd, Owner, Direction) {
+pub(super) fn position(operation: &Operation) -> (RawFd, Owner, Direction) {
     match operation {
         Operation::Accept { socket, .. } => (*socket, Owner::Shard, Direction::In),
         Operation::ReadDoorbell { doorbell, .. } => (*doorbell, Owner::Shard, Direction::In),

@@ -143,13 +143,13 @@ mod tests {
     use super::*;
 
     /// Offset of `rw_flags` in an entry (`struct io_uring_sqe`, include/uapi/linux/io_uring.h).
-    const FLAGS_PLACE: usize = 28;
+    const FLAGS_POSITION: usize = 28;
 
     #[expect(unsafe_code, reason = "an entry keeps its flags to itself")]
     fn flags_of(entry: squeue::Entry) -> i32 {
         // SAFETY: an entry is the kernel's 64-byte structure of plain integers.
         let bytes: [u8; 64] = unsafe { core::mem::transmute(entry) };
-        i32::from_ne_bytes(bytes[FLAGS_PLACE..FLAGS_PLACE + 4].try_into().expect("four bytes"))
+        i32::from_ne_bytes(bytes[FLAGS_POSITION..FLAGS_POSITION + 4].try_into().expect("four bytes"))
     }
 
     #[test]

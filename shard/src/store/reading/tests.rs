@@ -128,10 +128,10 @@ proptest! {
     ) {
         let mut disk = Disk::new(config, seed);
         let mut samples = Vec::new();
-        for (place, shapes) in shapes.iter().enumerate() {
-            let sample = Sample::new(place as u32 / 2, 1_000 * (place as i64 % 2), shapes);
+        for (index, shapes) in shapes.iter().enumerate() {
+            let sample = Sample::new(index as u32 / 2, 1_000 * (index as i64 % 2), shapes);
             disk.files.insert(sample.path(), sample.file());
-            let cut = cuts[place].map_or(0, |cut| cut.index(shapes.len()));
+            let cut = cuts[index].map_or(0, |cut| cut.index(shapes.len()));
             samples.push(if cut > 0 { sample.cut_before(cut) } else { sample });
         }
         let mut readers: Vec<_> = readers
@@ -167,22 +167,22 @@ proptest! {
     fn only_data_before_the_damage_is_served(
         config in config(),
         shapes in shapes(1..25),
-        place in any::<Index>(),
+        index in any::<Index>(),
         mask in 1..=255_u8,
         bytes_max in 1..20_000_usize,
         cut_short in any::<bool>(),
     ) {
         let sample = Sample::new(0, 0, &shapes);
-        let place = place.index(sample.extent.bytes as usize);
-        let victim = (1..sample.batches.len()).find(|&next| sample.position(next) > place);
+        let index = index.index(sample.extent.bytes as usize);
+        let victim = (1..sample.batches.len()).find(|&next| sample.position(next) > index);
         let victim = victim.unwrap_or(sample.batches.len()) - 1;
         let mut file = sample.file();
         if cut_short {
-            file.truncate(place);
+            file.truncate(index);
         } else {
             // A corrupt leader epoch cannot be detected here.
-            prop_assume!(!(12..16).contains(&(place - sample.position(victim))));
-            file[place] ^= mask;
+            prop_assume!(!(12..16).contains(&(index - sample.position(victim))));
+            file[index] ^= mask;
         }
         let mut disk = Disk::new(config, 1);
         disk.files.insert(sample.path(), file);

@@ -62,10 +62,15 @@ pub(super) struct EvictionPoints {
 
 impl EvictionPoints {
     /// Records that the write of a commit group with `bytes` of records has started.
-    pub(super) fn note_group(&mut self, place: LogPosition, bytes: usize, config: &SegmentFlushConfig) {
+    pub(super) fn note_group(
+        &mut self,
+        log_position: LogPosition,
+        bytes: usize,
+        config: &SegmentFlushConfig,
+    ) {
         self.note_recovered(bytes);
         if self.bytes_since >= config.start_bytes / EVICTION_STEPS_PER_CYCLE {
-            self.note(place);
+            self.note(log_position);
         }
     }
 
@@ -75,22 +80,22 @@ impl EvictionPoints {
         self.bytes += bytes;
     }
 
-    /// Adds an eviction point at `place`: records up to it can be evicted without later ones.
-    pub(super) fn note(&mut self, place: LogPosition) {
-        let at = self.eviction_points.partition_point(|&(mark, _)| mark < place);
+    /// Adds an eviction point at `log_position`: records up to it can be evicted without later ones.
+    pub(super) fn note(&mut self, log_position: LogPosition) {
+        let at = self.eviction_points.partition_point(|&(mark, _)| mark < log_position);
         match self.eviction_points.get(at) {
-            None => self.eviction_points.push_back((place, core::mem::take(&mut self.bytes_since))),
-            Some(&(mark, _)) if mark == place => {}
+            None => self.eviction_points.push_back((log_position, core::mem::take(&mut self.bytes_since))),
+            Some(&(mark, _)) if mark == log_position => {}
             // The next point's byte count already includes this one's.
-            Some(_) => self.eviction_points.insert(at, (place, 0)),
+            Some(_) => self.eviction_points.insert(at, (log_position, 0)),
         }
     }
 
     /// Removes and returns the oldest point, unless it is after `upto`.
     fn pop(&mut self, upto: LogPosition) -> Option<LogPosition> {
-        let (place, bytes) = self.eviction_points.pop_front_if(|(place, _)| *place <= upto)?;
+        let (position, bytes) = self.eviction_points.pop_front_if(|(position, _)| *position <= upto)?;
         self.bytes -= bytes;
-        Some(place)
+        Some(position)
     }
 }
 
@@ -136,11 +141,11 @@ impl Store {
         while (self.is_memory_scarce()
             || self.tail_bytes > self.flushing.growth.bytes_max
             || self.flushing.eviction_points.bytes > self.config.settle.pressure_bytes)
-            && let Some(place) = self.flushing.eviction_points.pop(self.flushing.last_cycle_upto)
+            && let Some(position) = self.flushing.eviction_points.pop(self.flushing.last_cycle_upto)
         {
             for here in self.partition_entries.iter_mut().flatten() {
                 let charged = here.partition.tail().charged_bytes();
-                here.partition.evict(place);
+                here.partition.evict(position);
                 self.tail_bytes -= charged - here.partition.tail().charged_bytes();
             }
         }
@@ -167,7 +172,7 @@ mod tests {
         // Every second commit group fills a part. Since then, a flush cycle has ended at the third group.
         eviction_points.note(at(3));
         assert_eq!(eviction_points.eviction_points, [(at(2), 120), (at(3), 0), (at(4), 120)]);
-        let mut pop = |upto| eviction_points.pop(at(upto)).map(|place| (place, eviction_points.bytes));
+        let mut pop = |upto| eviction_points.pop(at(upto)).map(|position| (position, eviction_points.bytes));
         assert_eq!([pop(1), pop(3), pop(3), pop(3)], [None, Some((at(2), 180)), Some((at(3), 180)), None]);
         assert_eq!([pop(5), pop(5)], [Some((at(4), 60)), None]);
     }
@@ -194,7 +199,7 @@ mod tests {
                 max_timestamp: TimestampMs(0),
                 bytes: Bytes::new(),
                 charge: FREED_BYTES_PER_ITERATION / 2,
-                place: LogPosition::default(),
+                log_position: LogPosition::default(),
                 arrived: None,
                 position: None,
             });

@@ -14,7 +14,8 @@ const NOW: TimestampMs = TimestampMs(5);
 /// A batch of one record at `offset`, about `bytes` long.
 fn batch(offset: i64, bytes: usize) -> TailBatch {
     let mut builder = BatchBuilder::new(Codec::None);
-    let value: Vec<u8> = (0..bytes.max(80) - 70).map(|place| (place as i64 ^ offset) as u8).collect();
+    let value: Vec<u8> =
+        (0..bytes.max(80) - 70).map(|log_position| (log_position as i64 ^ offset) as u8).collect();
     builder.append(TimestampMs(1_000 + offset), None, Some(&value), &[]);
     let mut batch = builder.finish().unwrap().to_vec();
     stamp(&mut batch, Offset(offset), LeaderEpoch(1));
@@ -24,7 +25,7 @@ fn batch(offset: i64, bytes: usize) -> TailBatch {
         max_timestamp: TimestampMs(1_000 + offset),
         charge: batch.len(),
         bytes: batch.into(),
-        place: LogPosition { generation: Generation(1), sequence: Sequence(1) },
+        log_position: LogPosition { generation: Generation(1), sequence: Sequence(1) },
         arrived: None,
         position: None,
     }

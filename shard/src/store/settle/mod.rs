@@ -137,8 +137,13 @@ impl FlushState {
     }
 
     /// Records that the write of a commit group with records has started.
-    pub(super) fn note_group(&mut self, place: LogPosition, bytes: usize, config: &SegmentFlushConfig) {
-        self.eviction_points.note_group(place, bytes, config);
+    pub(super) fn note_group(
+        &mut self,
+        log_position: LogPosition,
+        bytes: usize,
+        config: &SegmentFlushConfig,
+    ) {
+        self.eviction_points.note_group(log_position, bytes, config);
         self.gathered_since += bytes;
         self.bucket.add_tokens((bytes as u64).saturating_mul(config.bytes_per_byte));
     }
@@ -250,12 +255,12 @@ impl Store {
     pub(super) fn handle_flush_step<M>(
         &mut self,
         now: Now,
-        place: u64,
+        index: u64,
         result: Result<FileOutcome, FileError>,
         effects: &mut Effects<M>,
     ) -> Result<(), String> {
-        let place = usize::try_from(place).expect("jobs have small numbers");
-        let running = self.flushing.jobs[place].as_mut().expect("a step belongs to a job");
+        let index = usize::try_from(index).expect("jobs have small numbers");
+        let running = self.flushing.jobs[index].as_mut().expect("a step belongs to a job");
         running.is_step_in_flight = false;
         let path = running.job.path();
         let is_stale = match self.slots.get(&running.job.partition()) {
@@ -266,13 +271,13 @@ impl Store {
         };
         match running.job.handle(result) {
             Ok(true) => {
-                if let Some(Running { job, truncations, closes, .. }) = self.flushing.jobs[place].take() {
+                if let Some(Running { job, truncations, closes, .. }) = self.flushing.jobs[index].take() {
                     self.finish_job(job, truncations, closes);
                 }
             }
             Ok(false) if is_stale => {
                 self.flushing.queue.push_front(running.job.partition());
-                self.abort_flush_job(place, effects);
+                self.abort_flush_job(index, effects);
             }
             Ok(false) => {}
             Err(error) if error.is_shortage() => {
@@ -284,10 +289,10 @@ impl Store {
                 } else {
                     self.flushing.queue.push_front(running.job.partition());
                 }
-                self.abort_flush_job(place, effects);
+                self.abort_flush_job(index, effects);
             }
             Err(error) if running.job.is_reading() || running.job.has_lost_segment(error) => {
-                self.retry_in_new_segment(place, is_stale, error, effects);
+                self.retry_in_new_segment(index, is_stale, error, effects);
             }
             Err(error) => return Err(format!("settling into {path} failed: {error}")),
         }
@@ -459,7 +464,7 @@ impl Store {
         let is_late =
             pressed || self.flushing.begins_to_fall_behind(self.counters.flushed_bytes, &self.config.settle);
         let Some(piece_bytes) = self.background_write_limit(is_late) else { return };
-        for (place, running) in self.flushing.jobs.iter_mut().enumerate() {
+        for (index, running) in self.flushing.jobs.iter_mut().enumerate() {
             let Some(running) = running.as_mut().filter(|running| !running.is_step_in_flight) else {
                 continue;
             };
@@ -472,7 +477,7 @@ impl Store {
             }
             if let Some(operation) = running.job.poll(piece_bytes) {
                 running.is_step_in_flight = true;
-                let token = StoreToken::Flush(place as u64).encode();
+                let token = StoreToken::Flush(index as u64).encode();
                 effects.push(Effect::File { token, operation });
             }
         }
@@ -511,7 +516,7 @@ impl Store {
         let partition = &mut resident(&mut self.partition_entries, slot).partition;
         partition.settled(extent);
         let upto = self.flushing.window.as_ref().map_or(LogPosition::default(), |window| window.upto);
-        if partition.unsettled().next().is_some_and(|batch| batch.place <= upto) {
+        if partition.unsettled().next().is_some_and(|batch| batch.log_position <= upto) {
             // Flush another run first; one state then covers all of them.
             self.flushing.queue.push_front(id);
         } else {
@@ -525,10 +530,10 @@ impl Store {
     }
 
     /// Drops a job whose work is void, and closes its file.
-    fn abort_flush_job<M>(&mut self, place: usize, effects: &mut Effects<M>) {
-        if let Some(Running { job, .. }) = self.flushing.jobs[place].take() {
+    fn abort_flush_job<M>(&mut self, index: usize, effects: &mut Effects<M>) {
+        if let Some(Running { job, .. }) = self.flushing.jobs[index].take() {
             if job.is_open() {
-                let file = FileId(FIRST_FILE_ID + u32::try_from(place).expect("jobs are few"));
+                let file = FileId(FIRST_FILE_ID + u32::try_from(index).expect("jobs are few"));
                 let operation = FileOperation::Close { file };
                 effects.push(Effect::File { token: StoreToken::Cleanup.encode(), operation });
             }

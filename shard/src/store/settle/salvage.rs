@@ -22,8 +22,8 @@ impl Store {
         let (flushed_end, truncations) = (partition.flushed_end(), partition.truncations());
         let left: Vec<TailBatch> = partition.tail().from(flushed_end).cloned().collect();
         let sequence = self.commit.append_restart(id, flushed_end, &state.encode()).map_err(error_code)?;
-        let place = self.log_position(sequence);
-        resident(&mut self.partition_entries, slot).partition.state_logging(place);
+        let index = self.log_position(sequence);
+        resident(&mut self.partition_entries, slot).partition.state_logging(index);
         self.pending.push(sequence, slot, PendingKind::State { flushed_end, truncations });
         self.note_logged(sequence);
         // Let the log exceed its limit, so that any number of batches fits.

@@ -73,7 +73,7 @@ impl Store {
             .filter(|partition| {
                 let has_unsettled = partition.unsettled().next().is_some();
                 let needs_old_entries =
-                    partition.oldest_needed_position().is_some_and(|place| place < renewed_before);
+                    partition.oldest_needed_position().is_some_and(|position| position < renewed_before);
                 let is_unlogged =
                     partition.is_unproven() && partition.state_position() < Some(renewed_before);
                 has_unsettled || needs_old_entries && releases_files || is_unlogged
@@ -143,12 +143,12 @@ impl Store {
         self.bound_cache();
         let generation = self.config.commit.generation;
         let next = self.log_position(self.commit.mark().next());
-        let places = self
+        let positions = self
             .partition_entries
             .iter()
             .flatten()
             .filter_map(|here| here.partition.oldest_needed_position());
-        let needed = places.min().map_or(next, |place| place.min(next));
+        let needed = positions.min().map_or(next, |position| position.min(next));
         self.flushing.was_full_flush &= window.upto <= needed;
         if needed.generation < generation {
             // Something was skipped. The next cycle handles it.

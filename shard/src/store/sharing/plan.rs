@@ -127,7 +127,7 @@ impl Store {
             later.any(|file| file.large.contains_key(&id))
         });
         move |batch| {
-            Some(batch.base_offset) != next_part && left_behind.is_none_or(|upto| batch.place <= upto)
+            Some(batch.base_offset) != next_part && left_behind.is_none_or(|upto| batch.log_position <= upto)
         }
     }
 
@@ -188,9 +188,10 @@ impl Store {
         file: &LogFile,
     ) -> impl Iterator<Item = &'a TailBatch> + use<'a> {
         let (first, last) = (self.log_position(file.first), self.log_position(file.last));
-        let is_there =
-            move |batch: &&TailBatch| (first..=last).contains(&batch.place) && batch.position.is_some();
-        partition.unsettled().skip_while(move |batch| batch.place < first).take_while(is_there)
+        let is_there = move |batch: &&TailBatch| {
+            (first..=last).contains(&batch.log_position) && batch.position.is_some()
+        };
+        partition.unsettled().skip_while(move |batch| batch.log_position < first).take_while(is_there)
     }
 }
 

@@ -260,9 +260,9 @@ impl Cluster {
         if under_way == 0 {
             return false;
         }
-        let place = self.below(under_way);
+        let position = self.below(under_way);
         let member = &mut self.members[node];
-        let (token, result) = member.disk.complete(place);
+        let (token, result) = member.disk.complete(position);
         let mut effects: Effects<()> = Vec::new();
         member.store.handle_file(self.now, token, result, &mut effects);
         self.carry(node, effects);
@@ -275,8 +275,8 @@ impl Cluster {
         if self.under_way.is_empty() {
             return false;
         }
-        let place = self.below(self.under_way.len().min(6));
-        let (from, to, message) = self.under_way.remove(place);
+        let index = self.below(self.under_way.len().min(6));
+        let (from, to, message) = self.under_way.remove(index);
         if loses || !self.reaches(from, to) {
             return true;
         }

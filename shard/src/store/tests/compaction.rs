@@ -115,12 +115,12 @@ fn a_full_disk_leaves_what_was_there_and_is_tried_again() {
     let before = bytes(&node);
     let is_write = |operation: &FileOperation| matches!(operation, FileOperation::Write { file, .. } if file.0 == 7 << 28 | 3);
     loop {
-        let place = node.disk.under_way().iter().position(|(token, _)| token.0 == 14 << 60 | 2).unwrap();
-        if is_write(&node.disk.under_way()[place].1) {
-            node.fail(place, FileError::Full);
+        let index = node.disk.under_way().iter().position(|(token, _)| token.0 == 14 << 60 | 2).unwrap();
+        if is_write(&node.disk.under_way()[index].1) {
+            node.fail(index, FileError::Full);
             break;
         }
-        node.complete(place);
+        node.complete(index);
     }
     node.holds_compactions = false;
     node.rest(1);

@@ -103,19 +103,19 @@ impl Disk {
         &self.under_way
     }
 
-    /// Executes the operation at index `place`.
-    pub(super) fn complete(&mut self, place: usize) -> (FileToken, Result<FileOutcome, FileError>) {
-        let (token, operation) = self.under_way.remove(place);
+    /// Executes the operation at index `index`.
+    pub(super) fn complete(&mut self, index: usize) -> (FileToken, Result<FileOutcome, FileError>) {
+        let (token, operation) = self.under_way.remove(index);
         (token, self.carry_out(operation))
     }
 
-    /// Fails the operation at index `place` with a device error.
+    /// Fails the operation at index `index` with a device error.
     pub(super) fn fail(
         &mut self,
-        place: usize,
+        index: usize,
         error: FileError,
     ) -> (FileToken, Result<FileOutcome, FileError>) {
-        (self.under_way.remove(place).0, Err(error))
+        (self.under_way.remove(index).0, Err(error))
     }
 
     /// Simulates the death of the process: closes all files and drops all operations in flight.

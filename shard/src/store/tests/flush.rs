@@ -17,8 +17,8 @@ fn is_sync(operation: &FileOperation) -> bool {
 
 /// Completes all operations in flight except syncs.
 fn write_out(node: &mut Node) {
-    while let Some(place) = node.disk.under_way().iter().position(|(_, operation)| !is_sync(operation)) {
-        node.complete(place);
+    while let Some(position) = node.disk.under_way().iter().position(|(_, operation)| !is_sync(operation)) {
+        node.complete(position);
     }
 }
 
@@ -89,8 +89,8 @@ fn a_sync_of_the_log_that_fails_stops_the_store() {
     node.produce(relaxed(), 2, 10).unwrap();
     write_out(&mut node);
     node.pass(RELAXED.within_ns / 1_000_000);
-    let place = node.disk.under_way().iter().position(|(_, operation)| is_sync(operation)).unwrap();
-    node.fail(place, FileError::Failed(5));
+    let index = node.disk.under_way().iter().position(|(_, operation)| is_sync(operation)).unwrap();
+    node.fail(index, FileError::Failed(5));
     let Some(StopReason::StorageFailed { message }) = &node.stopped else { panic!("it goes on") };
     assert!(message.starts_with("sync of logs/0000000001-"), "{message}");
     assert!(message.ends_with(".log failed: Input/output error (os error 5)"), "{message}");

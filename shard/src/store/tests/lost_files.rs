@@ -67,9 +67,9 @@ fn inaccessible_partition_directory_stops_nothing() {
             matches!(operation, FileOperation::Open { path, .. } | FileOperation::Rename { from: path, .. }
                 if path.starts_with(&segment_file_name(closed, Offset(0))))
         };
-        if let Some(place) = under_way.position(|(_, operation)| is_its(operation)) {
+        if let Some(position) = under_way.position(|(_, operation)| is_its(operation)) {
             // The file can neither be opened nor moved aside.
-            node.fail(place, EACCES);
+            node.fail(position, EACCES);
             opened += 1;
         } else {
             let _ = node.produce(closed, 2, 1_000);
@@ -105,13 +105,13 @@ fn check_left(seed: u64, error: FileError, fails: impl Fn(&FileOperation) -> boo
     let is_removal = |(token, operation): &(FileToken, FileOperation)| {
         *token == StoreToken::Remove.encode() && fails(operation)
     };
-    let place = loop {
+    let position = loop {
         match node.disk.under_way().iter().position(is_removal) {
-            Some(place) => break place,
+            Some(position) => break position,
             None => assert!(node.step(), "its files go"),
         }
     };
-    node.fail(place, error);
+    node.fail(position, error);
     node.rest(1);
     let [StorageFault { partition, problem, .. }, ..] = &node.faults[..] else { panic!("nobody was told") };
     assert!(*partition == deleted && problem.contains("left there"), "{problem}");
@@ -150,10 +150,10 @@ fn log_files_that_nobody_needs_may_vanish() {
             _ => None,
         };
         let mut under_way = node.disk.under_way().iter().enumerate();
-        let given_up = under_way.find_map(|(place, work)| Some((place, is_released(work)?)));
-        if let Some((place, path)) = given_up {
+        let given_up = under_way.find_map(|(index, work)| Some((index, is_released(work)?)));
+        if let Some((index, path)) = given_up {
             node.disk.retain(|kept| kept != path);
-            node.complete(place);
+            node.complete(index);
             vanished += 1;
             if vanished == 3 {
                 break;

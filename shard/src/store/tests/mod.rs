@@ -349,8 +349,8 @@ type IsWanted = dyn Fn(FileToken, &FileOperation) -> bool;
 fn exhaust(node: &mut Node, is_wanted: &IsWanted) -> u64 {
     for _ in 0..2_000 {
         let mut under_way = node.disk.under_way().iter();
-        if let Some(place) = under_way.position(|(token, operation)| is_wanted(*token, operation)) {
-            node.fail(place, FileError::Exhausted);
+        if let Some(position) = under_way.position(|(token, operation)| is_wanted(*token, operation)) {
+            node.fail(position, FileError::Exhausted);
             return node.store.counters().flushed_bytes;
         }
         if node.produce(partition_id(0, 0), 2, 1_000).is_err() {
@@ -379,16 +379,16 @@ fn descriptor_exhaustion_is_waited_out_and_loses_nothing() {
         &|token, operation| token == StoreToken::Prepare.encode() && is_synced(operation),
         &|token, operation| token == StoreToken::Remove.encode() && is_synced(operation),
     ];
-    for (place, is_wanted) in wanted.into_iter().enumerate() {
+    for (index, is_wanted) in wanted.into_iter().enumerate() {
         let mut node = Node::new(flush_config(), 21);
         let settled = exhaust(&mut node, is_wanted);
-        assert_eq!(node.stopped, None, "{place}");
+        assert_eq!(node.stopped, None, "{index}");
         node.check_crash();
         fill(&mut node, 100);
         node.rest(5);
         let counters = node.store.counters();
-        assert!(counters.flushed_bytes > settled, "{place}: {counters:?}");
-        assert_eq!(node.log_files().first(), Some(&(counters.log_files_recycled as u32)), "{place}");
+        assert!(counters.flushed_bytes > settled, "{index}: {counters:?}");
+        assert_eq!(node.log_files().first(), Some(&(counters.log_files_recycled as u32)), "{index}");
         node.check_at_rest();
     }
 }
@@ -446,9 +446,9 @@ fn log_start_among_relogged_batches_is_flushed_by_the_next_run() {
 fn fail_first(is_wanted: impl Fn(&FileOperation) -> bool) -> String {
     let mut node = Node::new(flush_config(), 3);
     loop {
-        let place = node.disk.under_way().iter().position(|(_, operation)| is_wanted(operation));
-        if let Some(place) = place {
-            node.fail(place, FileError::Failed(5));
+        let index = node.disk.under_way().iter().position(|(_, operation)| is_wanted(operation));
+        if let Some(index) = index {
+            node.fail(index, FileError::Failed(5));
             break;
         }
         if node.produce(partition_id(0, 0), 2, 1_000).is_err() {

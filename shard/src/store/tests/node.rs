@@ -255,23 +255,23 @@ impl Node {
         };
         let under_way = self.disk.under_way().iter().enumerate();
         let free: Vec<usize> =
-            under_way.filter(|(_, (token, _))| !is_held(*token)).map(|(place, _)| place).collect();
+            under_way.filter(|(_, (token, _))| !is_held(*token)).map(|(index, _)| index).collect();
         if !free.is_empty() {
-            let place = free[self.random.next_u64() as usize % free.len()];
-            self.complete(place);
+            let index = free[self.random.next_u64() as usize % free.len()];
+            self.complete(index);
         }
         !free.is_empty()
     }
 
-    /// Completes the operation at index `place`.
-    pub(super) fn complete(&mut self, place: usize) {
-        let (token, result) = self.disk.complete(place);
+    /// Completes the operation at index `index`.
+    pub(super) fn complete(&mut self, index: usize) {
+        let (token, result) = self.disk.complete(index);
         self.end(token, result);
     }
 
-    /// Fails the operation at index `place` with a device error.
-    pub(super) fn fail(&mut self, place: usize, error: FileError) {
-        let (token, result) = self.disk.fail(place, error);
+    /// Fails the operation at index `index` with a device error.
+    pub(super) fn fail(&mut self, index: usize, error: FileError) {
+        let (token, result) = self.disk.fail(index, error);
         self.end(token, result);
     }
 

@@ -34,12 +34,12 @@ pub(super) fn replay(disk: &Disk, served: &mut Served) -> Recovered {
         let mut source = Files { disk, generation };
         let mut floor = 0;
         while let Some(group) = replay.next_group(&mut source).unwrap() {
-            let place = LogPosition { generation, sequence: group.sequence };
+            let log_position = LogPosition { generation, sequence: group.sequence };
             for (head, bytes) in group.entries {
                 if head.kind == EntryKind::TruncationPoint {
                     floor = head.offset.get();
                 }
-                recovery.apply(place, &head, bytes, 4096);
+                recovery.apply(log_position, &head, bytes, 4096);
             }
         }
         let report = replay.finish();

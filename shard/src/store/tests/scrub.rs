@@ -35,15 +35,15 @@ fn bit_flip_in_a_cold_segment_is_reported_by_the_next_pass() {
     let in_a_batch = (second_at + HEADER_BYTES + 100, format!("damaged at byte {second_at}: "));
     let beside_all_checksums =
         (second_at + LEADER_EPOCH + 3, format!("damaged at byte {second_at}: the batch at offset"));
-    for (place, reported) in [in_a_batch, beside_all_checksums] {
+    for (position, reported) in [in_a_batch, beside_all_checksums] {
         let before = node.store.counters();
-        node.disk.flip(&path, place);
+        node.disk.flip(&path, position);
         node.pass(A_PASS_MS);
         node.rest(1);
         let faults = core::mem::take(&mut node.faults);
-        let [fault] = &faults[..] else { panic!("byte {place}: {faults:?}") };
+        let [fault] = &faults[..] else { panic!("byte {position}: {faults:?}") };
         assert_eq!((fault.partition, &fault.path), (id, &path));
-        assert!(fault.problem.contains(&reported), "byte {place}: {}", fault.problem);
+        assert!(fault.problem.contains(&reported), "byte {position}: {}", fault.problem);
         let counters = node.store.counters();
         assert_eq!(counters.segments_damaged, before.segments_damaged + 1);
         assert!(counters.segments_inspected > before.segments_inspected + 10, "the others are looked at too");
@@ -51,10 +51,10 @@ fn bit_flip_in_a_cold_segment_is_reported_by_the_next_pass() {
         assert_eq!(node.disk.read(&index_path).unwrap(), index, "what it says is kept");
         assert_eq!(node.stopped, None);
 
-        node.disk.flip(&path, place);
+        node.disk.flip(&path, position);
         node.pass(A_PASS_MS);
         node.rest(1);
-        assert_eq!(node.faults, [], "byte {place} is as it was");
+        assert_eq!(node.faults, [], "byte {position} is as it was");
         assert_eq!(damaged_now(&node), (0, 0));
     }
     node.check_at_rest();

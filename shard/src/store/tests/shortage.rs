@@ -8,8 +8,8 @@ use crate::partition::testing::{batch, header};
 fn refuse_room(node: &mut Node, is_wanted: impl Fn(FileToken, &FileOperation) -> bool) {
     for _ in 0..2_000 {
         let mut under_way = node.disk.under_way().iter();
-        if let Some(place) = under_way.position(|(token, operation)| is_wanted(*token, operation)) {
-            return node.fail(place, FileError::Full);
+        if let Some(position) = under_way.position(|(token, operation)| is_wanted(*token, operation)) {
+            return node.fail(position, FileError::Full);
         }
         if node.produce(partition_id(0, 0), 2, 1_000).is_err() {
             node.step();
@@ -255,13 +255,13 @@ fn relaxed_records_are_synced_even_if_pending_entries_are_abandoned() {
     while !node.store.commit.waits_for_file() {
         node.produce(relaxed, 1, 1_000).unwrap();
         let is_group = |token| matches!(StoreToken::decode(token), StoreToken::Group(_));
-        while let Some(place) = node.disk.under_way().iter().position(|(token, _)| is_group(*token)) {
-            node.complete(place);
+        while let Some(index) = node.disk.under_way().iter().position(|(token, _)| is_group(*token)) {
+            node.complete(index);
         }
     }
     let is_prepared = |(token, _): &(FileToken, FileOperation)| *token == StoreToken::Prepare.encode();
-    let place = node.disk.under_way().iter().position(is_prepared).expect("a file is being made");
-    node.fail(place, FileError::Full);
+    let index = node.disk.under_way().iter().position(is_prepared).expect("a file is being made");
+    node.fail(index, FileError::Full);
     let before = shown(&node);
     assert!(before > Offset(5), "{before}");
     node.store.abandon();

@@ -129,13 +129,13 @@ fn partitions_with_responsive_replicas_continue_beside_very_many_stalled_ones() 
 /// Returns a node that restarted with `batches` uncommitted batches in its log.
 fn start_with_uncommitted(batches: i64) -> Node {
     let (header, batch) = batch_of(1_000);
-    let place = |sequence| LogPosition { generation: Generation(1), sequence: Sequence(sequence) };
+    let log_position = |sequence| LogPosition { generation: Generation(1), sequence: Sequence(sequence) };
     let mut found = Partition::new_replica(WAITS);
-    found.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
+    found.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), log_position(1));
     for number in 0..batches {
         let mut bytes = batch.clone();
         stamp(&mut bytes, Offset(number), LeaderEpoch(1));
-        found.replayed(&header, LeaderEpoch(1), bytes.into(), 1_100, place(2 + number as u64));
+        found.replayed(&header, LeaderEpoch(1), bytes.into(), 1_100, log_position(2 + number as u64));
     }
     let mut node = Node::new(flush_config(), 42);
     node.store = Store::new(store_config(Generation(2), &flush_config()), vec![found]);
@@ -240,8 +240,8 @@ fn replication_is_accepted_when_producers_are_refused() {
     };
     let is_full = (0..1_000).any(|_| {
         let is_refused = node.produce(partition_id(0, 0), 2, 1_000).is_err();
-        while let Some(place) = node.disk.under_way().iter().position(is_logs) {
-            node.complete(place);
+        while let Some(position) = node.disk.under_way().iter().position(is_logs) {
+            node.complete(position);
         }
         is_refused && node.store.commit.buffered_bytes() == 0
     });

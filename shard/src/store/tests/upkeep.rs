@@ -93,11 +93,11 @@ fn an_index_file_for_which_there_is_no_descriptor_is_written_later() {
     node.holds_inspections = true;
     fill(&mut node, 60);
     let is_index = |operation: &FileOperation| matches!(operation, FileOperation::Open { path, .. } if path.ends_with(".index"));
-    let place = node.disk.under_way().iter().position(|(_, operation)| is_index(operation)).unwrap();
-    node.complete(place);
+    let index = node.disk.under_way().iter().position(|(_, operation)| is_index(operation)).unwrap();
+    node.complete(index);
     let is_segment = |operation: &FileOperation| matches!(operation, FileOperation::Open { path, .. } if path.ends_with(".log") && path.starts_with("partitions/"));
-    let place = node.disk.under_way().iter().position(|(_, operation)| is_segment(operation)).unwrap();
-    node.fail(place, FileError::Exhausted);
+    let index = node.disk.under_way().iter().position(|(_, operation)| is_segment(operation)).unwrap();
+    node.fail(index, FileError::Exhausted);
     node.holds_inspections = false;
     node.rest(1);
     assert_eq!((node.store.counters().inspections_failed, node.store.counters().index_files_written), (1, 0));

@@ -74,7 +74,7 @@ fn frames(dice: &mut Dice, max: usize) -> Vec<u8> {
     for _ in 0..1 + dice.below(8) {
         let length = dice.length(max);
         frames.extend(u32::try_from(length).expect("small").to_be_bytes());
-        frames.extend((0..length).map(|place| (place % 251) as u8));
+        frames.extend((0..length).map(|position| (position % 251) as u8));
     }
     frames
 }
@@ -160,9 +160,9 @@ fn close_or_garbage_at_any_moment_ends_one_connection_and_frees_all_memory() {
             0 => {}
             1 => ring.has_ended = true,
             _ => {
-                let place = ring.dice.below(ring.to_host.len() + 1);
+                let index = ring.dice.below(ring.to_host.len() + 1);
                 let nonsense: Vec<u8> = (0..100).map(|_| ring.dice.below(256) as u8).collect();
-                let rest = ring.to_host.split_off(place);
+                let rest = ring.to_host.split_off(index);
                 ring.to_host.extend(nonsense.iter().chain(&rest));
                 // An incomplete TLS record may wait for its remainder.
                 ring.has_ended = true;

@@ -29,7 +29,7 @@ pub(super) struct StartPositions {
 ///
 /// # Errors
 /// Returns an error if a partition has already deleted the offset, or if none has reached it and `can_wait` is false.
-pub(super) fn place(
+pub(super) fn position(
     topic: &str,
     partitions: &[(PartitionIndex, Bounds)],
     offset: Offset,
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn an_offset_that_is_there_is_where_reading_begins() {
-        let placed = place("t", &partitions(&[(0, 10), (3, 5)]), Offset(5), false).expect("there");
+        let placed = position("t", &partitions(&[(0, 10), (3, 5)]), Offset(5), false).expect("there");
         assert_eq!((start_offsets(&placed), placed.waiting), (vec![5, 5], None));
     }
 
@@ -115,15 +115,15 @@ mod tests {
     fn an_offset_that_is_gone_is_refused_with_the_start_of_the_log() {
         let failure = Failure::failed("offset_out_of_range", "t/1 starts at offset 3: offset 2 is gone")
             .hint("--from start begins with what is there");
-        assert_eq!(place("t", &partitions(&[(0, 10), (3, 5)]), Offset(2), true), Err(failure));
+        assert_eq!(position("t", &partitions(&[(0, 10), (3, 5)]), Offset(2), true), Err(failure));
     }
 
     #[test]
     fn an_offset_beyond_every_end_is_refused_unless_it_can_be_waited_for() {
         let failure = Failure::failed("offset_out_of_range", "t/0 ends at offset 5: there is no offset 6")
             .hint("--from -N begins N records before the end");
-        assert_eq!(place("t", &partitions(&[(0, 5)]), Offset(6), false), Err(failure));
-        let placed = place("t", &partitions(&[(0, 5)]), Offset(6), true).expect("to come");
+        assert_eq!(position("t", &partitions(&[(0, 5)]), Offset(6), false), Err(failure));
+        let placed = position("t", &partitions(&[(0, 5)]), Offset(6), true).expect("to come");
         assert_eq!(start_offsets(&placed), [5]);
         assert_eq!(placed.waiting.as_deref(), Some("t/0 ends at offset 5: waiting for offset 6"));
     }
@@ -141,9 +141,9 @@ mod tests {
     #[test]
     fn partitions_that_end_earlier_have_nothing_to_show() {
         let some = partitions(&[(0, 5), (0, 9), (0, 6)]);
-        let placed = place("t", &some, Offset(7), false).expect("one has it");
+        let placed = position("t", &some, Offset(7), false).expect("one has it");
         assert_eq!((start_offsets(&placed), placed.waiting), (vec![5, 7, 6], None));
-        let placed = place("t", &some, Offset(7), true).expect("one has it");
+        let placed = position("t", &some, Offset(7), true).expect("one has it");
         let note = "t/0 ends at offset 5 (and 1 more end before 7): waiting for offset 7";
         assert_eq!(placed.waiting.as_deref(), Some(note));
     }

@@ -21,7 +21,7 @@ use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::errors::ErrorCode;
 
 pub(crate) use self::arguments::ConsumeArguments;
-use self::bounds::{Bounds, check_deleted_range, offset_deleted_error, place};
+use self::bounds::{Bounds, check_deleted_range, offset_deleted_error, position};
 use self::lookup::Lookup;
 pub(crate) use self::position::From;
 use ringmain_wire::plural::counted;
@@ -180,7 +180,7 @@ impl Consumption {
         if let Start::Offset(offset) = arguments.from.0 {
             first = offset;
             let bounds = find_bounds(&mut lookup, open.keys().copied()).await?;
-            let placed = place(&arguments.topic, &bounds, offset, can_wait)?;
+            let placed = position(&arguments.topic, &bounds, offset, can_wait)?;
             if let Some(waiting) = &placed.waiting {
                 note(format, "offset_to_come", waiting);
             }

@@ -116,7 +116,8 @@ mod tests {
     fn chunk_boundaries_make_no_difference() {
         for length in 0..=6 {
             for number in 0..3usize.pow(length) {
-                let text: Vec<u8> = (0..length).map(|place| b"a|;"[number / 3usize.pow(place) % 3]).collect();
+                let text: Vec<u8> =
+                    (0..length).map(|position| b"a|;"[number / 3usize.pow(position) % 3]).collect();
                 for delimiter in [&b"|"[..], b"||", b"|;|"] {
                     let whole = split(delimiter, &[&text]);
                     for (first, second) in (0..=text.len())

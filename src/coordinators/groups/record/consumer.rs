@@ -342,7 +342,7 @@ mod tests {
     /// Follows Kafka's schemas: lengths are encoded plus one, and each structure ends with its number of tagged fields.
     #[test]
     fn records_are_written_in_kafkas_form() {
-        let written = |place: usize| records()[place].encode("g");
+        let written = |index: usize| records()[index].encode("g");
         assert_eq!(written(0), (b"\0\x03\0\x01g".to_vec(), Some(b"\0\0\0\0\0\x07\0".to_vec())));
         let (key, value) = written(2);
         assert_eq!(key, b"\0\x05\0\x01g\0\x03m-1");

@@ -5,7 +5,10 @@ use proptest::prelude::*;
 use super::*;
 
 fn bytes(hex: &str) -> Vec<u8> {
-    (0..hex.len()).step_by(2).map(|place| u8::from_str_radix(&hex[place..place + 2], 16).unwrap()).collect()
+    (0..hex.len())
+        .step_by(2)
+        .map(|position| u8::from_str_radix(&hex[position..position + 2], 16).unwrap())
+        .collect()
 }
 
 fn offset(committed: Option<Committed>) -> Record {

@@ -49,11 +49,11 @@ fn range(members: &[JoinedMember], partitions: u32) -> SortedMap<Name, Range<u32
     let mut members: Vec<_> = members.iter().collect();
     members.sort_by_key(|member| (member.instance.clone().unwrap_or_default(), member.id.clone()));
     let count = members.len() as u32;
-    let begin = |place: u32| place * (partitions / count) + place.min(partitions % count);
+    let begin = |index: u32| index * (partitions / count) + index.min(partitions % count);
     members
         .iter()
         .zip(0..)
-        .map(|(member, place)| (member.id.clone(), begin(place)..begin(place + 1)))
+        .map(|(member, index)| (member.id.clone(), begin(index)..begin(index + 1)))
         .collect()
 }
 

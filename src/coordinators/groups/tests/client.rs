@@ -140,10 +140,10 @@ impl Client {
         };
     }
 
-    /// Commits an offset for the `place`th partition that the client reads, unless a commit is in flight. Returns the partition.
-    pub(super) fn commit(&mut self, world: &mut World, place: u32, offset: i64) -> Option<u32> {
+    /// Commits an offset for the `index`th partition that the client reads, unless a commit is in flight. Returns the partition.
+    pub(super) fn commit(&mut self, world: &mut World, index: u32, offset: i64) -> Option<u32> {
         let (_, partitions) = self.reads()?;
-        let partition = *partitions.iter().nth(place as usize % partitions.len().max(1))?;
+        let partition = *partitions.iter().nth(index as usize % partitions.len().max(1))?;
         if self.commit.is_some() {
             return None;
         }

@@ -501,9 +501,9 @@ impl Run {
     /// Checks that no partition has two readers, and returns how many partitions are being read.
     fn check(&self) -> usize {
         let mut readers: SortedMap<PartitionId, usize> = SortedMap::new();
-        for (place, client) in self.clients.iter().enumerate() {
+        for (index, client) in self.clients.iter().enumerate() {
             for partition in client.reads(self.world.now.mono) {
-                let other = readers.insert(partition, place);
+                let other = readers.insert(partition, index);
                 assert_eq!(other, None, "two read {partition}: {:?}", self.clients);
             }
         }

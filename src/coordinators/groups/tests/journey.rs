@@ -45,8 +45,8 @@ fn fourth_consumer_gets_its_assignment_within_five_seconds_and_no_commit_is_lost
     let (_, shares) = settle(&mut world, &mut clients);
     assert_eq!(shares, [4, 3, 3]);
     for client in &mut clients[..3] {
-        for place in 0..4 {
-            client.commit(&mut world, place, 1_000 + i64::from(place));
+        for position in 0..4 {
+            client.commit(&mut world, position, 1_000 + i64::from(position));
             client.turn(&mut world);
         }
     }

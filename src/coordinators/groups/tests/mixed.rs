@@ -40,7 +40,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => program.clone().prop_map(Step::Stop),
         1 => program.clone().prop_map(Step::Crash),
         9 => (1..8_u8, prop_oneof![1..900_u16, 1..9_000_u16]).prop_map(|(turns, ms)| Step::Turns(turns, ms)),
-        3 => (program, 0..PARTITIONS as usize).prop_map(|(program, place)| Step::Commit(program, place)),
+        3 => (program, 0..PARTITIONS as usize).prop_map(|(program, position)| Step::Commit(program, position)),
         3 => (0..4_u8, prop::bool::weighted(0.3)).prop_map(|(batches, fails)| Step::Write(batches, fails)),
         1 => any::<bool>().prop_map(Step::Slow),
         1 => Just(Step::Restart),
@@ -135,7 +135,7 @@ impl Run {
                     self.world.wait(Duration::from_millis(ms.into()));
                 }
             }
-            Step::Commit(program, place) => self.commit(program, place),
+            Step::Commit(program, position) => self.commit(program, position),
             Step::Write(batches, fails) => self.world.write_some(batches, fails),
             Step::Slow(is_slow) => self.world.set_slow(is_slow),
             Step::Restart => self.world.restart(),
@@ -151,10 +151,10 @@ impl Run {
         }
     }
 
-    fn commit(&mut self, program: usize, place: usize) {
+    fn commit(&mut self, program: usize, index: usize) {
         let program = &self.programs[program];
         let reads = program.reads(self.world.now.mono);
-        let (Some(from), Some(&partition)) = (program.caller(), reads.get(place % reads.len().max(1))) else {
+        let (Some(from), Some(&partition)) = (program.caller(), reads.get(index % reads.len().max(1))) else {
             return;
         };
         self.offset += 1;
@@ -165,9 +165,9 @@ impl Run {
     /// Checks that no partition has two readers, and returns how many partitions are being read.
     fn check(&self) -> usize {
         let mut readers: SortedMap<u32, usize> = SortedMap::new();
-        for (place, program) in self.programs.iter().enumerate() {
+        for (index, program) in self.programs.iter().enumerate() {
             for partition in program.reads(self.world.now.mono) {
-                let other = readers.insert(partition, place);
+                let other = readers.insert(partition, index);
                 assert_eq!(other, None, "two read partition {partition}: {:?}", self.programs);
             }
         }

@@ -60,7 +60,7 @@ impl Run {
         let settings =
             GroupSettings { initial_rebalance_delay: Duration::from_secs(1), ..GroupSettings::default() };
         // The last two clients are static members.
-        let client = |place: usize| Client::new("app", (place >= 3).then(|| format!("i{place}")).as_deref());
+        let client = |index: usize| Client::new("app", (index >= 3).then(|| format!("i{index}")).as_deref());
         Self {
             world: World::new(settings),
             clients: (0..CLIENTS).map(client).collect(),
@@ -79,9 +79,9 @@ impl Run {
                     self.world.wait(Duration::from_millis(ms.into()));
                 }
             }
-            Step::Commit(client, place) => {
+            Step::Commit(client, position) => {
                 let next = self.offsets.values().map(|offsets| offsets.next).max().unwrap_or(0) + 1;
-                if let Some(partition) = self.clients[client].commit(&mut self.world, place, next) {
+                if let Some(partition) = self.clients[client].commit(&mut self.world, position, next) {
                     self.offsets.entry(partition).or_default().next = next;
                 }
             }
@@ -104,13 +104,13 @@ impl Run {
 
     fn check(&mut self) {
         let mut owners: SortedMap<(i32, u32), usize> = SortedMap::new();
-        for (place, client) in self.clients.iter().enumerate() {
+        for (index, client) in self.clients.iter().enumerate() {
             for (generation, partition) in client
                 .reads()
                 .into_iter()
                 .flat_map(|(generation, has)| has.into_iter().map(move |partition| (generation, partition)))
             {
-                let other = owners.insert((generation, partition), place);
+                let other = owners.insert((generation, partition), index);
                 assert_eq!(other, None, "two read partition {partition} in generation {generation}");
             }
         }

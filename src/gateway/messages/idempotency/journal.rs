@@ -28,7 +28,7 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 const LOOKUPS_MAX: usize = 16;
 
 /// A record's position: its partition, and its offset if the broker still knew it.
-pub(super) type Place = (u32, Option<i64>);
+pub(super) type RecordPosition = (u32, Option<i64>);
 
 /// Records the progress of keys, and reads what other nodes have recorded.
 #[derive(Debug)]
@@ -115,7 +115,9 @@ impl Journal {
             };
             for record in records {
                 match JournalEntry::<IgnoredAny>::read(&record) {
-                    Some((key, begun, places)) => apply_entry(key, begun, places.map(|_| record.offset)),
+                    Some((key, begun, positions)) => {
+                        apply_entry(key, begun, positions.map(|_| record.offset))
+                    }
                     None => tracing::warn!(offset = %record.offset, "{TOPIC} holds a record that is no key"),
                 }
             }
@@ -124,16 +126,21 @@ impl Journal {
     }
 
     /// Returns the positions in a line, or `None` if the line is gone or has none for this key.
-    pub(super) async fn places(
+    pub(super) async fn positions(
         &self,
         client: &Client,
         key: &Key,
         line: Offset,
-    ) -> Result<Option<Vec<Place>>, Problem> {
+    ) -> Result<Option<Vec<RecordPosition>>, Problem> {
         timeout(REQUEST_TIMEOUT, self.look_up(client, key, line)).await.map_err(|_| unreadable())?
     }
 
-    async fn look_up(&self, client: &Client, key: &Key, line: Offset) -> Result<Option<Vec<Place>>, Problem> {
+    async fn look_up(
+        &self,
+        client: &Client,
+        key: &Key,
+        line: Offset,
+    ) -> Result<Option<Vec<RecordPosition>>, Problem> {
         if line == DELETED_JOURNAL_OFFSET {
             return Ok(None);
         }
@@ -146,7 +153,7 @@ impl Journal {
             },
         };
         let found = records.first().filter(|record| record.offset == line).and_then(JournalEntry::read);
-        Ok(found.filter(|(found, ..)| found == key).and_then(|(.., places)| places))
+        Ok(found.filter(|(found, ..)| found == key).and_then(|(.., positions)| positions))
     }
 
     /// Durably records that a request has begun, or the positions of its records. Returns the line's offset if the broker still knows it.
@@ -154,7 +161,7 @@ impl Journal {
         &self,
         key: &Key,
         begun: &Begun,
-        places: Option<&[Place]>,
+        positions: Option<&[RecordPosition]>,
     ) -> Result<Option<Offset>, ClientError> {
         let name = format!("{}/{}", key.topic, key.name);
         let line = JournalEntry {
@@ -163,7 +170,7 @@ impl Journal {
             producer: begun.identity.id.get(),
             epoch: begun.identity.epoch.get(),
             partitions: begun.partitions,
-            places,
+            places: positions,
         };
         let value = serde_json::to_vec(&line).expect("a line has text for keys");
         let written = self.producer.send(TOPIC, &ProduceRecord::new(&value).key(&name)).await?.await?;
@@ -183,14 +190,14 @@ impl Reader {
         let mut scan = match self.scan.take() {
             Some(scan) => scan,
             None => {
-                let places = BTreeMap::from([(PARTITION, ReadPosition { next, end })]);
-                let scan = Scan::begin(client, TOPIC, places).await?;
+                let positions = BTreeMap::from([(PARTITION, ReadPosition { next, end })]);
+                let scan = Scan::begin(client, TOPIC, positions).await?;
                 check_topic(client, TOPIC, topic).await?;
                 scan
             }
         };
         let records = timeout(REQUEST_TIMEOUT, scan.next()).await.map_err(|_| unreadable())??;
-        self.next = scan.places().get(&PARTITION).map_or(next, |reading| reading.next);
+        self.next = scan.positions().get(&PARTITION).map_or(next, |reading| reading.next);
         self.scan = Some(scan);
         Ok(records)
     }

@@ -78,7 +78,7 @@ struct Entry {
     /// The delay between the recorded start time and when this node learned of the key.
     late_by_ms: u32,
     /// The first journal line with the records' positions, once there is one.
-    places: Option<Offset>,
+    positions: Option<Offset>,
     /// Whether a request with this key is in progress on this node.
     is_in_progress: bool,
 }
@@ -107,7 +107,7 @@ impl Ledger {
     pub(super) fn handle_opened(&mut self, journal: TopicId) {
         let previous = self.journal.replace(journal);
         if previous.is_some_and(|previous| previous != journal) {
-            let lines = self.entries.values_mut().filter_map(|entry| entry.places.as_mut());
+            let lines = self.entries.values_mut().filter_map(|entry| entry.positions.as_mut());
             lines.for_each(|line| *line = DELETED_JOURNAL_OFFSET);
         }
     }
@@ -133,12 +133,12 @@ impl Ledger {
                     return Claim::Full(retry_in);
                 }
                 let entry =
-                    Entry { fingerprint, begun: None, late_by_ms: 0, places: None, is_in_progress: true };
+                    Entry { fingerprint, begun: None, late_by_ms: 0, positions: None, is_in_progress: true };
                 self.add(key.clone(), entry);
                 Claim::New
             }
             Some(entry) if entry.fingerprint != fingerprint => Claim::Reused,
-            Some(Entry { places: Some(line), .. }) => Claim::Done(*line),
+            Some(Entry { positions: Some(line), .. }) => Claim::Done(*line),
             Some(Entry { is_in_progress: true, .. }) => Claim::InProgress,
             Some(entry) => {
                 entry.is_in_progress = true;
@@ -147,21 +147,21 @@ impl Ledger {
         }
     }
 
-    /// Applies a journal line: the request was begun, and is complete if the line has `places`. All nodes see lines in the same order, and
+    /// Applies a journal line: the request was begun, and is complete if the line has `positions`. All nodes see lines in the same order, and
     /// the first line that begins a key wins.
-    pub(super) fn apply_entry(&mut self, now_ms: i64, key: Key, begun: Begun, places: Option<Offset>) {
+    pub(super) fn apply_entry(&mut self, now_ms: i64, key: Key, begun: Begun, positions: Option<Offset>) {
         self.remove_expired(now_ms);
         let late_by_ms = u32::try_from(now_ms.saturating_sub(begun.at_ms).max(0)).unwrap_or(u32::MAX);
         if let Some(entry) = self.entries.get_mut(&key) {
             let first = entry.begun.filter(|first| begun.at_ms < expires_at_ms(first.at_ms));
             if let Some(first) = first {
                 if first.identity == begun.identity {
-                    entry.record_positions(places);
+                    entry.record_positions(positions);
                 }
                 return;
             }
             let before = entry.clone();
-            (entry.fingerprint, entry.places) = (begun.fingerprint, places);
+            (entry.fingerprint, entry.positions) = (begun.fingerprint, positions);
             (entry.begun, entry.late_by_ms) = (Some(begun), late_by_ms);
             self.forget_age(&key, &before);
         } else if !self.ensure_capacity(&key, self.bytes_max) {
@@ -172,7 +172,7 @@ impl Ledger {
                 fingerprint: begun.fingerprint,
                 begun: Some(begun),
                 late_by_ms,
-                places,
+                positions,
                 is_in_progress: false,
             };
             self.add(key.clone(), entry);
@@ -183,14 +183,14 @@ impl Ledger {
     /// Returns the journal's record of a key, and the line with its positions.
     pub(super) fn known(&self, key: &Key) -> Option<(Begun, Option<Offset>)> {
         let entry = self.entries.get(key)?;
-        Some((entry.begun?, entry.places))
+        Some((entry.begun?, entry.positions))
     }
 
-    /// Releases a key that was in progress on this node. `places` is the line with its positions, if known.
-    pub(super) fn release(&mut self, key: &Key, places: Option<Offset>) {
+    /// Releases a key that was in progress on this node. `positions` is the line with its positions, if known.
+    pub(super) fn release(&mut self, key: &Key, positions: Option<Offset>) {
         let Some(entry) = self.entries.get_mut(key) else { return };
         entry.is_in_progress = false;
-        entry.record_positions(places);
+        entry.record_positions(positions);
         match entry.begun {
             // The key may have expired meanwhile.
             Some(begun) => {
@@ -282,7 +282,7 @@ impl Entry {
 
     /// Records a line with the positions. The first such line wins, so that all nodes respond alike.
     fn record_positions(&mut self, line: Option<Offset>) {
-        self.places = self.places.into_iter().chain(line).min();
+        self.positions = self.positions.into_iter().chain(line).min();
     }
 }
 

@@ -15,7 +15,7 @@ use ringmain_client::{
 };
 use ringmain_wire::partitioner::partition_for_key;
 
-use self::journal::{Journal, Place};
+use self::journal::{Journal, RecordPosition};
 use self::ledger::{Begun, Claim, Key, Ledger};
 use super::parsing::NewRecord;
 use super::producers::{self, Outcomes};
@@ -54,7 +54,7 @@ pub(super) enum Outcome {
     /// The records were sent now.
     Now(Outcomes),
     /// The records were stored earlier, at these positions.
-    Replayed(Vec<Place>),
+    Replayed(Vec<RecordPosition>),
 }
 
 /// The clients for the node's and the caller's identities.
@@ -153,10 +153,10 @@ impl IdempotencyKeys {
             read?;
             return before(node, journal, key, known.and_then(|(_, line)| line)).await;
         }
-        let places: Option<Vec<Place>> = outcomes.iter().map(position_of).collect();
+        let positions: Option<Vec<RecordPosition>> = outcomes.iter().map(position_of).collect();
         let mut line = None;
-        if let Some(places) = places {
-            match journal.write(key, &begun, Some(&places)).await {
+        if let Some(positions) = positions {
+            match journal.write(key, &begun, Some(&positions)).await {
                 Ok(written) => {
                     line = written;
                     if is_ours {
@@ -268,7 +268,7 @@ fn is_fenced(outcome: &Result<Delivered, ClientError>) -> bool {
 }
 
 /// Returns a record's position, if it was stored.
-fn position_of(outcome: &Result<Delivered, ClientError>) -> Option<Place> {
+fn position_of(outcome: &Result<Delivered, ClientError>) -> Option<RecordPosition> {
     let delivered = outcome.as_ref().ok()?;
     Some((delivered.partition.get(), delivered.offset.map(|offset| offset.get())))
 }
@@ -283,11 +283,11 @@ async fn before(
     key: &Key,
     line: Option<Offset>,
 ) -> Result<Outcome, Problem> {
-    let places = match line {
-        Some(line) => journal.places(client, key, line).await?,
+    let positions = match line {
+        Some(line) => journal.positions(client, key, line).await?,
         None => None,
     };
-    places.map(Outcome::Replayed).ok_or_else(|| {
+    positions.map(Outcome::Replayed).ok_or_else(|| {
         let detail = "a request with this Idempotency-Key was carried out, all of it or in part, and where its records are is \
                       not known any more: look which of them are in the topic, and send those that are missing with a new key";
         Problem::new(StatusCode::CONFLICT, "places_unknown", detail)
@@ -368,7 +368,7 @@ mod tests {
             let clients = Clients { node: client, caller: client };
             let responded = here.send(clients, &journal, TOPIC, &key, state, &mut records).await.unwrap();
             assert!(
-                matches!(&responded, Outcome::Replayed(places) if *places == [(0, Some(5))]),
+                matches!(&responded, Outcome::Replayed(positions) if *positions == [(0, Some(5))]),
                 "{responded:?}"
             );
             let end = client.offset_of(TOPIC, PartitionIndex(0), Start::End).await.unwrap();

@@ -26,7 +26,8 @@ impl ShardState {
             joined: layout.joined(node),
         };
         let topic = |topic: &Topic| {
-            let nodes = |id: PartitionId| if is_alone { vec![here] } else { topic.places.target(id.index) };
+            let nodes =
+                |id: PartitionId| if is_alone { vec![here] } else { topic.placements.target(id.index) };
             TopicLayout { name: topic.name.clone(), partitions: topic.partition_ids().map(nodes).collect() }
         };
         let ceilings = members

@@ -184,7 +184,7 @@ fn batch_that_needs_no_capacity_keeps_its_partition_order() {
     for (partition, waiting) in [(other, 1), (PartitionId::METADATA, 3)] {
         // An empty batch needs as little store capacity as a batch whose partition another node leads.
         let batches = vec![ForwardedBatch {
-            place: 0,
+            position: 0,
             partition,
             order: Order::ByClient,
             sender: None,
@@ -238,8 +238,8 @@ fn all_waiting_work_is_reported_and_bounded() {
     let half = Bytes::from(vec![0; FORWARDED_BYTES_MAX / 2]);
     let mut effects = Vec::new();
     for (request, responses) in [(1, 0), (2, 1), (3, 2)] {
-        let batch = |place| ForwardedBatch {
-            place,
+        let batch = |position| ForwardedBatch {
+            position,
             partition: PartitionId::METADATA,
             order: Order::ByClient,
             sender: None,

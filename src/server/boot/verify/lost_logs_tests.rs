@@ -22,8 +22,8 @@ fn boot_names_the_topics_of_damaged_partitions() {
     let mut memory = sample();
     let log = memory.0.get_mut(&log_path()).unwrap();
     let needle = b"in the log";
-    let place = log.windows(needle.len()).rposition(|window| window == needle).unwrap();
-    log[place] ^= 1;
+    let index = log.windows(needle.len()).rposition(|window| window == needle).unwrap();
+    log[index] ^= 1;
     memory.0.remove(&segment_path());
     let mut reported = Vec::new();
     let mut on_report = |report: &BootReport| {
@@ -309,9 +309,9 @@ fn each_checkpoint_copy_records_that_previous_logs_may_be_gone() {
             crate::boot::logs::load_checkpoint(&mut memory).unwrap();
         }
         let slots = crate::boot::logs::read_checkpoint_slots(&mut memory).unwrap();
-        for (place, slot) in slots.iter().enumerate() {
-            let found = ringmain_wal::checkpoint::decode(slot, place).unwrap();
-            assert_eq!((found.oldest_generation, found.logs), (Generation(2), Vec::new()), "slot {place}");
+        for (index, slot) in slots.iter().enumerate() {
+            let found = ringmain_wal::checkpoint::decode(slot, index).unwrap();
+            assert_eq!((found.oldest_generation, found.logs), (Generation(2), Vec::new()), "slot {index}");
         }
     }
 }

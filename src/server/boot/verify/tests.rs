@@ -166,8 +166,8 @@ fn sample_of(shards: u16) -> Memory {
             commit.file_ready(file.number, file.bytes);
         }
         while let Some(group) = commit.poll_group(0) {
-            let place = group.position as usize;
-            log[place..place + group.bytes.len()].copy_from_slice(&group.bytes);
+            let index = group.position as usize;
+            log[index..index + group.bytes.len()].copy_from_slice(&group.bytes);
             commit.handle_written(group.sequence);
         }
     };
@@ -401,17 +401,17 @@ fn every_relevant_byte_of_a_segment_is_verified() {
     let memory = sample();
     let bytes = verified(&memory).1.segment_bytes as usize;
     let second = batch(0, 3, b"settled").len();
-    for place in 0..memory.0[&segment_path()].len() {
+    for index in 0..memory.0[&segment_path()].len() {
         let mut flipped = memory.clone();
-        flipped.0.get_mut(&segment_path()).unwrap()[place] ^= 1;
-        if place >= bytes {
-            assert!(verified(&flipped).1.is_sound(), "byte {place} is padding");
+        flipped.0.get_mut(&segment_path()).unwrap()[index] ^= 1;
+        if index >= bytes {
+            assert!(verified(&flipped).1.is_sound(), "byte {index} is padding");
             continue;
         }
         let Finding { kind, path, position, partition: hit, topic, .. } = damage(&flipped);
-        assert_eq!((kind, path), (FindingKind::SegmentDamaged, segment_path()), "byte {place}");
-        let start = if place < second { 0 } else { second };
-        assert_eq!((position, hit), (Some(start as u64), Some(partition(0))), "byte {place}");
+        assert_eq!((kind, path), (FindingKind::SegmentDamaged, segment_path()), "byte {index}");
+        let start = if index < second { 0 } else { second };
+        assert_eq!((position, hit), (Some(start as u64), Some(partition(0))), "byte {index}");
         assert_eq!(topic.as_deref(), Some("orders"));
     }
 }
@@ -431,14 +431,14 @@ fn index_file_that_is_damaged_or_disagrees_with_intact_batches_is_reported() {
     let encoded = |footer| IndexBuilder::new().index().encode(footer);
     memory.0.insert(path.clone(), encoded(footer));
     assert_eq!(verified(&memory).0, []);
-    for place in 0..48 {
+    for index in 0..48 {
         let mut flipped = memory.clone();
-        flipped.0.get_mut(&path).unwrap()[place] ^= 1;
+        flipped.0.get_mut(&path).unwrap()[index] ^= 1;
         let (findings, summary) = verified(&flipped);
         let [Finding { kind: FindingKind::IndexUnusable, path: reported, partition: hit, .. }] =
             &findings[..]
         else {
-            panic!("byte {place}: {findings:?}")
+            panic!("byte {index}: {findings:?}")
         };
         assert_eq!((reported, *hit), (&path, Some(partition(0))));
         assert!(summary.is_sound(), "nothing is lost with it");
@@ -458,12 +458,12 @@ fn every_relevant_byte_of_a_log_is_verified() {
             Ok(group) => group.header.directory_position as usize + group.header.entries as usize * 56,
             Err(_) => 0,
         };
-        for place in (0..used_bytes).chain([used_bytes, BLOCK_BYTES - 1]) {
+        for location in (0..used_bytes).chain([used_bytes, BLOCK_BYTES - 1]) {
             let mut flipped = memory.clone();
-            flipped.0.get_mut(&log_path()).unwrap()[number * BLOCK_BYTES + place] ^= 1;
+            flipped.0.get_mut(&log_path()).unwrap()[number * BLOCK_BYTES + location] ^= 1;
             let (findings, _) = verified(&flipped);
-            if place >= used_bytes {
-                assert_eq!(findings, [], "byte {place} of block {number} means nothing");
+            if location >= used_bytes {
+                assert_eq!(findings, [], "byte {location} of block {number} means nothing");
                 continue;
             }
             counted += 1;
@@ -471,7 +471,7 @@ fn every_relevant_byte_of_a_log_is_verified() {
             assert!(matches!(first.kind, FindingKind::LogDamaged | FindingKind::TornTail), "{first:?}");
             assert_eq!(first.path, log_path());
             let block_of = first.position.map(|position| position as usize / BLOCK_BYTES);
-            assert_eq!(block_of, Some(number), "byte {place} of block {number}: {first:?}");
+            assert_eq!(block_of, Some(number), "byte {location} of block {number}: {first:?}");
         }
     }
     assert!(counted > 500, "{counted}");
@@ -482,8 +482,8 @@ fn batch_lost_from_the_log_is_reported_with_its_partition() {
     let mut memory = sample();
     let log = memory.0.get_mut(&log_path()).unwrap();
     let needle = b"in the log";
-    let place = log.windows(needle.len()).rposition(|window| window == needle).unwrap();
-    log[place] ^= 1;
+    let index = log.windows(needle.len()).rposition(|window| window == needle).unwrap();
+    log[index] ^= 1;
     let (findings, summary) = verified(&memory);
     let of = Some(partition(1));
     assert_eq!((findings[0].kind, findings[0].partition), (FindingKind::LogDamaged, of));

@@ -19,7 +19,7 @@ use super::node::WALL_BEGINS;
 use super::plan::Fault;
 use super::probes::is_probe;
 use super::queues::is_worker;
-use super::topics::{OPERATOR, partition_of, place_of};
+use super::topics::{OPERATOR, partition_of, position_of};
 use super::transactions::is_call;
 use super::wires::{Dial, Who, find};
 use super::{CLIENTS, NODES, Phase, SimEvent, Step, World, evaluation};
@@ -170,9 +170,9 @@ impl World {
         let payload = vec![index as u8; length];
         let Value(number) = self.history.handle_sent(index as u16, partition);
         let key = key_of(RecordTag(number));
-        let (topic, place) = place_of(partition);
+        let (topic, position) = position_of(partition);
         let record = ProduceRecord {
-            partition: Some(place),
+            partition: Some(position),
             timestamp: Some(TimestampMs(WALL_BEGINS + (self.now / MILLISECOND) as i64)),
             key: Some(&key),
             value: Some(&payload),
@@ -221,9 +221,9 @@ impl World {
 
     fn read_from(&mut self, partition: Partition, offset: i64) -> Step {
         let client = &mut self.clients[READER];
-        let (topic, place) = place_of(partition);
+        let (topic, position) = position_of(partition);
         let Ok(Some(topic)) = client.core.topic(&topic) else { return Ok(()) };
-        let assigned = client.core.assign(client.consumer, &topic, place, Offset(offset));
+        let assigned = client.core.assign(client.consumer, &topic, position, Offset(offset));
         assigned.map_err(|error| refused(partition, &error.to_string()))?;
         client.reads.insert(partition);
         self.history.handle_assigned(client.reader, partition, offset);
@@ -386,9 +386,9 @@ impl World {
         if !self.must_persist(partition_of(&delivery.topic, delivery.partition)) {
             return;
         }
-        for (place, record) in delivery.records.iter().enumerate() {
+        for (position, record) in delivery.records.iter().enumerate() {
             let value = Value(record.tag.0);
-            self.history.handle_stored(value, stored.offset(place as u32).map(Offset::get));
+            self.history.handle_stored(value, stored.offset(position as u32).map(Offset::get));
             if value >= self.healed_from && !self.is_active() {
                 self.takes.extend(self.history.partition_of(value));
             }

@@ -258,10 +258,10 @@ impl World {
             || !layout.moving().is_empty()
             || !layout.leaving().is_empty()
         {
-            let places = layout.moving().iter().map(|&id| (id, catalog.settled(id), catalog.target(id)));
-            let (places, leaving) = (places.collect::<Vec<_>>(), layout.leaving());
+            let placements = layout.moving().iter().map(|&id| (id, catalog.settled(id), catalog.target(id)));
+            let (placements, leaving) = (placements.collect::<Vec<_>>(), layout.leaving());
             return Some(format!(
-                "{leaving:?} are leaving, and these move: {places:?}; {}",
+                "{leaving:?} are leaving, and these move: {placements:?}; {}",
                 self.describe_node_replicas()
             ));
         }

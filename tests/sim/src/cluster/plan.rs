@@ -203,8 +203,8 @@ impl Plan {
         let kinds = *random.pick(&[1, 2, 2, 3, 4, Fault::ALL.len()]);
         let mut faults = Fault::ALL.to_vec();
         while faults.len() > kinds {
-            let place = random.below(faults.len() as u64) as usize;
-            faults.swap_remove(place);
+            let index = random.below(faults.len() as u64) as usize;
+            faults.swap_remove(index);
         }
         let retains_all = random.chance(750);
         Self {

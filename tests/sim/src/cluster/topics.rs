@@ -48,7 +48,7 @@ pub(super) fn name_of(number: usize) -> String {
 }
 
 /// Returns the topic and index of the partition that has this number in the history.
-pub(super) fn place_of(partition: Partition) -> (String, PartitionIndex) {
+pub(super) fn position_of(partition: Partition) -> (String, PartitionIndex) {
     match partition.checked_sub(FIRST) {
         None => (TOPIC.to_owned(), PartitionIndex(partition)),
         Some(number) => (name_of(number as usize), PartitionIndex(0)),
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn partitions_are_found_by_their_numbers() {
         for partition in [0, 2, FIRST, FIRST + 17] {
-            let (topic, index) = place_of(partition);
+            let (topic, index) = position_of(partition);
             assert_eq!(partition_of(&topic, index), partition, "{topic}");
         }
     }

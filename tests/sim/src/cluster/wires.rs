@@ -82,7 +82,7 @@ const fn node_of(who: Who) -> Option<usize> {
 }
 
 /// Returns an endpoint's index. Nodes are numbered before clients.
-const fn place_of(who: Who) -> usize {
+const fn position_of(who: Who) -> usize {
     match who {
         Who::Shard { node, .. } => node,
         Who::Client { client, .. } => NODES_MAX + client,
@@ -102,7 +102,7 @@ impl World {
 
     pub(super) fn dialled(&mut self, number: u64) {
         let Some(&Dial { from, token, node, port }) = self.dials.get(&number) else { return };
-        let dialler = place_of(from);
+        let dialler = position_of(from);
         let is_severed = self.is_severed(dialler, node) || self.is_severed(node, dialler);
         if is_severed || self.nodes[node].is_off || self.drops_dial(node, port, node_of(from).is_none()) {
             self.after(200 * MILLISECOND, SimEvent::Dialled { dial: number });
@@ -236,7 +236,7 @@ impl World {
     pub(super) fn arrive(&mut self, wire: u64, to: usize) {
         let Some(found) = self.wires.get(&wire) else { return };
         let (from, here) = (found.ends[1 - to].who, found.ends[to].who);
-        let is_severed = self.is_severed(place_of(from), place_of(here));
+        let is_severed = self.is_severed(position_of(from), position_of(here));
         let is_off = node_of(here).is_some_and(|node| self.nodes[node].is_off);
         if is_severed || is_off {
             let delay = self.random.between(50, 300) * MILLISECOND;

@@ -202,7 +202,7 @@ impl Contents {
 
     /// Returns the positions of the corrupt bytes.
     pub(super) fn rotten(&self) -> impl Iterator<Item = usize> {
-        self.rot.places()
+        self.rot.positions()
     }
 
     /// Returns the whole file as it was written.

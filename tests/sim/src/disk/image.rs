@@ -88,11 +88,11 @@ impl Image {
         }
         let mut at = bytes.start;
         while at < bytes.end {
-            let place = at / BLOCK;
-            let next = bytes.end.min((place + 1) * BLOCK);
+            let index = at / BLOCK;
+            let next = bytes.end.min((index + 1) * BLOCK);
             let is_last = next == self.length && next == other.length;
             if at.is_multiple_of(BLOCK) && (next.is_multiple_of(BLOCK) || is_last) {
-                self.blocks[place] = other.blocks[place].clone();
+                self.blocks[index] = other.blocks[index].clone();
             } else {
                 self.put_in_block(at, other.get(at, next - at).into());
             }

@@ -397,8 +397,8 @@ impl Disk {
                 loss.torn += u64::from(kept > 0 && kept < write.bytes.len() / SECTOR_BYTES);
             }
         }
-        for place in 0..self.files.len() {
-            loss.stale += u64::from(self.settle_file(place, random));
+        for index in 0..self.files.len() {
+            loss.stale += u64::from(self.settle_file(index, random));
         }
         self.names.handle_power_loss(random);
         loss
@@ -406,16 +406,16 @@ impl Disk {
 
     /// Applies a power loss to one file. A lost sector that was never durable may expose stale data from another file. Returns whether one
     /// does.
-    fn settle_file(&mut self, place: usize, random: &mut Random) -> bool {
-        if !self.files[place].has_unsynced() {
+    fn settle_file(&mut self, index: usize, random: &mut Random) -> bool {
+        if !self.files[index].has_unsynced() {
             return false;
         }
-        let others: Vec<usize> = (0..place)
-            .filter(|&other| may_show(self.files[place].name(), self.files[other].name()))
+        let others: Vec<usize> = (0..index)
+            .filter(|&other| may_show(self.files[index].name(), self.files[other].name()))
             .collect();
         let stale = (random.chance(400) && !others.is_empty()).then(|| *random.pick(&others));
         let stale = stale.map(|other| self.files[other].durable().clone());
-        self.files[place].handle_power_loss(stale.as_ref(), random);
+        self.files[index].handle_power_loss(stale.as_ref(), random);
         stale.is_some()
     }
 
@@ -430,9 +430,9 @@ impl Disk {
             let inode = self.names.find(&path)?;
             // Skip linked segments: corruption in segments is checked separately.
             if self.paths_of(inode).len() == 1
-                && let Some(place) = self.flip(inode, random)
+                && let Some(position) = self.flip(inode, random)
             {
-                return Some((path, place));
+                return Some((path, position));
             }
         }
         None
@@ -444,24 +444,24 @@ impl Disk {
         if file.cached().is_empty() {
             return None;
         }
-        let place = random.below(file.cached().len() as u64) as usize;
-        let sector = place / SECTOR_BYTES * SECTOR_BYTES;
+        let index = random.below(file.cached().len() as u64) as usize;
+        let sector = index / SECTOR_BYTES * SECTOR_BYTES;
         if file.cached().get(sector, SECTOR_BYTES).iter().all(|&byte| byte == 0) {
             return None;
         }
-        file.flip(place, 1 << random.below(8));
-        Some(place as u64)
+        file.flip(index, 1 << random.below(8));
+        Some(index as u64)
     }
 
     /// Flips one bit within a byte range of a file.
     pub(super) fn flip_within(&mut self, inode: Inode, bytes: &Range<u64>, random: &mut Random) {
-        let place = bytes.start + random.below(bytes.end - bytes.start);
-        self.files[inode.0].flip(place as usize, 1 << random.below(8));
+        let position = bytes.start + random.below(bytes.end - bytes.start);
+        self.files[inode.0].flip(position as usize, 1 << random.below(8));
     }
 
     /// Returns the positions of a file's corrupt bytes.
     pub(super) fn rotten(&self, inode: Inode) -> impl Iterator<Item = u64> {
-        self.files[inode.0].rotten().map(|place| place as u64)
+        self.files[inode.0].rotten().map(|position| position as u64)
     }
 
     /// Returns a whole file as it was written, ignoring later corruption.

@@ -23,7 +23,7 @@ struct Directory {
 /// The entries that a started directory sync will make durable.
 #[derive(Debug)]
 pub(crate) struct UnsyncedNames {
-    place: usize,
+    position: usize,
     names: BTreeMap<String, Node>,
 }
 
@@ -44,7 +44,7 @@ impl Default for Names {
 impl Names {
     /// Returns the names in a directory, or none if it does not exist.
     pub(super) fn list(&self, path: &str) -> Vec<String> {
-        let directory = self.directory(path).map(|place| &self.directories[place]);
+        let directory = self.directory(path).map(|index| &self.directories[index]);
         directory.into_iter().flat_map(|directory| directory.cached.keys().cloned()).collect()
     }
 
@@ -59,8 +59,8 @@ impl Names {
     /// Returns all paths of a file.
     pub(super) fn paths_of(&self, inode: Inode) -> Vec<String> {
         let (mut paths, mut left) = (Vec::new(), vec![(String::new(), 0)]);
-        while let Some((path, place)) = left.pop() {
-            for (name, node) in &self.directories[place].cached {
+        while let Some((path, index)) = left.pop() {
+            for (name, node) in &self.directories[index].cached {
                 match *node {
                     Node::File(found) if found == inode => paths.push(format!("{path}{name}")),
                     Node::File(_) => {}
@@ -109,7 +109,7 @@ impl Names {
         match self.node(path) {
             None => Err(FileError::Failed(ENOENT)),
             Some(Node::File(_)) => Err(FileError::Failed(ENOTDIR)),
-            Some(Node::Directory(place)) if !self.directories[place].cached.is_empty() => {
+            Some(Node::Directory(index)) if !self.directories[index].cached.is_empty() => {
                 Err(FileError::NotEmpty)
             }
             Some(Node::Directory(_)) => self.take(path),
@@ -118,13 +118,13 @@ impl Names {
 
     /// Returns the entries that a directory sync started now would make durable.
     pub(super) fn unsynced(&self, path: &str) -> Result<UnsyncedNames, FileError> {
-        let place = self.directory(path).ok_or(FileError::Failed(ENOENT))?;
-        Ok(UnsyncedNames { place, names: self.directories[place].cached.clone() })
+        let position = self.directory(path).ok_or(FileError::Failed(ENOENT))?;
+        Ok(UnsyncedNames { position, names: self.directories[position].cached.clone() })
     }
 
     /// Completes a directory sync. It may miss entries that changed after it started.
     pub(super) fn finish_sync(&mut self, unsynced: &UnsyncedNames) {
-        let Directory { cached, durable } = &mut self.directories[unsynced.place];
+        let Directory { cached, durable } = &mut self.directories[unsynced.position];
         let stays = |name: &str| unsynced.names.get(name) == cached.get(name);
         durable.retain(|name, _| cached.contains_key(name) || !stays(name));
         let stayed = cached.iter().filter(|(name, _)| stays(name));
@@ -136,8 +136,8 @@ impl Names {
         self.settle(0, random);
     }
 
-    fn settle(&mut self, place: usize, random: &mut Random) {
-        let Directory { cached, durable } = core::mem::take(&mut self.directories[place]);
+    fn settle(&mut self, index: usize, random: &mut Random) {
+        let Directory { cached, durable } = core::mem::take(&mut self.directories[index]);
         let names: BTreeSet<&String> = cached.keys().chain(durable.keys()).collect();
         let mut left = BTreeMap::new();
         for name in names {
@@ -149,13 +149,13 @@ impl Names {
             }
             left.insert(name.clone(), node);
         }
-        self.directories[place] = Directory { cached: left.clone(), durable: left };
+        self.directories[index] = Directory { cached: left.clone(), durable: left };
     }
 
     fn add(&mut self, path: &str, node: Node) -> Result<(), FileError> {
         let (parent, name) = split(path);
-        let place = self.directory(parent).ok_or(FileError::Failed(ENOENT))?;
-        let names = &mut self.directories[place].cached;
+        let index = self.directory(parent).ok_or(FileError::Failed(ENOENT))?;
+        let names = &mut self.directories[index].cached;
         if names.contains_key(name) {
             return Err(FileError::Failed(EEXIST));
         }
@@ -165,8 +165,8 @@ impl Names {
 
     fn take(&mut self, path: &str) -> Result<(), FileError> {
         let (parent, name) = split(path);
-        let place = self.directory(parent).ok_or(FileError::Failed(ENOENT))?;
-        self.directories[place].cached.remove(name);
+        let index = self.directory(parent).ok_or(FileError::Failed(ENOENT))?;
+        self.directories[index].cached.remove(name);
         Ok(())
     }
 
@@ -177,8 +177,8 @@ impl Names {
 
     /// Returns the directory at `path`. The root's path is empty.
     fn directory(&self, path: &str) -> Option<usize> {
-        path.split('/').filter(|part| !part.is_empty()).try_fold(0, |place, part| {
-            match self.directories[place].cached.get(part)? {
+        path.split('/').filter(|part| !part.is_empty()).try_fold(0, |index, part| {
+            match self.directories[index].cached.get(part)? {
                 Node::File(_) => None,
                 Node::Directory(below) => Some(*below),
             }

@@ -47,10 +47,10 @@ impl Corruption {
     }
 
     /// Makes the cached state of a byte range durable.
-    pub(super) fn harden(&mut self, places: Range<usize>) {
+    pub(super) fn harden(&mut self, positions: Range<usize>) {
         if !self.cached.is_empty() || !self.durable.is_empty() {
-            self.durable.retain(|byte_index, _| !places.contains(byte_index));
-            self.durable.extend(self.cached.range(places).map(|(&byte_index, &bits)| (byte_index, bits)));
+            self.durable.retain(|byte_index, _| !positions.contains(byte_index));
+            self.durable.extend(self.cached.range(positions).map(|(&byte_index, &bits)| (byte_index, bits)));
         }
     }
 
@@ -81,7 +81,7 @@ impl Corruption {
     }
 
     /// Returns the positions of the corrupt bytes.
-    pub(super) fn places(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn positions(&self) -> impl Iterator<Item = usize> {
         self.cached.keys().copied()
     }
 

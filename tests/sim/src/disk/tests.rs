@@ -401,19 +401,19 @@ fn is_repaired_by_rewriting(seed: u64) -> bool {
     let file = disk.create("a").unwrap();
     disk.sync_directory("").unwrap();
     disk.write_now(file, 0, &[1; BYTES], 1000, &mut random);
-    let place = disk.flip(file, &mut random).unwrap();
+    let index = disk.flip(file, &mut random).unwrap();
     let rotten = |disk: &Disk| disk.rotten(file).collect::<Vec<u64>>();
-    assert_eq!((disk.written(file), rotten(&disk)), (vec![1; BYTES], vec![place]));
+    assert_eq!((disk.written(file), rotten(&disk)), (vec![1; BYTES], vec![index]));
     let as_read = contents(&disk, "a").unwrap();
     assert_ne!(as_read, vec![1; BYTES]);
     disk.write_cached(file, 0, &as_read);
-    assert_eq!(rotten(&disk), [place], "the same wrong bytes are written again");
+    assert_eq!(rotten(&disk), [index], "the same wrong bytes are written again");
     disk.write_cached(file, 0, &[1; BYTES]);
     assert_eq!((contents(&disk, "a").unwrap(), rotten(&disk)), (vec![1; BYTES], vec![]));
     disk.handle_power_loss(&mut random);
     assert_eq!(disk.written(file), vec![1; BYTES]);
     let is_mended = contents(&disk, "a").unwrap() == [1; BYTES];
-    assert_eq!(rotten(&disk), if is_mended { vec![] } else { vec![place] });
+    assert_eq!(rotten(&disk), if is_mended { vec![] } else { vec![index] });
     is_mended
 }
 

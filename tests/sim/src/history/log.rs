@@ -17,24 +17,24 @@ pub(super) struct Log {
 }
 
 /// Returns the page of an offset and its index within that page.
-const fn place_of(offset: i64) -> (i64, usize) {
+const fn position_of(offset: i64) -> (i64, usize) {
     (offset.div_euclid(PAGE as i64), offset.rem_euclid(PAGE as i64) as usize)
 }
 
 impl Log {
     pub(super) fn get(&self, offset: i64) -> Option<Value> {
-        let (page, slot) = place_of(offset);
+        let (page, slot) = position_of(offset);
         self.pages.get(&page).map(|page| page[slot]).filter(|value| *value != NOTHING).map(Value)
     }
 
     pub(super) fn insert(&mut self, offset: i64, Value(value): Value) {
-        let (page, slot) = place_of(offset);
+        let (page, slot) = position_of(offset);
         self.pages.entry(page).or_insert_with(|| Box::new([NOTHING; PAGE]))[slot] = value;
     }
 
     /// Removes the records from `end` on.
     pub(super) fn truncate(&mut self, end: i64) {
-        let (page, slot) = place_of(end);
+        let (page, slot) = position_of(end);
         self.pages.split_off(&(page + 1));
         if let Some(page) = self.pages.get_mut(&page) {
             page[slot..].fill(NOTHING);

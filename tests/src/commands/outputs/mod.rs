@@ -16,8 +16,8 @@ use self::documents::lost_field;
 use self::steady::OutputNormalizer;
 use self::transcript::{Exchange, Transcript};
 use super::error::CommandsError;
-use super::place::Place;
 use super::shell;
+use super::workspace::Workspace;
 use crate::broker::Broker;
 
 /// What to do with outdated transcripts.
@@ -93,10 +93,10 @@ fn transcripts() -> Result<Vec<PathBuf>, CommandsError> {
 
 /// Reruns a transcript's commands and returns a transcript of their current output.
 fn rerun_transcript(kept: &Transcript) -> Result<Transcript, CommandsError> {
-    let place = Place::make()?;
-    let mut serve = Command::new(place.program());
+    let workspace = Workspace::make()?;
+    let mut serve = Command::new(workspace.program());
     serve.args(["serve", "--data-dir", "data", "--shards", "1", "--native", "127.0.0.1:0"]);
-    let broker = Broker::start_command(serve.current_dir(place.work()), &place.log())?;
+    let broker = Broker::start_command(serve.current_dir(workspace.work()), &workspace.log())?;
     let memory =
         tempfile::tempdir_in("/dev/shm").map_err(CommandsError::io("making a directory in memory"))?;
     let memory_path = memory.path().display().to_string();
@@ -104,7 +104,7 @@ fn rerun_transcript(kept: &Transcript) -> Result<Transcript, CommandsError> {
     let steady = OutputNormalizer::in_place_of(&[
         (broker.address().to_string(), "BROKER"),
         (format!("process {process_id}"), "process PID"),
-        (place.work().display().to_string(), "DIR"),
+        (workspace.work().display().to_string(), "DIR"),
         (memory_path.clone(), "MEMORY"),
     ]);
     let variables = [
@@ -113,7 +113,7 @@ fn rerun_transcript(kept: &Transcript) -> Result<Transcript, CommandsError> {
         ("MEMORY", memory_path),
     ];
     let said = kept.with_each(|exchange| {
-        let said = shell::run(&place, &variables, &exchange.command, Vec::new())?;
+        let said = shell::run(&workspace, &variables, &exchange.command, Vec::new())?;
         Ok::<_, CommandsError>(Exchange {
             command: exchange.command.clone(),
             stdout: steady.lines(&said.stdout),

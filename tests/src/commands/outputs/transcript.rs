@@ -29,7 +29,7 @@ impl Transcript {
     /// Returns an error that names a line belonging to no command.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut parts: Vec<Part> = Vec::new();
-        for (place, line) in text.lines().enumerate() {
+        for (index, line) in text.lines().enumerate() {
             let (mark, rest) = line.split_at_checked(2).unwrap_or((line, ""));
             let mark = mark.trim_end();
             if mark == "$" {
@@ -41,13 +41,13 @@ impl Transcript {
                 continue;
             }
             let Some(Part::Exchange(exchange)) = parts.last_mut() else {
-                return Err(format!("line {}: no command stands above it", place + 1));
+                return Err(format!("line {}: no command stands above it", index + 1));
             };
             match mark {
                 "|" => exchange.stdout.push(rest.to_owned()),
                 "!" => exchange.stderr.push(rest.to_owned()),
                 _ => {
-                    exchange.exit = rest.parse().map_err(|_| format!("line {}: no exit code", place + 1))?;
+                    exchange.exit = rest.parse().map_err(|_| format!("line {}: no exit code", index + 1))?;
                 }
             }
         }

@@ -19,8 +19,8 @@ use ringmain_wire::native::messages::{
 };
 
 use super::clock::Stopwatch;
+use super::directory;
 use super::error::CrashError;
-use super::place;
 use super::session::{Session, SessionError};
 use super::workload::{TOPIC, batch};
 use crate::broker::{Broker, BrokerOptions};
@@ -65,7 +65,7 @@ pub struct SyncedReport {
 /// Returns an error if a log file is open without `O_DIRECT`, or if the run could not continue.
 pub fn run(options: &SyncedOptions) -> Result<Option<SyncedReport>, CrashError> {
     let directory =
-        place::make_directory(options.directory.as_deref(), &format!("synced-{}", std::process::id()))?;
+        directory::make_directory(options.directory.as_deref(), &format!("synced-{}", std::process::id()))?;
     let disk = match Disk::of(&directory).map_err(CrashError::io("looking for the data disk"))? {
         Ok(disk) => disk,
         Err(why) => {
@@ -82,7 +82,7 @@ pub fn run(options: &SyncedOptions) -> Result<Option<SyncedReport>, CrashError> 
 
 fn measure(records: u64, directory: &Path, disk: Disk) -> Result<SyncedReport, CrashError> {
     let counters = || disk.counters().map_err(CrashError::io("reading the disk's counters"));
-    let native = place::free_address()?;
+    let native = directory::free_address()?;
     let options = BrokerOptions::hurried(directory.join("data"), native, 1);
     let broker = Broker::start(&options, &directory.join("broker.log"))?;
     let mut writer = Writer::begin(native)?;

@@ -33,7 +33,7 @@ pub(in crate::fuzz) fn run(codec: Codec, input: &[u8]) -> Verdict {
 
 /// Returns streams that hold nothing, some text, and more than one block of any codec.
 pub(in crate::fuzz) fn seeds(codec: Codec) -> Vec<Vec<u8>> {
-    let noise = |length: u64| (0..length).map(|place| (place * place / 97 % 251) as u8).collect();
+    let noise = |length: u64| (0..length).map(|position| (position * position / 97 % 251) as u8).collect();
     let inputs: [Vec<u8>; 5] =
         [Vec::new(), b"some words, some words".to_vec(), noise(3_000), vec![7; 70_000], noise(300)];
     let mut streams: Vec<Vec<u8>> = inputs.iter().map(|input| compressed(codec, input)).collect();

@@ -26,9 +26,11 @@ pub(in crate::fuzz) fn run_index(input: &[u8]) -> Verdict {
                 assert!(entry.position < footer.segment_bytes);
             }
             for extreme in [i64::MIN, 0, i64::MAX] {
-                let places =
+                let positions =
                     [index.position_for(Offset(extreme)), index.position_for_timestamp(TimestampMs(extreme))];
-                assert!(places.into_iter().all(|place| place == 0 || place < footer.segment_bytes));
+                assert!(
+                    positions.into_iter().all(|position| position == 0 || position < footer.segment_bytes)
+                );
             }
             let again = Index::decode(&index.encode(*footer));
             assert_eq!(again.as_ref(), Ok(&(index.clone(), *footer)));

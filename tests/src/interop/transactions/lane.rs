@@ -69,15 +69,16 @@ impl<'a> Lane<'a> {
             failures: 0,
         };
         lane.feed();
-        lane.workers = (0..kind.workers).map(|place| lane.start_worker(place)).collect::<Result<_, _>>()?;
+        lane.workers =
+            (0..kind.workers).map(|position| lane.start_worker(position)).collect::<Result<_, _>>()?;
         Ok(lane)
     }
 
-    fn start_worker(&self, place: usize) -> Result<Process, InteropError> {
+    fn start_worker(&self, index: usize) -> Result<Process, InteropError> {
         let start = Start {
             packages: &self.programs.packages,
             brokers: &self.brokers,
-            transactional_id: &format!("{}-{place}", self.kind.name),
+            transactional_id: &format!("{}-{index}", self.kind.name),
             state: self.state.path(),
         };
         Process::start(self.kind.name, &mut self.kind.command(&start), &self.programs.logs)
@@ -94,14 +95,14 @@ impl<'a> Lane<'a> {
             }
         }
         self.feed();
-        for place in 0..self.workers.len() {
+        for index in 0..self.workers.len() {
             // Discard the workers' output.
-            while self.workers[place].hear(Duration::ZERO).is_some() {}
+            while self.workers[index].hear(Duration::ZERO).is_some() {}
             if !self.is_through()
-                && let Some(status) = self.workers[place].ended()
+                && let Some(status) = self.workers[index].ended()
             {
                 self.failures += usize::from(!status.success());
-                self.workers[place] = self.start_worker(place)?;
+                self.workers[index] = self.start_worker(index)?;
             }
         }
         Ok(())
@@ -118,9 +119,9 @@ impl<'a> Lane<'a> {
 
     /// Kills a worker with SIGKILL, and starts a replacement with the same transactional id.
     pub(super) fn kill_worker(&mut self) -> Result<(), InteropError> {
-        let place = self.kills % self.workers.len();
-        self.workers[place].kill();
-        self.workers[place] = self.start_worker(place)?;
+        let index = self.kills % self.workers.len();
+        self.workers[index].kill();
+        self.workers[index] = self.start_worker(index)?;
         self.kills += 1;
         Ok(())
     }

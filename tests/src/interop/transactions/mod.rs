@@ -111,8 +111,8 @@ impl Trial<'_> {
         losses.extend(self.network.iter().map(|_| (Loss::Cut, 0)));
         let since = Stopwatch::start();
         for round in (0..).take_while(|_| since.left_of(lasts).is_some()) {
-            let place = round % losses.len();
-            let (loss, times) = &mut losses[place];
+            let index = round % losses.len();
+            let (loss, times) = &mut losses[index];
             *times += 1;
             self.lose(*loss, round)?;
         }
@@ -145,8 +145,8 @@ impl Trial<'_> {
         lost.map_err(InteropError::io("losing a node"))?;
         let half = self.dice.milliseconds(LOST_MS[0], LOST_MS[1]) / 2;
         self.work_until(half, |_| false)?;
-        let place = round % (self.lanes.len() + 1);
-        match self.lanes.get_mut(place) {
+        let index = round % (self.lanes.len() + 1);
+        match self.lanes.get_mut(index) {
             Some(lane) => lane.kill_worker()?,
             None => self.smoke.iter_mut().try_for_each(Smoke::kill_worker)?,
         }
@@ -169,8 +169,8 @@ impl Trial<'_> {
             lanes.iter().zip(&before).position(|(lane, &before)| lane.seen() == before && !lane.is_through())
         };
         self.work_until(PROGRESS_TIMEOUT, |trial| stuck(&trial.lanes).is_none())?;
-        stuck(&self.lanes).map_or(Ok(()), |place| {
-            Err(self.lanes[place].wrong(&format!("stands still {PROGRESS_TIMEOUT:?} after {since}")))
+        stuck(&self.lanes).map_or(Ok(()), |index| {
+            Err(self.lanes[index].wrong(&format!("stands still {PROGRESS_TIMEOUT:?} after {since}")))
         })
     }
 

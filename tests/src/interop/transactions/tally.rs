@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 /// Enough keys for every partition to get some.
 const KEYS: usize = 12;
 
-/// Returns the key and number of the input record at index `place`.
-pub(super) fn record(place: usize) -> (String, usize) {
-    (format!("k{}", place % KEYS), place / KEYS + 1)
+/// Returns the key and number of the input record at index `index`.
+pub(super) fn record(index: usize) -> (String, usize) {
+    (format!("k{}", index % KEYS), index / KEYS + 1)
 }
 
 /// The last number that a reader has seen under each key.

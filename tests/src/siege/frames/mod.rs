@@ -21,7 +21,7 @@ use super::latencies::ratio;
 use super::memory::{MemorySeen, MemoryWatch};
 use super::owners::Owners;
 use super::process::{CoreTimes, Process};
-use super::run::{Place, pause, ports, run_at_idle_priority};
+use super::run::{Workspace, pause, ports, run_at_idle_priority};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 use attack::Counts;
@@ -65,9 +65,9 @@ struct FramesReport {
 /// # Errors
 /// Returns [`SiegeError::Broken`] or another error if a guarantee was violated or the run could not continue.
 pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
-    let place = Place::make(options.directory.as_deref(), "frames")?;
-    let mut broker = place.start()?;
-    let native = place.options.native;
+    let workspace = Workspace::make(options.directory.as_deref(), "frames")?;
+    let mut broker = workspace.start()?;
+    let native = workspace.options.native;
     let (mut session, _) = Session::connect(native)?;
     let templates = Templates::about(create_topic(&mut session, PREY, PREY_PARTITIONS)?);
     let ports = ports(native)?;
@@ -91,7 +91,7 @@ pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
     report.memory.check()?;
     report.figures().finish(options.reporting)?;
     broker.stop()?;
-    place.remove()
+    workspace.remove()
 }
 
 /// Runs connections one after another on several threads until enough frames are sent.

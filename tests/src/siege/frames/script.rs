@@ -102,8 +102,8 @@ fn piece(templates: &Templates, dice: &mut Dice, correlation: u32) -> Vec<u8> {
 /// Flips some bits in the first `end` bytes.
 fn flipped(mut bytes: Vec<u8>, dice: &mut Dice, end: usize) -> Vec<u8> {
     for _ in 0..dice.length(8) {
-        let place = dice.below(bytes.len().min(end));
-        bytes[place] ^= 1 << dice.below(8);
+        let index = dice.below(bytes.len().min(end));
+        bytes[index] ^= 1 << dice.below(8);
     }
     bytes
 }

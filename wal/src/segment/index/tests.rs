@@ -20,7 +20,7 @@ fn placed(batches: impl IntoIterator<Item = (u32, i64, i64)>) -> Vec<Placed> {
     builder.append(TimestampMs(0), None, None, &[]);
     let template = BatchHeader::parse(&builder.finish().unwrap()).unwrap();
     let (mut position, mut offset) = (0, 0);
-    let place = |(length, gap, timestamp)| {
+    let location = |(length, gap, timestamp)| {
         let base_offset = Offset(offset + gap);
         let max_timestamp = TimestampMs(timestamp);
         let header = BatchHeader { base_offset, length, last_offset_delta: 2, max_timestamp, ..template };
@@ -29,7 +29,7 @@ fn placed(batches: impl IntoIterator<Item = (u32, i64, i64)>) -> Vec<Placed> {
         offset = header.next_offset().0;
         placed
     };
-    batches.into_iter().map(place).collect()
+    batches.into_iter().map(location).collect()
 }
 
 fn built(batches: &[Placed]) -> IndexBuilder {
@@ -49,7 +49,7 @@ fn footer_of(batches: &[Placed]) -> IndexFooter {
 }
 
 fn sample() -> (Vec<Placed>, Index) {
-    let batches = placed((0..40).map(|place| (20_000, place % 3, 1000 - 7 * place)));
+    let batches = placed((0..40).map(|position| (20_000, position % 3, 1000 - 7 * position)));
     let index = built(&batches).index().clone();
     (batches, index)
 }
@@ -63,17 +63,18 @@ fn seal(bytes: &mut [u8], entries: usize) {
 #[test]
 fn entries_stand_an_interval_apart_and_thin_out_when_there_are_many() {
     let interval = INTERVAL_BYTES as u32;
-    let batches = placed((0..ENTRIES_MAX).map(|place| (interval, 0, place as i64)));
+    let batches = placed((0..ENTRIES_MAX).map(|position| (interval, 0, position as i64)));
     let full = built(&batches);
     assert_eq!(full.index().entries().len(), ENTRIES_MAX - 1, "the first batch needs none");
     assert!(full.index().entries().iter().zip(&batches[1..]).all(|(entry, batch)| {
         entry.position == batch.position && entry.max_timestamp_before.0 == batch.header.max_timestamp.0 - 1
     }));
 
-    let batches = placed((0..ENTRIES_MAX + 3).map(|place| (interval, 0, place as i64)));
+    let batches = placed((0..ENTRIES_MAX + 3).map(|position| (interval, 0, position as i64)));
     let thinned = built(&batches);
     let positions: Vec<_> = thinned.index().entries().iter().map(|entry| entry.position).collect();
-    let expected: Vec<_> = (1..=ENTRIES_MAX as u64 / 2 + 1).map(|place| 2 * place * INTERVAL_BYTES).collect();
+    let expected: Vec<_> =
+        (1..=ENTRIES_MAX as u64 / 2 + 1).map(|position| 2 * position * INTERVAL_BYTES).collect();
     assert_eq!(positions, expected);
 }
 
@@ -97,10 +98,10 @@ fn an_index_says_whether_its_times_are_those_of_the_records() {
     let mut bytes = index.encode(footer_of(&batches));
     assert!(Index::has_record_timestamps(&bytes));
     let end = HEADER_BYTES + index.entries().len() * ENTRY_BYTES;
-    for place in end..end + TIMESTAMP_TRAILER_BYTES {
+    for position in end..end + TIMESTAMP_TRAILER_BYTES {
         let mut other = bytes.clone();
-        other[place] ^= 1;
-        assert!(!Index::has_record_timestamps(&other), "byte {place}");
+        other[position] ^= 1;
+        assert!(!Index::has_record_timestamps(&other), "byte {position}");
         assert!(Index::decode(&other).is_ok(), "it is an index all the same");
     }
     // As written by older versions, which took timestamps from batch headers.
@@ -130,17 +131,18 @@ fn every_damage_is_noticed() {
     assert_eq!(Index::decode(&[0; BLOCK_BYTES]), Err(IndexDamage::NotAnIndex));
     assert_eq!(Index::decode(&bytes[..HEADER_BYTES - 1]), Err(IndexDamage::Bounds));
 
-    let forged = |place: usize, field: &[u8]| {
+    let forged = |position: usize, field: &[u8]| {
         let mut forged = bytes.clone();
-        put(&mut forged, place, field);
+        put(&mut forged, position, field);
         seal(&mut forged, entries);
         Index::decode(&forged)
     };
     assert_eq!(forged(8, &[2]), Err(IndexDamage::FormatVersion { found: 2 }));
     let last = HEADER_BYTES + (entries - 1) * ENTRY_BYTES;
-    for (place, value) in [(last, 0_i64), (last + 8, 0), (last + 16, 0), (16, 720_000), (24, 115), (32, 999)]
+    for (position, value) in
+        [(last, 0_i64), (last + 8, 0), (last + 16, 0), (16, 720_000), (24, 115), (32, 999)]
     {
-        assert_eq!(forged(place, &value.to_le_bytes()), Err(IndexDamage::Order), "{value} at {place}");
+        assert_eq!(forged(position, &value.to_le_bytes()), Err(IndexDamage::Order), "{value} at {position}");
     }
 }
 

@@ -157,7 +157,7 @@ mod tests {
     use crate::batch::BatchError;
 
     fn words(length: usize) -> Vec<u8> {
-        (0..length).map(|place| (place * place / 97 % 64) as u8).collect()
+        (0..length).map(|position| (position * position / 97 % 64) as u8).collect()
     }
 
     #[test]

@@ -60,21 +60,21 @@ fn every_flipped_bit_behind_the_checksum_is_caught_and_before_it_none_passes_uns
     for codec in [Codec::None, Codec::Zstd] {
         let batch = small_batch(codec);
         let sound = check(&batch).expect("sound");
-        for place in 0..batch.len() {
+        for index in 0..batch.len() {
             for bit in 0..8 {
                 let mut flipped = batch.to_vec();
-                flipped[place] ^= 1 << bit;
+                flipped[index] ^= 1 << bit;
                 look_at(&flipped);
-                match (place, check(&flipped)) {
+                match (index, check(&flipped)) {
                     // The broker overwrites the base offset and the leader epoch.
                     (0..=7, Ok(header)) => assert_ne!(header.base_offset, sound.base_offset),
                     (12..=15, Ok(header)) => assert_ne!(header.leader_epoch, sound.leader_epoch),
-                    (_, Ok(_)) => panic!("bit {bit} of byte {place} was not caught"),
+                    (_, Ok(_)) => panic!("bit {bit} of byte {index} was not caught"),
                     (17.., Err(BatchError::Crc { .. })) => {}
                     // Header fields with impossible values.
                     (23..=26, Err(BatchError::OffsetRange { .. })) => {}
                     (57..=60, Err(BatchError::RecordsNegative { .. })) => {}
-                    (17.., Err(error)) => panic!("bit {bit} of byte {place}: {error}"),
+                    (17.., Err(error)) => panic!("bit {bit} of byte {index}: {error}"),
                     (_, Err(_)) => {}
                 }
             }
@@ -206,9 +206,9 @@ proptest! {
         damage in vec((any::<proptest::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut body = small_batch(codec)[HEADER_BYTES..].to_vec();
-        for (place, byte) in damage {
-            let place = place.index(body.len());
-            body[place] = byte;
+        for (index, byte) in damage {
+            let index = index.index(body.len());
+            body[index] = byte;
         }
         look_at(&around(&body, 3, codec));
     }

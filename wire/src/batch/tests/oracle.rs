@@ -24,7 +24,7 @@ fn theirs(records: &[OwnedRecord]) -> Vec<Record> {
     records
         .iter()
         .enumerate()
-        .map(|(place, record)| Record {
+        .map(|(index, record)| Record {
             transactional: false,
             control: false,
             delete_horizon: false,
@@ -32,8 +32,8 @@ fn theirs(records: &[OwnedRecord]) -> Vec<Record> {
             producer_id,
             producer_epoch,
             timestamp_type: TimestampType::Creation,
-            offset: BASE_OFFSET + place as i64,
-            sequence: base_sequence + place as i32,
+            offset: BASE_OFFSET + index as i64,
+            sequence: base_sequence + index as i32,
             timestamp: record.timestamp,
             key: record.key.clone().map(Bytes::from),
             value: record.value.clone().map(Bytes::from),

@@ -135,8 +135,8 @@ fn records_taken_one_by_one_are_those_of_the_iterator() {
         let mut reader = RecordReader::new(&batch, 1_000).expect("a sound header");
         let all: Vec<_> = reader.clone().records().map(|record| format!("{record:?}")).collect();
         assert_eq!(all.len(), 4);
-        for (place, record) in all.iter().enumerate() {
-            assert_eq!(reader.records().count(), all.len() - place);
+        for (index, record) in all.iter().enumerate() {
+            assert_eq!(reader.records().count(), all.len() - index);
             assert_eq!(reader.next().map(|record| format!("{record:?}")).as_ref(), Some(record));
         }
         assert_eq!(reader.next(), None);

@@ -65,9 +65,9 @@ impl<'a> Reader<'a> {
     /// Reads an unsigned varint: 7 bits per byte, least significant first.
     pub(in crate::kafka) fn varint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0_u64;
-        for place in 0..5 {
+        for position in 0..5 {
             let [byte] = self.array()?;
-            value |= u64::from(byte & 0x7f) << (7 * place);
+            value |= u64::from(byte & 0x7f) << (7 * position);
             if byte < 0x80 {
                 return u32::try_from(value).map_err(|_| DecodeError::Varint);
             }

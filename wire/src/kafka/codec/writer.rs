@@ -14,7 +14,7 @@ pub(in crate::kafka) struct Writer {
     bytes: Vec<u8>,
     version: i16,
     flexible: bool,
-    places: Vec<usize>,
+    positions: Vec<usize>,
     /// Pre-encoded chunks, each with its position in `bytes`.
     pieces: Vec<(usize, Bytes)>,
     bytes_apart: usize,
@@ -25,7 +25,7 @@ impl Writer {
     pub(in crate::kafka) fn new(version: i16) -> Self {
         let mut bytes = Vec::with_capacity(CAPACITY);
         bytes.extend([0; SIZE_BYTES]);
-        Self { bytes, version, flexible: false, places: Vec::new(), pieces: Vec::new(), bytes_apart: 0 }
+        Self { bytes, version, flexible: false, positions: Vec::new(), pieces: Vec::new(), bytes_apart: 0 }
     }
 
     /// Sets whether subsequent fields use the encoding of flexible versions.
@@ -77,7 +77,7 @@ impl Writer {
 
     /// Records the position of `length` bytes that will be sent without copying.
     pub(in crate::kafka) fn apart(&mut self, length: usize) {
-        self.places.push(self.bytes.len());
+        self.positions.push(self.bytes.len());
         self.bytes_apart += length;
     }
 
@@ -129,7 +129,7 @@ impl Writer {
         let size = self.written().len() + self.bytes_apart;
         let size = i32::try_from(size).expect("messages are bounded far below 2 GiB");
         self.bytes[..SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
-        Encoded { bytes: Bytes::from(self.bytes), places: self.places, pieces: self.pieces }
+        Encoded { bytes: Bytes::from(self.bytes), positions: self.positions, pieces: self.pieces }
     }
 }
 
@@ -138,7 +138,7 @@ impl Writer {
 #[must_use]
 pub struct Encoded {
     bytes: Bytes,
-    places: Vec<usize>,
+    positions: Vec<usize>,
     /// Pre-encoded chunks, each with its position in `bytes`.
     pieces: Vec<(usize, Bytes)>,
 }
@@ -152,7 +152,7 @@ impl Encoded {
         if !self.pieces.is_empty() {
             return self.into_pieces().concat().into();
         }
-        assert!(self.places.is_empty(), "records that are sent apart belong into this frame");
+        assert!(self.positions.is_empty(), "records that are sent apart belong into this frame");
         self.bytes
     }
 
@@ -161,7 +161,7 @@ impl Encoded {
     /// # Panics
     /// As [`into_bytes`](Self::into_bytes).
     pub fn into_pieces(self) -> Vec<Bytes> {
-        assert!(self.places.is_empty(), "records that are sent apart belong into this frame");
+        assert!(self.positions.is_empty(), "records that are sent apart belong into this frame");
         let mut pieces = Vec::with_capacity(2 * self.pieces.len() + 1);
         let mut sent = 0;
         for (position, piece) in self.pieces {
@@ -185,9 +185,9 @@ impl Encoded {
         piece: impl Fn(Bytes) -> P,
     ) -> Vec<P> {
         assert!(self.pieces.is_empty(), "no message has records and a long array");
-        let mut pieces = Vec::with_capacity(2 * self.places.len() + 1);
+        let mut pieces = Vec::with_capacity(2 * self.positions.len() + 1);
         let mut sent = 0;
-        for (&position, records) in self.places.iter().zip(records) {
+        for (&position, records) in self.positions.iter().zip(records) {
             let mut records = records.into_iter().peekable();
             if records.peek().is_some() {
                 pieces.push(piece(self.bytes.slice(sent..position)));

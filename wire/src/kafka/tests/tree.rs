@@ -41,8 +41,8 @@ impl Tree {
                 })
             }
             (Self::List(ours), Self::List(theirs)) if ours.len() == theirs.len() => {
-                ours.iter().zip(theirs).enumerate().find_map(|(place, (ours, theirs))| {
-                    Some(format!("[{place}]{}", ours.difference(theirs)?))
+                ours.iter().zip(theirs).enumerate().find_map(|(index, (ours, theirs))| {
+                    Some(format!("[{index}]{}", ours.difference(theirs)?))
                 })
             }
             _ if self == theirs || self.is_nothing() && theirs.is_nothing() => None,
@@ -103,7 +103,7 @@ impl Parser<'_> {
         if name.len() == 36 && name.matches('-').count() == 4 {
             let digits = name.replace('-', "");
             let bytes =
-                (0..16).map(|place| u8::from_str_radix(&digits[2 * place..][..2], 16).expect("a UUID"));
+                (0..16).map(|position| u8::from_str_radix(&digits[2 * position..][..2], 16).expect("a UUID"));
             return Tree::List(bytes.map(|byte| Tree::Leaf(byte.to_string())).collect());
         }
         Tree::Leaf(name.to_owned())

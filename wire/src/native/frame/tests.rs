@@ -276,15 +276,15 @@ fn every_prefix_waits_for_more() {
 #[test]
 fn every_changed_byte_of_header_and_body_is_noticed() {
     for Sample { mut frame, .. } in samples() {
-        for place in 0..frame.len() - PAYLOAD.len() {
+        for index in 0..frame.len() - PAYLOAD.len() {
             for bit in 0..8 {
-                frame[place] ^= 1 << bit;
+                frame[index] ^= 1 << bit;
                 // A longer length makes the receiver wait for bytes; it never yields a frame.
                 assert!(
                     !matches!(split(&frame, FRAME_BYTES_MAX_DEFAULT), Ok(Some(_))),
-                    "bit {bit} of byte {place}"
+                    "bit {bit} of byte {index}"
                 );
-                frame[place] ^= 1 << bit;
+                frame[index] ^= 1 << bit;
             }
         }
     }
@@ -371,11 +371,11 @@ fn hostile_bodies_are_refused_or_read_but_never_panic() {
         for _ in 0..400 {
             let mut bytes = honest.clone();
             for _ in 0..1 + random.next_u32() % 4 {
-                let place = random.next_u32() as usize % bytes.len();
-                bytes[place] = match random.next_u32() % 4 {
+                let index = random.next_u32() as usize % bytes.len();
+                bytes[index] = match random.next_u32() % 4 {
                     0 => 0xff,
                     1 => 0x80,
-                    2 => bytes[place].wrapping_add(1),
+                    2 => bytes[index].wrapping_add(1),
                     _ => random.next_u32() as u8,
                 };
             }

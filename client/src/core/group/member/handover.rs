@@ -68,7 +68,7 @@ impl Handover {
 impl Member {
     /// Returns whether the member is between two generations but still owns partitions.
     pub(crate) fn is_retaining(&self) -> bool {
-        self.is_between_generations() && !self.places.is_empty()
+        self.is_between_generations() && !self.positions.is_empty()
     }
 
     /// Returns the partitions that the member is about to release.
@@ -89,11 +89,11 @@ impl Member {
     /// Handles partitions whose revocation was reported to the application. `commits` holds its final offsets for them.
     pub(crate) fn handle_revoked(&mut self, partitions: Vec<Partition>, commits: &[(Partition, Offset)]) {
         for (partition, next) in commits {
-            self.places.finish_upto(partition, *next);
+            self.positions.finish_upto(partition, *next);
         }
         for partition in partitions {
             self.handover.revoking.remove(&partition);
-            self.wants_commit |= self.places.has_uncommitted_in(&partition);
+            self.wants_commit |= self.positions.has_uncommitted_in(&partition);
             self.handover.revoked.insert(partition);
         }
     }
@@ -104,7 +104,7 @@ impl Member {
 
     /// Returns the member's partitions, except those already reported to the application as revoked.
     pub(super) fn unrevoked(&self) -> Vec<Partition> {
-        let mut partitions = self.places.partitions();
+        let mut partitions = self.positions.partitions();
         partitions.retain(|partition| !self.handover.revoked.contains(partition));
         partitions
     }
@@ -136,7 +136,7 @@ impl Member {
             self.phase = Phase::Releasing { is_lost: false };
             return Some(self.poll_task(now));
         }
-        if core::mem::take(&mut self.handover.commits_first) && self.places.has_uncommitted() {
+        if core::mem::take(&mut self.handover.commits_first) && self.positions.has_uncommitted() {
             return Some(Task::Commit(self.commit_request()));
         }
         self.phase = Phase::Joining;
@@ -157,11 +157,11 @@ impl Member {
     /// Drops revoked partitions whose final commit is done, or all of them if committing is `in_vain`.
     pub(super) fn drop_revoked(&mut self, now: Duration, in_vain: bool) {
         for partition in core::mem::take(&mut self.handover.revoked) {
-            if self.places.has_uncommitted_in(&partition) && !in_vain {
+            if self.positions.has_uncommitted_in(&partition) && !in_vain {
                 self.handover.revoked.insert(partition);
                 continue;
             }
-            self.places.remove(&partition);
+            self.positions.remove(&partition);
             self.delivered_last.take_if(|last| *last == partition);
             self.handover.join_by(now);
         }
@@ -172,7 +172,7 @@ impl Member {
         self.handover.join_at = None;
         self.handover.promised.append(&mut self.unknown_partitions);
         let mut kept = Shares::new();
-        for (topic, index) in self.places.partitions() {
+        for (topic, index) in self.positions.partitions() {
             kept.entry(topic.to_string()).or_default().push(index);
         }
         let topics = self.topics.iter().map(String::as_str);
@@ -196,7 +196,7 @@ impl Member {
         if self.handover.has_failed_partition {
             self.handover.join_by(now + DELETED_TOPIC_GRACE);
         }
-        assignment.retain(|partition| !self.places.has(partition));
+        assignment.retain(|partition| !self.positions.has(partition));
         assignment
     }
 
@@ -209,7 +209,7 @@ impl Member {
     /// Schedules a rejoin after a partition's topic was deleted. The resulting rebalance may already be over and have left the partition
     /// here.
     pub(super) fn schedule_rejoin(&mut self, now: Duration, partition: &Partition) {
-        if self.handover.is_cooperative && self.places.has(partition) {
+        if self.handover.is_cooperative && self.positions.has(partition) {
             self.note_failure();
             self.handover.join_by(now + DELETED_TOPIC_GRACE);
         }

@@ -63,8 +63,8 @@ impl Member {
         let late = (!self.has_ended()).then_some(ClientError::TimedOut { waited_for });
         let late = is_closed.then_some(ClientError::Closed).or(late);
         let cause = self.leave_state.as_mut().and_then(|leave_state| leave_state.error.take()).or(late);
-        self.places.clear();
-        let uncommitted = self.places.take_forfeited();
+        self.positions.clear();
+        let uncommitted = self.positions.take_forfeited();
         let failure = self.failure.clone();
         self.end(ClientError::Closed);
         if uncommitted.is_empty() && cause.is_none() {

@@ -28,7 +28,7 @@ pub(super) struct LeaseState {
 impl Member {
     /// Returns whether records of a partition may be delivered, ignoring whether it is paused.
     pub(crate) fn is_deliverable(&self, partition: &Partition) -> bool {
-        self.is_reading() && self.places.has(partition) && !self.handover.is_revoking(partition)
+        self.is_reading() && self.positions.has(partition) && !self.handover.is_revoking(partition)
     }
 
     pub(crate) const fn paused(&self) -> &SortedSet<Partition> {
@@ -37,7 +37,7 @@ impl Member {
 
     pub(crate) fn status(&self, loan: &Lease) -> LoanStatus {
         let is_in_progress =
-            self.places.loans(&loan.partition).is_some_and(|loans| loans.is_in_progress(loan));
+            self.positions.loans(&loan.partition).is_some_and(|loans| loans.is_in_progress(loan));
         match self.phase {
             Phase::Releasing { is_lost: true } | Phase::Ended => LoanStatus::Stale,
             _ if !is_in_progress => LoanStatus::Stale,
@@ -59,14 +59,14 @@ impl Member {
     /// Lends a record for the first time. `next` is the offset after it.
     pub(crate) fn lend(&mut self, now: Duration, record: &Record, next: Offset) -> Lease {
         let loan = self.open_lease(record);
-        self.places.lend(now, &loan, next);
+        self.positions.lend(now, &loan, next);
         self.note_delivered_last(&loan.partition);
         loan
     }
 
     /// Sets when a record's processing time starts to count; `None` while it waits for earlier records, whose time counts instead.
     pub(crate) fn set_begun(&mut self, loan: &Lease, begun: Option<Duration>) {
-        if let Some(loans) = self.places.leases_mut(&loan.partition) {
+        if let Some(loans) = self.positions.leases_mut(&loan.partition) {
             loans.set_begun(loan, begun);
         }
     }
@@ -77,16 +77,16 @@ impl Member {
             return None;
         }
         let (handover, paused) = (&self.handover, &self.lending.paused);
-        let record = self.places.poll_returned(|it| !handover.is_revoking(it) && !paused.contains(it));
+        let record = self.positions.poll_returned(|it| !handover.is_revoking(it) && !paused.contains(it));
         self.lending.has_returned = record.is_some();
         let loan = self.open_lease(record.as_ref()?);
-        self.places.leases_mut(&loan.partition)?.lend(now, &loan);
+        self.positions.leases_mut(&loan.partition)?.lend(now, &loan);
         Some((record?, loan))
     }
 
     /// Skips offsets that have no records, between lent records.
     pub(crate) fn skip_between_leases(&mut self, partition: &Partition, offsets: Range<Offset>) {
-        self.places.skip(partition, offsets, true);
+        self.positions.skip(partition, offsets, true);
     }
 
     /// Completes a loan: the record is either finished or returned as `unfinished`. Call once per loan. Returns whether the member may have
@@ -96,7 +96,7 @@ impl Member {
         self.lending.outstanding -= 1;
         self.lending.is_stuck &= self.lending.outstanding > 0;
         self.lending.has_returned |= unfinished.is_some();
-        if let Some(loans) = self.places.leases_mut(&loan.partition) {
+        if let Some(loans) = self.positions.leases_mut(&loan.partition) {
             loans.settle(loan, unfinished);
         }
         is_awaited
@@ -109,12 +109,12 @@ impl Member {
 
     /// Returns whether any partition must wait for records that are being processed.
     pub(super) fn awaits_leases(&self, now: Duration) -> bool {
-        self.places.partitions().iter().any(|partition| self.awaits_leases_of(now, partition))
+        self.positions.partitions().iter().any(|partition| self.awaits_leases_of(now, partition))
     }
 
     pub(super) fn awaits_leases_of(&self, now: Duration, partition: &Partition) -> bool {
         self.drain_deadline().is_none_or(|until| now < until)
-            && self.places.loans(partition).is_some_and(|loans| loans.has_in_progress())
+            && self.positions.loans(partition).is_some_and(|loans| loans.has_in_progress())
     }
 
     fn open_lease(&mut self, record: &Record) -> Lease {

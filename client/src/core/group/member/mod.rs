@@ -96,7 +96,7 @@ pub(crate) struct Member {
     id: String,
     generation: i32,
     phase: Phase,
-    places: PartitionPositions,
+    positions: PartitionPositions,
     /// Partitions whose next offset is out of range.
     out_of_range: Vec<Partition>,
     /// How many of the first entries of `out_of_range` are being looked up.
@@ -128,7 +128,7 @@ impl Member {
     pub(crate) fn is_reading(&self) -> bool {
         match self.phase {
             Phase::Reading => true,
-            Phase::Beginning(_) => !self.places.is_empty(),
+            Phase::Beginning(_) => !self.positions.is_empty(),
             _ => self.is_retaining(),
         }
     }
@@ -159,7 +159,7 @@ impl Member {
 
     /// Returns the partitions that the member owns, except those that it is releasing.
     pub(crate) fn partitions(&self) -> Vec<Partition> {
-        let mut partitions = self.places.partitions();
+        let mut partitions = self.positions.partitions();
         partitions.retain(|partition| !self.handover.is_revoking(partition));
         partitions
     }
@@ -199,7 +199,7 @@ impl Member {
             id: String::new(),
             generation: -1,
             phase: Phase::Joining,
-            places: PartitionPositions::default(),
+            positions: PartitionPositions::default(),
             out_of_range: Vec::new(),
             sought: 0,
             unknown_partitions: Vec::new(),
@@ -223,21 +223,21 @@ impl Member {
     /// member was waiting for this.
     pub(crate) fn come_back(&mut self) -> bool {
         if self.settings.commit_every.is_some() {
-            self.places.finish();
+            self.positions.finish();
         }
         self.mark_idle() || matches!(self.phase, Phase::Releasing { .. } | Phase::Suspended)
     }
 
     /// Records that everything before `next` was delivered.
     pub(crate) fn give(&mut self, now: Duration, partition: &Partition, next: Offset) {
-        self.places.give(partition, next);
+        self.positions.give(partition, next);
         self.note_delivered_last(partition);
         self.mark_busy(now);
     }
 
     /// Skips offsets that have no records, so that a group that has read everything before them shows no lag.
     pub(crate) fn skip(&mut self, partition: &Partition, offsets: Range<Offset>) {
-        self.places.skip(partition, offsets, self.settings.commit_every.is_some());
+        self.positions.skip(partition, offsets, self.settings.commit_every.is_some());
     }
 
     /// Returns the offsets that a transaction must commit for all delivered records.
@@ -253,7 +253,7 @@ impl Member {
                 message: message.to_owned(),
             });
         }
-        let offsets = self.places.enrol().ok_or_else(|| self.lost())?;
+        let offsets = self.positions.enrol().ok_or_else(|| self.lost())?;
         Ok(CommitOffsetsRequest { from: self.caller(), offsets })
     }
 
@@ -269,14 +269,14 @@ impl Member {
 
     /// Moves the read position of a partition.
     pub(crate) fn seek(&mut self, partition: Partition, offset: Offset) {
-        if let Some((_, committed)) = self.places.done(&partition) {
-            self.places.begin(StartOffset { partition, offset, committed });
+        if let Some((_, committed)) = self.positions.done(&partition) {
+            self.positions.begin(StartOffset { partition, offset, committed });
         }
     }
 
     /// Marks all delivered records as finished and requests a commit.
     pub(crate) fn commit(&mut self) {
-        self.places.finish();
+        self.positions.finish();
         self.mark_idle();
         self.commit_finished();
     }
@@ -291,7 +291,7 @@ impl Member {
     /// # Errors
     /// Returns an error if the member does not own the partition, or lost it at some point after those records were delivered.
     pub(crate) fn commit_upto(&mut self, partition: &Partition, next: Offset) -> Result<(), ClientError> {
-        if !self.places.finish_upto(partition, next) {
+        if !self.positions.finish_upto(partition, next) {
             // Make a repeated attempt non-retriable, or an application that retries every retriable error would loop forever.
             let requested = Some((partition.clone(), next));
             let is_repeated =
@@ -332,7 +332,7 @@ impl Member {
 
     fn note_delivered_last(&mut self, partition: &Partition) {
         if self.delivered_last.as_ref() != Some(partition) {
-            self.delivered_last = self.places.has(partition).then(|| partition.clone());
+            self.delivered_last = self.positions.has(partition).then(|| partition.clone());
         }
     }
 

@@ -97,7 +97,7 @@ impl Member {
 
     /// Handles a partition whose topic was deleted; another topic may now have its name.
     pub(crate) fn handle_topic_deleted(&mut self, now: Duration, partition: &Partition) {
-        self.places.lose(partition);
+        self.positions.lose(partition);
         self.schedule_rejoin(now, partition);
         self.lacks_topic = true;
         self.times.count_at = self.times.count_at.min(now + MISSING_CHECK_INTERVAL);
@@ -123,12 +123,12 @@ impl Member {
         self.handover.promised = partitions_of(promised.unwrap_or_default());
         self.times.synced_at = now;
         self.hear(now);
-        if self.places.is_empty() {
+        if self.positions.is_empty() {
             self.times.commit_at = now.saturating_add(self.settings.commit_every.unwrap_or(Duration::MAX));
         }
         if !self.is_leaving() {
             // The group has moved on, so these no longer matter when this member leaves.
-            self.places.take_forfeited();
+            self.positions.take_forfeited();
         }
         self.phase = Phase::Beginning(self.apply_assignment(now, partitions_of(shares)));
     }
@@ -147,12 +147,12 @@ impl Member {
         self.out_of_range.drain(..sought);
         // Commit the start offset so that the next member starts there too; otherwise it would skip records written until then.
         self.wants_commit |= begun.iter().any(|begun| begun.committed.is_none());
-        begun.into_iter().for_each(|begun| self.places.begin(begun));
+        begun.into_iter().for_each(|begun| self.positions.begin(begun));
         if let Phase::Beginning(partitions) = &mut self.phase {
             self.unknown_partitions = core::mem::take(partitions);
             self.phase = Phase::Reading;
         }
-        self.unknown_partitions.retain(|partition| self.places.done(partition).is_none());
+        self.unknown_partitions.retain(|partition| self.positions.done(partition).is_none());
         // Partitions that have been missing this long are unlikely to appear soon.
         self.times.lookup_at =
             now + if self.waits_for_leaders(now) { MISSING_CHECK_INTERVAL } else { PARTITION_COUNT_INTERVAL };
@@ -202,7 +202,7 @@ impl Member {
                     self.drop_revoked(now, true);
                     Err(self.refusal(code))
                 } else {
-                    request.offsets.iter().for_each(|offset| self.places.note_committed(offset));
+                    request.offsets.iter().for_each(|offset| self.positions.note_committed(offset));
                     Ok(())
                 }
             }
@@ -239,7 +239,7 @@ impl Member {
         };
         self.note_leave_error(reported.as_ref().err());
         // More records may have been finished since this commit was sent.
-        if is_last && (reported.is_err() || !self.places.has_uncommitted()) {
+        if is_last && (reported.is_err() || !self.positions.has_uncommitted()) {
             self.finish_generation();
         }
         Some(reported.map_err(ClientError::for_member))
@@ -250,14 +250,14 @@ impl Member {
     pub(crate) fn handle_released(&mut self, commits: &[(Partition, Offset)]) -> bool {
         let Phase::Releasing { is_lost } = self.phase else { return false };
         if is_lost {
-            let has_unfinished = self.places.has_unfinished();
+            let has_unfinished = self.positions.has_unfinished();
             self.finish_generation();
             return has_unfinished;
         }
         for (partition, next) in commits {
-            self.places.finish_upto(partition, *next);
+            self.positions.finish_upto(partition, *next);
         }
-        if self.places.has_uncommitted() {
+        if self.positions.has_uncommitted() {
             // Earlier heartbeat failures do not count as commit attempts.
             self.times.attempts = 0;
             self.phase = Phase::Committing;
@@ -284,7 +284,7 @@ impl Member {
 
     /// Clears the state of the finished generation and selects the next phase.
     fn finish_generation(&mut self) {
-        self.places.clear();
+        self.positions.clear();
         self.out_of_range.clear();
         self.unknown_partitions.clear();
         self.assigned_topics = None;

@@ -106,7 +106,7 @@ impl Member {
         if !self.out_of_range.is_empty() {
             self.sought = self.out_of_range.len();
             let position = |partition: &Partition| {
-                let done = self.places.done(partition).map(|(done, _)| done);
+                let done = self.positions.done(partition).map(|(done, _)| done);
                 (partition.clone(), done)
             };
             return Task::Begin(self.out_of_range.iter().map(position).collect());
@@ -135,7 +135,7 @@ impl Member {
     pub(super) fn poll_commit(&mut self, now: Duration) -> bool {
         if let Some(every) = self.settings.commit_every.filter(|_| now >= self.times.commit_at) {
             self.times.commit_at = now.saturating_add(every);
-            self.wants_commit |= self.places.has_uncommitted();
+            self.wants_commit |= self.positions.has_uncommitted();
         }
         core::mem::take(&mut self.wants_commit)
     }
@@ -178,7 +178,7 @@ impl Member {
     }
 
     fn rebalance_deadline(&self) -> Option<Duration> {
-        let since = self.busy_since.into_iter().chain(self.places.oldest_lease_start()).min();
+        let since = self.busy_since.into_iter().chain(self.positions.oldest_lease_start()).min();
         since.map(|since| since.saturating_add(self.settings.rebalance_timeout))
     }
 
@@ -224,6 +224,6 @@ impl Member {
     }
 
     pub(super) fn commit_request(&self) -> CommitOffsetsRequest {
-        CommitOffsetsRequest { from: self.caller(), offsets: self.places.uncommitted() }
+        CommitOffsetsRequest { from: self.caller(), offsets: self.positions.uncommitted() }
     }
 }

@@ -164,7 +164,7 @@ fn batch_that_extends_beyond_the_valid_bytes_is_damage() {
 fn index_file_avoids_the_scan_and_an_unreliable_one_is_reported() {
     let sample = Sample::uniform(3_000, 1_000);
     let mut index = IndexBuilder::new();
-    (0..3_000).for_each(|place| index.append(&sample.header(place), sample.position(place) as u64));
+    (0..3_000).for_each(|position| index.append(&sample.header(position), sample.position(position) as u64));
     let SegmentExtent { bytes, end, max_timestamp, .. } = sample.extent;
     let footer = IndexFooter { segment_bytes: bytes, end, max_timestamp, segment_crc: 0 };
     let sound = index.index().encode(footer);
@@ -203,7 +203,7 @@ fn an_index_file_written_late_spares_the_scans_from_then_on() {
     disk.result().unwrap();
     assert!(disk.reading.poll_unindexed().is_some());
     let mut index = IndexBuilder::new();
-    (0..3_000).for_each(|place| index.append(&sample.header(place), sample.position(place) as u64));
+    (0..3_000).for_each(|position| index.append(&sample.header(position), sample.position(position) as u64));
     let SegmentExtent { bytes, end, max_timestamp, .. } = sample.extent;
     let footer = IndexFooter { segment_bytes: bytes, end, max_timestamp, segment_crc: 0 };
     disk.files.insert(index_file_name(sample.partition, sample.extent.base), index.index().encode(footer));
@@ -224,7 +224,7 @@ fn an_index_file_leads_past_damage_that_a_scan_has_met() {
     // The segment is small enough that it would otherwise be read without an index file.
     let sample = Sample::uniform(200, 1_000);
     let mut index = IndexBuilder::new();
-    (0..200).for_each(|place| index.append(&sample.header(place), sample.position(place) as u64));
+    (0..200).for_each(|location| index.append(&sample.header(location), sample.position(location) as u64));
     let SegmentExtent { bytes: segment_bytes, end, max_timestamp, .. } = sample.extent;
     let footer = IndexFooter { segment_bytes, end, max_timestamp, segment_crc: 0 };
     // With a damaged length, the end of the batch is unknown. Other damage does not hide the neighbouring batches.
@@ -254,8 +254,8 @@ fn damage_hides_no_more_than_its_own_batches() {
     for read_bytes in [4096, 1 << 20] {
         let sample = Sample::uniform(200, 1_000);
         let mut disk = disk(&[&sample], |config| config.read_bytes = read_bytes);
-        for place in [20, 21, 50, 199] {
-            disk.files.get_mut(&sample.path()).unwrap()[sample.position(place) + 100] ^= 1;
+        for location in [20, 21, 50, 199] {
+            disk.files.get_mut(&sample.path()).unwrap()[sample.position(location) + 100] ^= 1;
         }
         for offset in [150, 51, 19, 22, 198] {
             disk.start(sample.fetch(offset, 1));
@@ -288,7 +288,7 @@ fn read_waiting_for_an_index_is_notified_when_its_segment_is_removed() {
 fn scan_runs_once_and_not_at_all_if_a_flush_job_left_its_index() {
     let sample = Sample::uniform(3_000, 1_000);
     let mut index = IndexBuilder::new();
-    (0..3_000).for_each(|place| index.append(&sample.header(place), sample.position(place) as u64));
+    (0..3_000).for_each(|position| index.append(&sample.header(position), sample.position(position) as u64));
     for is_learned in [false, true] {
         let mut disk = disk(&[&sample], |_| {});
         if is_learned {
@@ -480,8 +480,8 @@ fn without_a_descriptor_idle_files_are_closed_until_one_is_free() {
     }
     disk.start(samples[2].fetch(2_000, 50));
     for idle in [1, 0] {
-        let place = disk.pending.iter().position(is_opening).expect("it is opened again");
-        disk.fail(place, FileError::Exhausted);
+        let index = disk.pending.iter().position(is_opening).expect("it is opened again");
+        disk.fail(index, FileError::Exhausted);
         assert!(disk.reading.poll_done().is_none(), "it waits");
         assert_eq!((disk.open.len(), disk.pending.len()), (idle, 1), "an idle file is being closed");
         disk.complete(0);
@@ -496,8 +496,8 @@ fn busy_files_are_waited_for_and_an_error_is_reported_if_none_is_open() {
     disk.start(samples[0].fetch(0, 50));
     disk.complete(0);
     disk.start(samples[1].fetch(1_000, 50));
-    let place = disk.pending.iter().position(is_opening).unwrap();
-    disk.fail(place, FileError::Exhausted);
+    let index = disk.pending.iter().position(is_opening).unwrap();
+    disk.fail(index, FileError::Exhausted);
     assert_eq!(disk.pending.len(), 1, "only the first one is being read");
     for _ in 0..2 {
         while disk.reading.poll_done().is_none() {

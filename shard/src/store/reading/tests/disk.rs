@@ -60,21 +60,21 @@ impl Disk {
         if self.pending.is_empty() {
             return false;
         }
-        let place = self.below(self.pending.len());
-        self.complete(place);
+        let index = self.below(self.pending.len());
+        self.complete(index);
         true
     }
 
-    /// Completes the operation at index `place`.
-    pub(super) fn complete(&mut self, place: usize) {
-        let (token, operation) = self.pending.remove(place);
+    /// Completes the operation at index `index`.
+    pub(super) fn complete(&mut self, index: usize) {
+        let (token, operation) = self.pending.remove(index);
         let result = self.carried_out(operation);
         self.end(token, result);
     }
 
-    /// Fails the operation at index `place` with a device error.
-    pub(super) fn fail(&mut self, place: usize, error: FileError) {
-        let (token, _) = self.pending.remove(place);
+    /// Fails the operation at index `index` with a device error.
+    pub(super) fn fail(&mut self, index: usize, error: FileError) {
+        let (token, _) = self.pending.remove(index);
         self.end(token, Err(error));
     }
 

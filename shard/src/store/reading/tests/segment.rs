@@ -25,10 +25,10 @@ impl Sample {
     pub(super) fn new(index: u32, base: i64, shapes: &[Shape]) -> Self {
         let mut next = Offset(base);
         let mut batches = Vec::new();
-        for (place, &(records, value_bytes, timestamp)) in shapes.iter().enumerate() {
+        for (position, &(records, value_bytes, timestamp)) in shapes.iter().enumerate() {
             let mut builder = BatchBuilder::new(Codec::None);
             for record in 0..records {
-                let value = vec![place as u8; value_bytes];
+                let value = vec![position as u8; value_bytes];
                 builder.append(TimestampMs(timestamp + i64::from(record)), None, Some(&value), &[]);
             }
             let mut batch = builder.finish().unwrap().to_vec();
@@ -52,7 +52,7 @@ impl Sample {
 
     /// A segment of `batches` batches of one record each, about `batch_bytes` long.
     pub(super) fn uniform(batches: usize, batch_bytes: usize) -> Self {
-        let shapes: Vec<_> = (0..batches).map(|place| (1, batch_bytes - 70, place as i64)).collect();
+        let shapes: Vec<_> = (0..batches).map(|position| (1, batch_bytes - 70, position as i64)).collect();
         Self::new(0, 0, &shapes)
     }
 
@@ -67,20 +67,20 @@ impl Sample {
         file
     }
 
-    /// Returns the file position of batch `place`.
-    pub(super) fn position(&self, place: usize) -> usize {
-        self.batches[..place].iter().map(Bytes::len).sum()
+    /// Returns the file position of batch `index`.
+    pub(super) fn position(&self, index: usize) -> usize {
+        self.batches[..index].iter().map(Bytes::len).sum()
     }
 
-    pub(super) fn header(&self, place: usize) -> BatchHeader {
-        BatchHeader::parse(&self.batches[place]).unwrap()
+    pub(super) fn header(&self, index: usize) -> BatchHeader {
+        BatchHeader::parse(&self.batches[index]).unwrap()
     }
 
-    /// Returns a copy of the segment, truncated at the start of batch `place`.
-    pub(super) fn cut_before(&self, place: usize) -> Self {
+    /// Returns a copy of the segment, truncated at the start of batch `index`.
+    pub(super) fn cut_before(&self, index: usize) -> Self {
         let mut cut = self.clone();
-        cut.extent.end = self.header(place).base_offset;
-        cut.batches.truncate(place);
+        cut.extent.end = self.header(index).base_offset;
+        cut.batches.truncate(index);
         cut
     }
 

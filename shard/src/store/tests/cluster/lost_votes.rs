@@ -11,8 +11,8 @@ fn pass_between(cluster: &mut Cluster, pair: [usize; 2], milliseconds: u64) {
                 has_stepped |= cluster.step(node);
             }
             let is_heard = |(from, to, _): &(usize, usize, Message)| pair.contains(from) && pair.contains(to);
-            if let Some(place) = cluster.under_way.iter().position(is_heard) {
-                let (from, to, message) = cluster.under_way.remove(place);
+            if let Some(position) = cluster.under_way.iter().position(is_heard) {
+                let (from, to, message) = cluster.under_way.remove(position);
                 cluster.hear(from, to, message);
             } else if !has_stepped {
                 break;

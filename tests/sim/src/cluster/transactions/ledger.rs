@@ -18,22 +18,22 @@ use crate::checker::Violation;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tag {
     transaction: u32,
-    place: u32,
+    position: u32,
 }
 
 impl Tag {
     pub(super) fn of(key: Option<&[u8]>) -> Self {
         let number = key.and_then(|key| key.try_into().ok()).map(u64::from_be_bytes);
         let number = number.expect("keys stay as they were sent");
-        Self { transaction: (number >> 32) as u32, place: number as u32 }
+        Self { transaction: (number >> 32) as u32, position: number as u32 }
     }
 
     pub(super) fn key(self) -> [u8; 8] {
-        ((u64::from(self.transaction) << 32) | u64::from(self.place)).to_be_bytes()
+        ((u64::from(self.transaction) << 32) | u64::from(self.position)).to_be_bytes()
     }
 
     pub(super) const fn plus(self, records: u32) -> Self {
-        Self { place: self.place + records, ..self }
+        Self { position: self.position + records, ..self }
     }
 }
 
@@ -104,9 +104,9 @@ impl Ledger {
     /// Allocates tags for `count` more records and returns the first.
     pub(super) fn add_records(&mut self, transaction: u32, partition: u32, count: u32) -> Tag {
         let records = &mut self.transactions[transaction as usize].records;
-        let place = records.len() as u32;
+        let position = records.len() as u32;
         records.extend((0..count).map(|_| (partition, None)));
-        Tag { transaction, place }
+        Tag { transaction, position }
     }
 
     pub(super) fn handle_granted(&mut self, producer: usize, holder: Holder) -> Step {
@@ -122,7 +122,7 @@ impl Ledger {
     }
 
     pub(super) fn handle_stored(&self, first: Tag, offset: Offset) -> Step {
-        match self.transactions[first.transaction as usize].records[first.place as usize] {
+        match self.transactions[first.transaction as usize].records[first.position as usize] {
             (_, Some(committed)) if committed == offset => Ok(()),
             (partition, committed) => Err(broken(format!(
                 "{first:?} is acknowledged at {offset} of partition {partition}, and committed at {committed:?}"
@@ -176,13 +176,13 @@ impl Ledger {
         let (log, found) =
             (self.logs.entry(partition).or_default(), &mut self.transactions[tag.transaction as usize]);
         let Incarnation { producer, epoch } = found.by.incarnation;
-        let place = format_args!("{tag:?} of {:?} stands at {offset} of partition {partition}", found.by);
-        let before = core::mem::replace(&mut found.records[tag.place as usize], (partition, Some(offset)));
+        let position = format_args!("{tag:?} of {:?} stands at {offset} of partition {partition}", found.by);
+        let before = core::mem::replace(&mut found.records[tag.position as usize], (partition, Some(offset)));
         if before != (partition, None) {
-            return Err(broken(format!("{place}, and has its place at {before:?}")));
+            return Err(broken(format!("{position}, and has its place at {before:?}")));
         }
         if let Some(newer) = log.epochs.get(&producer).filter(|newer| **newer > epoch) {
-            return Err(broken(format!("{place}, behind a marker of epoch {newer}")));
+            return Err(broken(format!("{position}, behind a marker of epoch {newer}")));
         }
         log.records.insert(offset, (tag, None));
         log.open.entry(producer).or_default().push(offset);
@@ -236,26 +236,28 @@ impl Ledger {
         offsets: Range<Offset>,
         shown: &[(Offset, Tag)],
     ) -> Result<bool, Violation> {
-        let place = format_args!("a reader of {offsets:?} of partition {partition}");
+        let position = format_args!("a reader of {offsets:?} of partition {partition}");
         if offsets.is_empty() {
             return Ok(false);
         }
         let Some(log) = self.logs.get(&partition).filter(|log| offsets.end <= log.end) else {
-            return Err(broken(format!("{place} is beyond what is committed")));
+            return Err(broken(format!("{position} is beyond what is committed")));
         };
         let (mut committed, mut has_aborted) = (Vec::new(), false);
         for (&offset, &(tag, end)) in log.records.range(offsets.clone()) {
             match end {
                 Some((_, true)) => committed.push((offset, tag)),
                 Some((_, false)) => has_aborted = true,
-                None => return Err(broken(format!("{place} comes over {tag:?} at {offset}, which is open"))),
+                None => {
+                    return Err(broken(format!("{position} comes over {tag:?} at {offset}, which is open")));
+                }
             }
         }
         if shown != committed {
             let surplus = shown.iter().find(|record| !committed.contains(record));
             let missing = committed.iter().find(|record| !shown.contains(record));
             return Err(broken(format!(
-                "{place} is shown {surplus:?}, which is not committed, and not {missing:?}, which is"
+                "{position} is shown {surplus:?}, which is not committed, and not {missing:?}, which is"
             )));
         }
         Ok(has_aborted)

@@ -180,7 +180,7 @@ impl World {
         *sequence += records.cast_signed();
         let time = TimestampMs(WALL_BEGINS + (self.now / MILLISECOND) as i64);
         (0..records)
-            .for_each(|place| builder.append(time, Some(&first.plus(place).key()), Some(&value), &[]));
+            .for_each(|position| builder.append(time, Some(&first.plus(position).key()), Some(&value), &[]));
         Operation::Produce { by: *by, partition, first, batch: builder.finish().expect("it is small") }
     }
 

@@ -12,18 +12,18 @@ use super::{PROGRAM, confined};
 
 /// An empty working directory, with the program next to it.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Workspace {
     root: TempDir,
 }
 
-impl Place {
+impl Workspace {
     /// Creates the directory next to the build output, which is on a disk, if an ordinary user can reach it; otherwise in the temporary
     /// directory.
     pub(super) fn make() -> Result<Self, CommandsError> {
         let root = make_root().map_err(CommandsError::io("making a directory for a trial"))?;
-        let place = Self { root };
-        place.install().map_err(CommandsError::io("putting the program there"))?;
-        Ok(place)
+        let workspace = Self { root };
+        workspace.install().map_err(CommandsError::io("putting the program there"))?;
+        Ok(workspace)
     }
 
     /// Returns the working directory for commands.
