@@ -32,8 +32,8 @@ impl Stamp {
     /// Reads the stamp of a value. Returns `None` if there is none, or if the value's length differs from the stamp's.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let bytes = value.first_chunk::<STAMP_BYTES>()?;
-        let (words, _) = bytes.as_chunks::<8>();
-        let [run, position, sequence, due] = [0, 1, 2, 3].map(|word| u64::from_le_bytes(words[word]));
+        let (message, _) = bytes.as_chunks::<8>();
+        let [run, position, sequence, due] = [0, 1, 2, 3].map(|word| u64::from_le_bytes(message[word]));
         let (stream, value_bytes) = (position as u32, (position >> 32) as u32);
         (value_bytes as usize == value.len()).then_some(Self { run, stream, value_bytes, sequence, due })
     }

@@ -20,8 +20,8 @@ fn browser() -> Option<PathBuf> {
 fn a_browser_shows_every_chart_and_complains_of_nothing() {
     let Some(browser) = browser() else {
         // Not reported to `cargo ci` as a skip: the page's content is tested without a browser.
-        let words = "no Chromium or Chrome on the PATH: the report was not opened in a browser\n";
-        std::io::stderr().write_all(words.as_bytes()).unwrap();
+        let message = "no Chromium or Chrome on the PATH: the report was not opened in a browser\n";
+        std::io::stderr().write_all(message.as_bytes()).unwrap();
         return;
     };
     let kept = [include_str!("fixtures/result-comparison.json"), include_str!("fixtures/result-sweep.json")];

@@ -252,7 +252,7 @@ impl ClientError {
         let message = message.into();
         match ErrorCode::from_number(number) {
             Some(code) => {
-                let message = if message.is_empty() { words_of(code) } else { message };
+                let message = if message.is_empty() { message_of(code) } else { message };
                 Self::Refused { code, message }
             }
             None => Self::Refused {
@@ -264,7 +264,7 @@ impl ClientError {
 }
 
 /// Returns the default message for a code that the broker sent without one.
-pub(crate) fn words_of(code: ErrorCode) -> String {
+pub(crate) fn message_of(code: ErrorCode) -> String {
     match code {
         // The client has already searched for the leader for as long as it was allowed to.
         ErrorCode::NotLeader | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch => {
@@ -373,8 +373,11 @@ mod tests {
             (group("", GroupErrorCode::NotCoordinator), "groups cannot be listed now, "),
             (group("billing", GroupErrorCode::NotCoordinator), "group \"billing\": no node "),
         ] {
-            let words = error.to_string();
-            assert!(words.starts_with(begins) && words.contains("`ringmain cluster health`"), "{words}");
+            let message = error.to_string();
+            assert!(
+                message.starts_with(begins) && message.contains("`ringmain cluster health`"),
+                "{message}"
+            );
         }
         let nameless = group("", GroupErrorCode::InvalidName).to_string();
         assert_eq!(nameless, "group \"\": a group has a name of 1 to 32767 bytes");

@@ -221,10 +221,10 @@ mod tests {
 
     #[test]
     fn words_of_others_do_not_make_a_doubt_go_away() {
-        for words in
+        for message in
             ["delivery (last error: x, never sent)", "delivery; a connection was refused: x, never sent"]
         {
-            assert!(timed_out(words).may_have_happened(), "{words}");
+            assert!(timed_out(message).may_have_happened(), "{message}");
         }
         let cause = Box::new(timeout(None).into_error(Progress::NotSent));
         assert!(ClientError::CommitUnknown { id: "billing".to_owned(), cause }.may_have_happened());

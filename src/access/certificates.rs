@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn parse_errors_report_their_position() {
-        for (rules, words) in [
+        for (rules, message) in [
             ("", "there is no rule in it"),
             (" , ", "there is no rule in it"),
             ("default", "rule 1: "),
@@ -116,7 +116,7 @@ mod tests {
             ("RULE:^CN=(.*?)$/L", "rule 1: "),
         ] {
             let reported = UserRules::parse(rules).unwrap_err();
-            assert!(reported.starts_with(words), "{rules}: {reported}");
+            assert!(reported.starts_with(message), "{rules}: {reported}");
         }
     }
 }

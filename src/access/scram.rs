@@ -70,8 +70,8 @@ impl Credentials {
     pub fn invented(mechanism: Mechanism, user: &str, secret: &[u8]) -> Self {
         let secret = mechanism.signing_key(secret);
         let derive = |purpose: &str| {
-            let words = format!("{mechanism}\0{purpose}\0{user}");
-            hmac::sign(&secret, words.as_bytes()).as_ref().to_vec()
+            let message = format!("{mechanism}\0{purpose}\0{user}");
+            hmac::sign(&secret, message.as_bytes()).as_ref().to_vec()
         };
         let seed = *derive("salt").first_chunk().expect("a digest is longer than that");
         Self {

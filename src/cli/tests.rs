@@ -171,8 +171,8 @@ fn every_help_has_an_example() {
         let path = format!("{path} {}", command.get_name());
         let mut verbs = command.get_subcommands().filter(|verb| !verb.is_hide_set()).peekable();
         if verbs.peek().is_none() {
-            let words = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-            assert!(words.contains("Example") && words.contains(path.trim()), "{path}: {words}");
+            let message = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(message.contains("Example") && message.contains(path.trim()), "{path}: {message}");
         }
         // The benchmarks have their examples in the README, along with the results.
         verbs.filter(|verb| verb.get_name() != "bench").for_each(|verb| check(verb, &path));
@@ -185,8 +185,8 @@ fn every_help_has_an_example() {
 fn every_example_fits_a_terminal() {
     const COLUMNS_USUAL: usize = 80;
     fn check(command: &clap::Command) {
-        let words = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-        let examples = words.lines().filter(|line| line.starts_with("  ") || line.starts_with("Example:"));
+        let message = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let examples = message.lines().filter(|line| line.starts_with("  ") || line.starts_with("Example:"));
         for line in examples {
             let columns = line.chars().count();
             assert!(columns <= COLUMNS_USUAL, "{}: {columns} columns: {line}", command.get_name());

@@ -47,10 +47,10 @@ impl Failure {
     }
 
     /// Creates a failure from a message of another component or of the broker, in which the remedy follows a semicolon.
-    pub fn from_message(exit: u8, code: &str, words: &str) -> Self {
-        let (message, hint) = split_remedy(words);
+    pub fn from_message(exit: u8, code: &str, text: &str) -> Self {
+        let (message, hint) = split_remedy(text);
         let failure = Self::with_exit(exit, code, message);
-        let hint = if is_out_of_descriptors(words) { Some(RAISE_DESCRIPTORS) } else { hint };
+        let hint = if is_out_of_descriptors(text) { Some(RAISE_DESCRIPTORS) } else { hint };
         match hint {
             Some(hint) => failure.hint(hint),
             None => failure,
@@ -84,15 +84,15 @@ impl Failure {
 
     /// Appends text to the message.
     #[must_use]
-    pub fn followed_by(mut self, words: &str) -> Self {
+    pub fn followed_by(mut self, message: &str) -> Self {
         if let Self::Reported(reported) = &mut self {
-            reported.message.push_str(words);
+            reported.message.push_str(message);
         }
         self
     }
 
     /// Returns the message and remedy as text, for a command that continues.
-    pub fn words(&self) -> String {
+    pub fn text(&self) -> String {
         match self {
             Self::StdoutClosed => "nobody reads the output".to_owned(),
             Self::Reported(Reported { message, hint: Some(hint), .. }) => format!("{message}; {hint}"),
@@ -157,16 +157,16 @@ const LOOKUP_FAILED: &str = "failed to lookup address information: ";
 const RAISE_DESCRIPTORS: &str = "raise the limit of open files: ulimit -n 65536";
 
 /// Returns whether an error message contains the error number for too many open files.
-fn is_out_of_descriptors(words: &str) -> bool {
-    words.contains("(os error 24)")
+fn is_out_of_descriptors(message: &str) -> bool {
+    message.contains("(os error 24)")
 }
 
 /// Splits a message from its remedy at the first semicolon outside quotes and parentheses.
-fn split_remedy(words: &str) -> (&str, Option<&str>) {
+fn split_remedy(message: &str) -> (&str, Option<&str>) {
     let mut quote = None;
     let mut escaped = false;
     let mut depth = 0_usize;
-    for (index, byte) in words.bytes().enumerate() {
+    for (index, byte) in message.bytes().enumerate() {
         match quote {
             Some(_) if escaped => escaped = false,
             Some(b'"') if byte == b'\\' => escaped = true,
@@ -176,14 +176,14 @@ fn split_remedy(words: &str) -> (&str, Option<&str>) {
             None if byte == b'(' => depth += 1,
             None if byte == b')' => depth = depth.saturating_sub(1),
             None if byte == b';' && depth == 0 => {
-                if let Some(remedy) = words[index..].strip_prefix("; ") {
-                    return (&words[..index], Some(remedy));
+                if let Some(remedy) = message[index..].strip_prefix("; ") {
+                    return (&message[..index], Some(remedy));
                 }
             }
             None => {}
         }
     }
-    (words, None)
+    (message, None)
 }
 
 /// Returns the failure for an address at which no broker responds. Suggests starting one only if nothing listens there.
@@ -191,7 +191,7 @@ fn no_broker(endpoint: &Endpoint, reason: &str) -> Failure {
     const OTHER_PORT: &str = "give --broker the address of --native, not that of --kafka, --http or --rpc";
     let is_other_protocol = ["answer is not of the native protocol", "broker broke the protocol"]
         .into_iter()
-        .any(|words| reason.starts_with(words));
+        .any(|text| reason.starts_with(text));
     let summary = format!("no broker at {endpoint}: {reason}");
     let (message, hint) = match reason {
         "connection refused" if endpoint.port == PORT_DEFAULT => {
@@ -239,8 +239,8 @@ impl From<ClientError> for Failure {
                 Self::unresolvable(&endpoint.host, reason)
             }
             ClientError::Connect { reason, .. } if is_out_of_descriptors(reason) => {
-                let words = format!("no connection can be opened: {reason}");
-                Self::from_message(EXIT_FAILED, "environment", &words)
+                let text = format!("no connection can be opened: {reason}");
+                Self::from_message(EXIT_FAILED, "environment", &text)
             }
             ClientError::Connect { endpoint, reason } => no_broker(endpoint, reason),
             ClientError::Tls { endpoint, problem } => encryption::failure(&endpoint.to_string(), problem),

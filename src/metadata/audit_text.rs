@@ -29,7 +29,7 @@ impl Command {
             Self::Layout(LayoutChange::Move { moves, throttle, .. }) => {
                 return Some(describe_moves(catalog, moves, *throttle));
             }
-            Self::Layout(change) => change.words(),
+            Self::Layout(change) => change.message(),
             Self::Settings(updates) => {
                 return Some(Description::list(
                     "broker settings".to_owned(),

@@ -208,14 +208,14 @@ impl SettingsInForce {
     /// Describes for users when overwritten values are removed. `None` if the topic is not compacted.
     #[must_use]
     pub fn replaced(&self) -> Option<String> {
-        let words = || match self.replaced_gone_within_ms() {
+        let message = || match self.replaced_gone_within_ms() {
             Some(within_ms) => format!("gone within {}", format_whole_duration(within_ms)),
             None => {
                 let ratio = f64::from(self.compaction.dirty_parts) / 10_000.0;
                 format!("gone once more than {ratio} % of a partition is new; {LAG_MAX} sets a time")
             }
         };
-        self.is_compacted().then(words)
+        self.is_compacted().then(message)
     }
 
     /// Describes for users what an acknowledgement guarantees, for replicated or unreplicated partitions.

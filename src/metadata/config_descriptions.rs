@@ -282,7 +282,7 @@ impl<'a> DescribedSetting<'a> {
         let documentation = about.then(|| {
             let difference = config::difference(&self.key, &self.value);
             difference
-                .map_or(self.about.into(), |words| format!("{} In Ringmain, {words}.", self.about).into())
+                .map_or(self.about.into(), |message| format!("{} In Ringmain, {message}.", self.about).into())
         });
         DescribeConfigsResourceResult {
             name: self.key,

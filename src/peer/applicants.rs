@@ -40,9 +40,9 @@ impl Links {
     ) {
         match self.read_join_request(connection, body) {
             Ok(applicant) => self.applicants.push_back(applicant),
-            Err(words) => {
-                tracing::info!("a node that asks to join is refused: {words}");
-                self.turn_down(connection, Reason::UnknownNode, words, effects);
+            Err(message) => {
+                tracing::info!("a node that asks to join is refused: {message}");
+                self.turn_down(connection, Reason::UnknownNode, message, effects);
             }
         }
     }

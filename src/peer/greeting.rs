@@ -31,16 +31,16 @@ pub(super) fn validate_hello(
         );
     }
     if !is_known(from.node) {
-        let words = format_args!("node {} is not among the peers of node {}", from.node, here.node);
-        return refuse(Reason::UnknownNode, words);
+        let message = format_args!("node {} is not among the peers of node {}", from.node, here.node);
+        return refuse(Reason::UnknownNode, message);
     }
     let version = hello.version_max.min(VERSION);
     if version < hello.version_min.max(version_min) {
-        let words = format_args!(
+        let message = format_args!(
             "node {} speaks versions {} to {} of the protocol between nodes, node {} speaks {version_min} to {VERSION}",
             from.node, hello.version_min, hello.version_max, here.node
         );
-        return refuse(Reason::Version, words);
+        return refuse(Reason::Version, message);
     }
     check_cluster(this, &hello.from)?;
     Ok(version)
@@ -56,8 +56,9 @@ pub(super) fn validate_welcome(this: &Introduction, to: Peer, welcome: &Welcome)
         );
     }
     if !(VERSION_MIN..=VERSION).contains(&welcome.version) {
-        let words = format_args!("node {} chose version {}, which was not offered", to.node, welcome.version);
-        return refuse(Reason::Version, words);
+        let message =
+            format_args!("node {} chose version {}, which was not offered", to.node, welcome.version);
+        return refuse(Reason::Version, message);
     }
     check_cluster(this, &welcome.from)
 }
@@ -67,18 +68,18 @@ fn check_cluster(this: &Introduction, other: &Introduction) -> Result<(), Refusa
     match (this.cluster, other.cluster) {
         (Some(here), Some(there)) if here != there => {
             let (here, there) = (Uuid::from_bytes(here), Uuid::from_bytes(there));
-            let words = format_args!(
+            let message = format_args!(
                 "node {} belongs to cluster {there}, node {} to cluster {here}",
                 other.node, this.node
             );
-            refuse(Reason::Cluster, words)
+            refuse(Reason::Cluster, message)
         }
         _ => Ok(()),
     }
 }
 
-fn refuse<T>(reason: Reason, words: fmt::Arguments<'_>) -> Result<T, Refusal> {
-    Err(Refusal { reason: reason.number(), message: words.to_string() })
+fn refuse<T>(reason: Reason, message: fmt::Arguments<'_>) -> Result<T, Refusal> {
+    Err(Refusal { reason: reason.number(), message: message.to_string() })
 }
 
 /// Returns the advice to log with a refusal.
@@ -140,16 +141,16 @@ mod tests {
     #[test]
     fn everybody_else_is_reported_what_does_not_fit() {
         let refused = |hello: &Hello| evaluate(hello).unwrap_err();
-        let words = |reason, words: &str| (Some(reason), words.to_owned());
-        assert_eq!(refused(&hello(1, None)), words(Reason::SameNode, "two nodes have the id 1"));
+        let text = |reason, text: &str| (Some(reason), text.to_owned());
+        assert_eq!(refused(&hello(1, None)), text(Reason::SameNode, "two nodes have the id 1"));
         let other_disk = Introduction { disk: [2; 16], ..introduction(1, None) };
         let without_id = Hello { node: NodeId(2), from: other_disk, ..hello(1, None) };
-        assert_eq!(refused(&without_id), words(Reason::SameNode, "two nodes have the id 1"));
+        assert_eq!(refused(&without_id), text(Reason::SameNode, "two nodes have the id 1"));
         let itself = Hello { node: NodeId(2), ..hello(1, None) };
         assert_eq!(refused(&itself).0, Some(Reason::SomebodyElse), "another node's address leads here");
         assert_eq!(
             refused(&hello(4, None)),
-            words(Reason::UnknownNode, "node 4 is not among the peers of node 1")
+            text(Reason::UnknownNode, "node 4 is not among the peers of node 1")
         );
         let (reason, message) = refused(&hello(2, Some(8)));
         assert_eq!(reason, Some(Reason::Cluster));
@@ -166,7 +167,7 @@ mod tests {
         let lost = Hello { shard: ShardId(3), ..hello(2, None) };
         assert_eq!(
             refused(&lost),
-            words(
+            text(
                 Reason::SomebodyElse,
                 "node 2, shard 0 expected node 1, shard 3 at this address and found node 1, shard 0"
             )

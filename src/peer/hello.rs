@@ -50,9 +50,9 @@ impl Links {
             }
             Err(refusal) => {
                 self.close_connection(connection, effects);
-                let words =
+                let message =
                     format!("does not work with this node: {}{}", refusal.message, remedy(refusal.reason));
-                self.record_problem(now, to, &words, ReportWhen::Immediately);
+                self.record_problem(now, to, &message, ReportWhen::Immediately);
                 if refusal.reason == Reason::Duplicate.number()
                     && let Some((known, link)) = self.nodes.get_mut(&to.node).zip(self.links.get(&to))
                 {
@@ -132,15 +132,15 @@ impl Links {
                 if refusal.reason == Reason::Duplicate.number() {
                     party = Party::Duplicate;
                 }
-                let words = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
+                let message = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
                 if self.is_claimed() {
                     // Recorded for `cluster health` only. The code that handles the claim logs it.
-                    self.problems.handle(now, party, &words, ReportWhen::Immediately);
+                    self.problems.handle(now, party, &message, ReportWhen::Immediately);
                 } else if !matches!(
                     Reason::from_number(refusal.reason),
                     Some(Reason::Outdated | Reason::Dismissed)
                 ) {
-                    self.log_problem(now, party, &words, ReportWhen::Immediately);
+                    self.log_problem(now, party, &message, ReportWhen::Immediately);
                 }
                 effects.push(Effect::Send { connection, segments: encode(Kind::Refusal, &refusal, []) });
                 self.close_connection(connection, effects);

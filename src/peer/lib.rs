@@ -286,8 +286,8 @@ impl Links {
 
     /// Describes the problem with an unknown node that is repeatedly rejected. Clients on the wrong port do not count.
     pub fn unknown_node_problem(&self, now: Mono) -> Option<String> {
-        let words = self.problems.of_unknown_node(now)?;
-        Some(format!("a connection to the port for other nodes {words}"))
+        let message = self.problems.of_unknown_node(now)?;
+        Some(format!("a connection to the port for other nodes {message}"))
     }
 
     /// Handles an incoming connection from another node, not yet verified.
@@ -403,8 +403,9 @@ impl Links {
                     Some(from) => (Party::Node(from.peer.node), ""),
                     None => (Party::Client, hello::CLIENT_PORTS_HINT),
                 };
-                let words = format!("sends data that is not of the protocol between nodes: {error}{remedy}");
-                self.log_problem(now, party, &words, ReportWhen::Immediately);
+                let message =
+                    format!("sends data that is not of the protocol between nodes: {error}{remedy}");
+                self.log_problem(now, party, &message, ReportWhen::Immediately);
                 self.close_connection(connection, effects);
             }
         }
@@ -564,25 +565,25 @@ impl Links {
     }
 
     /// Records a problem with the link to a peer.
-    fn record_problem(&mut self, now: Mono, to: Peer, words: &str, report_when: ReportWhen) {
+    fn record_problem(&mut self, now: Mono, to: Peer, message: &str, report_when: ReportWhen) {
         let first = Peer { shard: ShardId(0), ..to };
         if to == first {
-            self.log_problem(now, Party::Node(to.node), words, report_when);
+            self.log_problem(now, Party::Node(to.node), message, report_when);
         } else if self.links.get(&first).is_some_and(Link::is_up) {
             // If the first shard's link is down too, the problem is the node's and has already been reported.
-            let words = format!("(shard {}) {words}", to.shard);
-            self.log_problem(now, Party::Node(to.node), &words, ReportWhen::IfPersistent);
+            let message = format!("(shard {}) {message}", to.shard);
+            self.log_problem(now, Party::Node(to.node), &message, ReportWhen::IfPersistent);
         }
     }
 
-    fn log_problem(&mut self, now: Mono, party: Party, words: &str, report_when: ReportWhen) {
-        if !self.problems.handle(now, party, words, report_when) || !self.logs_problems() {
+    fn log_problem(&mut self, now: Mono, party: Party, message: &str, report_when: ReportWhen) {
+        if !self.problems.handle(now, party, message, report_when) || !self.logs_problems() {
             return;
         }
         let node = if let Party::Node(node) = party { self.nodes.get(&node) } else { None };
         match node.map(|node| node.addresses.reported()) {
-            Some(address) => tracing::warn!("node {} ({address}) {words}", address.node),
-            None => tracing::warn!("a connection to the port for other nodes {words}"),
+            Some(address) => tracing::warn!("node {} ({address}) {message}", address.node),
+            None => tracing::warn!("a connection to the port for other nodes {message}"),
         }
     }
 

@@ -162,7 +162,7 @@ mod tests {
             |proof: Proof, needs_tls| proof.check(NodeId(2), needs_tls).map_err(|refusal| refusal.message);
         assert_eq!(evaluator(Proof::Certificate(Some(NodeId(2))), true), Ok(()));
         assert_eq!(evaluator(Proof::Plain, false), Ok(()));
-        for (proof, words) in [
+        for (proof, message) in [
             (Proof::Plain, "node 2 speaks without TLS"),
             (
                 Proof::Certificate(Some(NodeId(3))),
@@ -174,7 +174,7 @@ mod tests {
             ),
         ] {
             let refused = evaluator(proof, true).unwrap_err();
-            assert!(refused.starts_with(words), "{refused}");
+            assert!(refused.starts_with(message), "{refused}");
         }
         let no_certificate = Encryption::default();
         assert_eq!(Proof::of(Some(&no_certificate)), Proof::Certificate(None));

@@ -84,14 +84,14 @@ fn a_revocation_list_and_a_truststore_are_reloaded() {
     tls.look(now());
     assert_eq!((connect(), tls.in_use.hints().len()), (Err(rustls::CertificateError::Revoked.into()), 2));
 
-    for (contents, words) in [
+    for (contents, message) in [
         (read("v1.crl.pem"), "set crlnumber"),
         (read("p521.ca.pem"), "it holds no revocation list"),
         (b"\xfe\xed\xfe\xed".to_vec(), "keytool -importkeystore"),
     ] {
         desk.put("crl.pem", &contents);
         let error = load(&settings).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(message), "{error}");
     }
 }
 

@@ -229,7 +229,7 @@ fn keys_are_read_in_all_forms_that_programs_write() {
 #[test]
 fn unusable_files_are_reported_with_a_remedy() {
     let desk = Desk::new();
-    for (certificate, key, password, words) in [
+    for (certificate, key, password, message) in [
         (
             "ec.sec1.pem",
             Some("ec.crt.pem"),
@@ -253,7 +253,7 @@ fn unusable_files_are_reported_with_a_remedy() {
         ("ec.p12", Some("ec.sec1.pem"), Some(PASSWORD), "; leave --tls-key out"),
     ] {
         let reported = of_fixtures(&desk, certificate, key, password).unwrap_err();
-        assert!(reported.contains(words), "{certificate} {key:?}: {reported}");
+        assert!(reported.contains(message), "{certificate} {key:?}: {reported}");
     }
 }
 
@@ -285,12 +285,12 @@ fn a_chain_is_put_in_order() {
 fn only_authorities_are_trusted() {
     let desk = Desk::new();
     let mut settings = desk.settings("localhost", None);
-    for (file, words) in
+    for (file, message) in
         [("node.pem", "is not a CA certificate"), ("node.key", "it holds a key and no certificate")]
     {
         settings.client_authorities = Some(desk.path(file));
         let reported = load(&settings).unwrap_err().to_string();
-        assert!(reported.contains(words), "{reported}");
+        assert!(reported.contains(message), "{reported}");
     }
 }
 

@@ -16,8 +16,8 @@ pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionIndex {
 pub fn murmur2(bytes: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;
     let mut hash = SEED ^ bytes.len() as u32;
-    let (words, tail) = bytes.as_chunks();
-    for word in words {
+    let (message, tail) = bytes.as_chunks();
+    for word in message {
         let mixed = u32::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
         let mixed = (mixed ^ mixed >> 24).wrapping_mul(MULTIPLIER);
         hash = hash.wrapping_mul(MULTIPLIER) ^ mixed;

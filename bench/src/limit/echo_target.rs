@@ -195,12 +195,12 @@ impl Target for EchoTarget {
     }
 
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
-        let mut words = "written with O_DIRECT and RWF_DSYNC into a zero-written file".to_owned();
+        let mut message = "written with O_DIRECT and RWF_DSYNC into a zero-written file".to_owned();
         let replica_count = self.following.len() + 1;
         if replica_count > 1 {
-            words.push_str(&format!(", by {} of {replica_count}", replica_count / 2 + 1));
+            message.push_str(&format!(", by {} of {replica_count}", replica_count / 2 + 1));
         }
-        Ok(Acknowledgement { durability: Durability::Synced, words, stated_by: StatedBy::Broker })
+        Ok(Acknowledgement { durability: Durability::Synced, words: message, stated_by: StatedBy::Broker })
     }
 
     fn connect_producer(&mut self, _address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {

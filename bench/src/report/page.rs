@@ -155,16 +155,16 @@ fn write_section(section: &Section<'_>, number: usize, out: &mut String) -> fmt:
 
 /// Writes a legend that explains only what this section's charts use.
 fn write_legend(section: &Section<'_>, out: &mut String) {
-    let mut words = Vec::new();
+    let mut message = Vec::new();
     if section.rows.iter().any(|row| row.rounds.runs.len() > 1) {
-        words.push("Figures and lines are medians over rounds; small figures and bands reach from the lowest to the highest.");
+        message.push("Figures and lines are medians over rounds; small figures and bands reach from the lowest to the highest.");
     }
     if section.rows.iter().any(|row| row.rounds.paint.dashed) {
-        words.push("Dashed: acknowledged before the record is on stable storage.");
+        message.push("Dashed: acknowledged before the record is on stable storage.");
     }
-    if !words.is_empty() {
+    if !message.is_empty() {
         out.push_str("<p class=\"legend\">");
-        out.push_str(&words.join(" "));
+        out.push_str(&message.join(" "));
         out.push_str("</p>\n");
     }
 }
@@ -214,11 +214,11 @@ fn cautions(section: &Section<'_>) -> Vec<String> {
             None => row.rounds.name.clone(),
         };
         let all = row.rounds.runs.len();
-        let mut report = |words: &str, holds: &dyn Fn(&Run) -> bool| {
+        let mut report = |message: &str, holds: &dyn Fn(&Run) -> bool| {
             let rounds = row.rounds.runs.iter().filter(|run| holds(run)).count();
             if rounds > 0 {
                 let which = if all == 1 { String::new() } else { format!(" ({rounds} of {all} rounds)") };
-                cautions.push(format!("{name}: {words}{which}."));
+                cautions.push(format!("{name}: {message}{which}."));
             }
         };
         report(

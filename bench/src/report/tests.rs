@@ -107,8 +107,8 @@ fn what_went_wrong_is_reported_before_the_figures() {
     let page = page_of(wrong);
     let cautions = page.split("<ul class=\"cautions\">").nth(1).expect("cautions");
     let cautions = cautions.split("</ul>").next().expect("they end");
-    for words in ["records found are not those", "late or always busy", "the disk was full"] {
-        assert!(cautions.contains(words), "{words}: {cautions}");
+    for message in ["records found are not those", "late or always busy", "the disk was full"] {
+        assert!(cautions.contains(message), "{message}: {cautions}");
     }
 }
 

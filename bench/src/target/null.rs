@@ -81,8 +81,8 @@ impl Target for Null {
     }
 
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
-        let words = "acknowledged at once and stored nowhere".to_owned();
-        Ok(Acknowledgement { durability: Durability::Discarded, words, stated_by: StatedBy::Broker })
+        let message = "acknowledged at once and stored nowhere".to_owned();
+        Ok(Acknowledgement { durability: Durability::Discarded, words: message, stated_by: StatedBy::Broker })
     }
 
     fn connect_producer(&mut self, _address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {
@@ -161,8 +161,8 @@ struct Head {
 /// A whole message at the front of `bytes`, its head included.
 fn split_message(bytes: &[u8]) -> Option<(Head, &[u8])> {
     let head = bytes.first_chunk::<HEAD_BYTES>()?;
-    let (words, _) = head.as_chunks::<4>();
-    let [request, topic, index, length] = [0, 1, 2, 3].map(|word| u32::from_le_bytes(words[word]));
+    let (text, _) = head.as_chunks::<4>();
+    let [request, topic, index, length] = [0, 1, 2, 3].map(|word| u32::from_le_bytes(text[word]));
     let message = bytes.get(..HEAD_BYTES + length as usize)?;
     Some((Head { request, partition: Partition { topic, index } }, message))
 }

@@ -19,7 +19,7 @@ use super::attempts::AttemptTracker;
 use super::backoff::Jitter;
 use super::connection::Connection;
 use super::{ClientCore, Purpose, RequestId};
-use crate::error::{ClientError, Fault, words_of};
+use crate::error::{ClientError, Fault, message_of};
 use crate::progress::Failure;
 
 /// A request to the cluster.
@@ -393,7 +393,7 @@ fn decode(request: &Request, body: &[u8]) -> Result<Result<Answer, ClientError>,
             };
             if found.error != 0 {
                 let code = ErrorCode::from_number(found.error);
-                let description = code.map_or_else(|| "unknown error".to_owned(), words_of);
+                let description = code.map_or_else(|| "unknown error".to_owned(), message_of);
                 return Ok(Err(ClientError::refused(
                     found.error,
                     format!("offsets of {topic}/{partition}: {description}"),

@@ -21,7 +21,7 @@ fn files_that_do_not_fit_are_refused_with_their_names() {
 
     let missing = directory.path().join("none.pem");
     let damaged = "-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n";
-    for (outcome, words) in [
+    for (outcome, message) in [
         (Tls::trusting_file(&missing), "none.pem: No such file"),
         (Tls::trusting_file(&key), "client.key has a key and no certificate"),
         (Tls::trusting_file(write("damaged.pem", damaged)), "damaged.pem has no certificate of an authority"),
@@ -32,7 +32,7 @@ fn files_that_do_not_fit_are_refused_with_their_names() {
         ),
     ] {
         let error = outcome.unwrap_err();
-        assert!(error.to_string().contains(words), "{error}");
+        assert!(error.to_string().contains(message), "{error}");
         assert_eq!(error.code(), ErrorCode::InvalidConfig);
     }
 }

@@ -3,7 +3,7 @@
 use core::fmt;
 
 /// Defines an enum whose variants each have a code and a name.
-macro_rules! words {
+macro_rules! message {
     ($(#[$about:meta])* $type:ident: $($(#[$of:meta])* $word:ident = $number:literal $name:literal,)*) => {
         $(#[$about])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +49,7 @@ macro_rules! words {
     };
 }
 
-words! {
+message! {
     /// A resource type.
     Kind:
     /// A topic, by name.
@@ -66,7 +66,7 @@ words! {
     User = 7 "user",
 }
 
-words! {
+message! {
     /// An operation on a resource.
     Operation:
     /// All operations.

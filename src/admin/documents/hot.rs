@@ -145,11 +145,11 @@ fn format_key(key: &FrequentKey) -> String {
         }
         Err(_) => None,
     };
-    let words = match text.filter(|text| !text.contains('\0')) {
+    let message = match text.filter(|text| !text.contains('\0')) {
         Some(text) => format!("{text:?}"),
         None => head.iter().fold("0x".to_owned(), |digits, byte| format!("{digits}{byte:02x}")),
     };
-    if is_cut { format!("{words}... ({} bytes)", grouped(key.length)) } else { words }
+    if is_cut { format!("{message}... ({} bytes)", grouped(key.length)) } else { message }
 }
 
 fn percent(thousandths: u16) -> u16 {
@@ -253,8 +253,8 @@ fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
         ("batches", later),
         ("more_consumers", Some(consumers)),
     ];
-    let known = |(remedy, words): (&str, Option<String>)| {
-        Some(RemedyDocument { remedy: remedy.to_owned(), words: words? })
+    let known = |(remedy, message): (&str, Option<String>)| {
+        Some(RemedyDocument { remedy: remedy.to_owned(), words: message? })
     };
     all.into_iter().filter_map(known).collect()
 }
@@ -311,8 +311,8 @@ mod tests {
             "as few as 1,000.",
             "than 10 µs",
         ];
-        for (remedy, words) in busy.remedies.iter().zip(numbers) {
-            assert!(remedy.words.contains(words), "{remedy:?}");
+        for (remedy, message) in busy.remedies.iter().zip(numbers) {
+            assert!(remedy.words.contains(message), "{remedy:?}");
         }
     }
 

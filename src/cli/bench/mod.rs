@@ -114,21 +114,21 @@ fn print(report: &impl Serialize, format: Format, text: impl FnOnce() -> String)
 }
 
 fn measure_failure(error: &MeasureError) -> Failure {
-    let words = error.to_string();
+    let message = error.to_string();
     match error {
-        MeasureError::Scenario(_) => Failure::usage(words),
+        MeasureError::Scenario(_) => Failure::usage(message),
         MeasureError::Target(TargetError::Url { .. } | TargetError::Unsupported { .. }) => {
-            Failure::usage(words)
+            Failure::usage(message)
         }
         MeasureError::Target(TargetError::Tls { address, problem }) => encryption::failure(address, problem),
         MeasureError::Target(TargetError::Connect { .. }) => {
-            Failure::from_message(EXIT_FAILED, "cannot_connect", &words)
+            Failure::from_message(EXIT_FAILED, "cannot_connect", &message)
         }
         MeasureError::Limit(error) => limit_failure(error),
         MeasureError::Left { error, left } => {
             measure_failure(error).followed_by(&format!(" ({})", left.join(", ")))
         }
-        _ => Failure::from_message(EXIT_FAILED, "bench_failed", &words),
+        _ => Failure::from_message(EXIT_FAILED, "bench_failed", &message),
     }
 }
 

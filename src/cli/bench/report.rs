@@ -118,8 +118,8 @@ mod tests {
     fn a_file_that_is_no_result_is_named_and_nothing_is_written() {
         let directory = tempfile::tempdir().expect("a directory");
         let failure = report_on(&["result-run.json", "../../Cargo.toml"], directory.path());
-        let words = format!("{:?}", failure.expect_err("no result"));
-        assert!(words.contains("Cargo.toml") && words.contains("not_a_result"), "{words}");
+        let message = format!("{:?}", failure.expect_err("no result"));
+        assert!(message.contains("Cargo.toml") && message.contains("not_a_result"), "{message}");
         assert_eq!(fs::read_dir(directory.path()).expect("the directory").count(), 0);
     }
 }

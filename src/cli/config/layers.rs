@@ -234,25 +234,25 @@ mod tests {
 
     #[test]
     fn what_does_not_exist_or_cannot_be_is_reported_with_who_said_it() {
-        let failure = |code: &str, words: &str, hint: &str| Failure::failed(code, words).hint(hint);
+        let failure = |code: &str, message: &str, hint: &str| Failure::failed(code, message).hint(hint);
         let unknown = resolve(&[], &[], "[storage]\nlogsize = 1\n").map(drop);
-        let words = "storage.logsize in r.toml: there is no such setting";
-        assert_eq!(unknown, Err(failure("config_invalid", words, "did you mean storage.log_size?")));
+        let message = "storage.logsize in r.toml: there is no such setting";
+        assert_eq!(unknown, Err(failure("config_invalid", message, "did you mean storage.log_size?")));
         let unknown = resolve(&[], &[("RINGMAIN_STORAGE__LOGSIZE", "1")], "").map(drop);
-        let words = "RINGMAIN_STORAGE__LOGSIZE: there is no such setting";
+        let message = "RINGMAIN_STORAGE__LOGSIZE: there is no such setting";
         assert_eq!(
             unknown,
-            Err(failure("config_invalid", words, "did you mean RINGMAIN_STORAGE__LOG_SIZE?"))
+            Err(failure("config_invalid", message, "did you mean RINGMAIN_STORAGE__LOG_SIZE?"))
         );
         for (given, meant) in [
             ("RINGMAIN_STORAGE_LOG_SIZE", "RINGMAIN_STORAGE__LOG_SIZE"),
             ("RINGMAIN_DATA_DIR", "RINGMAIN_NODE__DATA_DIR"),
         ] {
-            let words = format!("{given}: there is no such setting");
+            let message = format!("{given}: there is no such setting");
             let hint = format!("did you mean {meant}?");
             assert_eq!(
                 resolve(&[], &[(given, "1")], "").map(drop),
-                Err(failure("config_invalid", &words, &hint))
+                Err(failure("config_invalid", &message, &hint))
             );
         }
         let of_others = [
@@ -263,8 +263,8 @@ mod tests {
         ];
         assert_eq!(resolve(&[], &of_others, "").map(drop), Ok(()));
         let wrong = resolve(&[], &[], "[node]\nshards = 0\n").map(drop);
-        let words = "node.shards in r.toml: \"0\" is not valid: expected a number from 1 to 1024, or auto";
-        assert_eq!(wrong, Err(Failure::failed("config_invalid", words)));
+        let message = "node.shards in r.toml: \"0\" is not valid: expected a number from 1 to 1024, or auto";
+        assert_eq!(wrong, Err(Failure::failed("config_invalid", message)));
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
         for variable in
             [("RINGMAIN_TIER__URL", "s3://id:hunter2@bucket/a"), ("RINGMAIN_TIER__CREDENTIALS", "hunter2")]
         {
-            let message = resolve(&[], &[variable], "").unwrap_err().words();
+            let message = resolve(&[], &[variable], "").unwrap_err().text();
             assert!(message.starts_with(variable.0) && !message.contains("hunter2"), "{message}");
         }
     }

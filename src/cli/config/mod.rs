@@ -158,12 +158,12 @@ struct SettingDocument<'a> {
 impl<'a> SettingDocument<'a> {
     fn new((key, value, origin): (&'static Key, &'a str, &Origin)) -> Self {
         let Key { name, unit, default, .. } = key;
-        Self { key: name, value, unit, default, origin: words(key, origin) }
+        Self { key: name, value, unit, default, origin: message(key, origin) }
     }
 }
 
 /// Describes the origin of a setting.
-pub(super) fn words(key: &Key, origin: &Origin) -> String {
+pub(super) fn message(key: &Key, origin: &Origin) -> String {
     match origin {
         Origin::Flag => key.flag.to_owned(),
         Origin::Environment => key.variable(),
@@ -181,7 +181,7 @@ fn origins(values: &Values) -> String {
             shown(value),
             key.unit.to_owned(),
             shown(key.default),
-            words(key, origin),
+            message(key, origin),
         ]);
     }
     table.render()

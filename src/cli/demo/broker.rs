@@ -126,7 +126,7 @@ impl Broker {
             }
         };
         let joint = if matches!(self, Self::Single(..)) { "; data in" } else { " in" };
-        let words = format!(
+        let message = format!(
             "{who}{joint} {directory}{removed}.\n\
              An order is acknowledged when {when}, and not before; {latency_text}.\n\
              Ctrl-C ends it. Meanwhile, in another terminal:\n\
@@ -134,7 +134,7 @@ impl Broker {
              \x20 {program} topic describe {TOPIC}{broker_option}\n\
              \x20 {more}\n\n"
         );
-        (words, document)
+        (message, document)
     }
 }
 

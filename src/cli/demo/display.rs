@@ -112,7 +112,7 @@ fn screen(moment: &Snapshot<'_>) -> Vec<String> {
         format!("  disk alone  {}", floor.map_or_else(|| "not known".to_owned(), percentiles)),
         format!("  positions   {}", positions.join(" ")),
     ];
-    lines.extend(latest.map(|(_, words)| format!("  latest      {words}")));
+    lines.extend(latest.map(|(_, message)| format!("  latest      {message}")));
     lines
 }
 

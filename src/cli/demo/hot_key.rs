@@ -46,10 +46,10 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let broker = Broker::start(&data_dir, 1, &arguments.driver)?;
     let (SaleArguments { rate, duration }, address) = (&arguments.sale, broker.address());
     let display = Display::new(format);
-    let words = format!(
+    let message = format!(
         "A broker at {address}. Everybody else is measured alone, then beside orders with one key, without a limit.\n"
     );
-    display.print_message(&words, &json!({ "event": "started", "native": address, "rate": rate }))?;
+    display.print_message(&message, &json!({ "event": "started", "native": address, "rate": rate }))?;
     let (url, directory) = (format!("ringmain://{address}"), data_dir.existing());
     let sale = FlashSale { url, directory, rate: (*rate).into(), seconds: duration.as_secs_f64() };
     // Query on a separate thread, so that the orders keep flowing.
@@ -77,8 +77,8 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
             "On this host the producers were slower than the leader. "
         };
         let next = format!("{kept_up}Now {} orders a second, and each remedy.", grouped(*rate));
-        let words = format!("\n$ ringmain topic hot\n{}\n{next}\n\n", hot_text(&report));
-        display.print_message(&words, &json!({ "event": "topic_hot", "partitions": report.partitions }))
+        let message = format!("\n$ ringmain topic hot\n{}\n{next}\n\n", hot_text(&report));
+        display.print_message(&message, &json!({ "event": "topic_hot", "partitions": report.partitions }))
     };
     let measured = run_steps(&sale, &stop, format, &mut during, &mut after);
     broker.stop().and(measured)

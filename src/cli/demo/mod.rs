@@ -121,16 +121,16 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
         run: now().get(),
         floor: floor.as_ref().ok(),
     };
-    let (words, document) = broker.welcome(&data_dir, &floor);
-    demo.display.print_message(&words, &document)?;
+    let (message, document) = broker.welcome(&data_dir, &floor);
+    demo.display.print_message(&message, &document)?;
     let watched = with_client(&broker_arguments, async |client| {
         demo.watch(&client, arguments, &mut broker, &mut interrupts).await
     });
     let stopped = broker.stop();
     // The broker's error takes precedence, because it explains any other.
     let elapsed = stopped.and(watched)?;
-    let (words, document) = summary(&demo.ledger, elapsed);
-    demo.display.print_message(&words, &document)?;
+    let (message, document) = summary(&demo.ledger, elapsed);
+    demo.display.print_message(&message, &document)?;
     demo.check_outcome()
 }
 
@@ -217,8 +217,8 @@ impl Demo<'_> {
 
     fn handle(&mut self, event: Event) -> Result<(), Failure> {
         if let Some((order, partition, offset)) = self.ledger.handle(event)? {
-            let words = format!("{} (partition {partition}, offset {offset})", order.words());
-            self.latest = Some((order, words));
+            let message = format!("{} (partition {partition}, offset {offset})", order.message());
+            self.latest = Some((order, message));
         }
         Ok(())
     }
@@ -236,8 +236,8 @@ impl Demo<'_> {
             return Ok(());
         }
         let (orders, were) = (counted(lost, "order"), agreeing(lost, "was", "were"));
-        let words = format!("{orders} {were} lost, {duplicated} came twice, {failed} failed");
-        Err(Failure::failed("demo_failed", words))
+        let message = format!("{orders} {were} lost, {duplicated} came twice, {failed} failed");
+        Err(Failure::failed("demo_failed", message))
     }
 }
 

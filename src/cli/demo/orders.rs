@@ -42,7 +42,7 @@ impl Order {
     }
 
     /// Returns a human-readable description.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn message(&self) -> String {
         let Self { order, customer, drink, cups, cents, .. } = self;
         format!("order {order}, {customer}: {cups} x {drink}, {}.{:02}", cents / 100, cents % 100)
     }

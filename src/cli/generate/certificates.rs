@@ -63,11 +63,11 @@ pub(super) fn run(arguments: &CertificatesArguments, format: Format) -> Result<(
     let document = write(arguments, now().into())?;
     match format {
         Format::Json => write_document(&document),
-        Format::Text => write_text(&words(arguments, &document)),
+        Format::Text => write_text(&message(arguments, &document)),
     }
 }
 
-fn words(arguments: &CertificatesArguments, document: &CertificatesDocument) -> String {
+fn message(arguments: &CertificatesArguments, document: &CertificatesDocument) -> String {
     let mut table = Table::new(&["FILE", "MADE", "VALID UNTIL", "FOR"]);
     for file in &document.files {
         let made = if file.is_new { "now" } else { "before" };
@@ -181,9 +181,9 @@ fn check_existing(
     if requested == had {
         return Ok(());
     }
-    let words = format!("it is there, for {}", previous.hosts.join(", "));
+    let message = format!("it is there, for {}", previous.hosts.join(", "));
     let hint = "give another broker its own files with --node N; for other names of the same one, remove that file first";
-    Err(refused(&broker.certificate, &words).hint(hint))
+    Err(refused(&broker.certificate, &message).hint(hint))
 }
 
 /// Loads the existing certificate authority or creates one. Also returns whether it is new.
@@ -207,8 +207,8 @@ fn authority(root: &CertificatePair, now: UnixSeconds) -> Result<(Authority, boo
         failure.hint("restore the original file, or use another --out for a new authority")
     })?;
     if authority.until() <= now {
-        let words = format!("the authority has expired on {}", authority.until());
-        return Err(refused(&root.certificate, &words)
+        let message = format!("the authority has expired on {}", authority.until());
+        return Err(refused(&root.certificate, &message)
             .hint("use another --out for a new one, which clients are to trust, too"));
     }
     Ok((authority, false))
@@ -246,8 +246,8 @@ fn unwritable(path: &Path, error: &io::Error) -> Failure {
         .hint("check the path, its permissions and the disk")
 }
 
-fn refused(path: &Path, words: &str) -> Failure {
-    Failure::failed("certificates", format!("{}: {words}", path.display()))
+fn refused(path: &Path, message: &str) -> Failure {
+    Failure::failed("certificates", format!("{}: {message}", path.display()))
 }
 
 #[cfg(test)]

@@ -42,6 +42,6 @@ mod tests {
     #[test]
     fn a_directory_that_cannot_be_created_is_named() {
         let failure = run(&ManArguments { out: "/dev/null/man1".into() }).unwrap_err();
-        assert!(failure.words().contains("/dev/null/man1"), "{failure:?}");
+        assert!(failure.text().contains("/dev/null/man1"), "{failure:?}");
     }
 }

@@ -122,7 +122,7 @@ mod tests {
         let line = Line::try_parse_from(["serve"].into_iter().chain(line.split_whitespace()));
         let serve = line.map_err(|error| error.to_string())?.serve;
         let values = Values::resolve(&serve.flags(), std::iter::empty(), None).unwrap();
-        serve.tier.settings(&values).map_err(|failure| failure.words())
+        serve.tier.settings(&values).map_err(|failure| failure.text())
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         std::fs::create_dir(directory.path().join("old")).unwrap();
         std::os::unix::fs::symlink("old", directory.path().join("link")).unwrap();
         let url = format!("file://{}", directory.path().display());
-        for (line, words) in [
+        for (line, text) in [
             ("--backup-interval 10m".to_owned(), "add --tier"),
             ("--at -1h".to_owned(), "--restore"),
             (format!("--tier {url} --backup-interval 0"), "1s or more"),
@@ -160,7 +160,7 @@ mod tests {
             (format!("--tier {url} --restore {url}/old"), "overlaps"),
         ] {
             let message = settings(&line).unwrap_err();
-            assert!(message.contains(words), "{line}: {message}");
+            assert!(message.contains(text), "{line}: {message}");
         }
         assert!(overlap("s3://b", "s3://b/a") && !overlap("s3://b/a", "s3://b/a2"));
     }

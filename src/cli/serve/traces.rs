@@ -71,7 +71,7 @@ fn resolve(values: &Values, variables: &mut TraceVariables) -> Result<Option<Tra
     match combine(values, variables) {
         // A broker that starts without the variables must also start with them.
         Err(failure) if !values.is_set(URL.name) => {
-            variables.warnings.push(format!("no spans are exported: {}", failure.words()));
+            variables.warnings.push(format!("no spans are exported: {}", failure.text()));
             Ok(None)
         }
         combined => combined,

@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &ApplyArguments, format: Format) -> Result<(), Fail
     let by_hand: Vec<ByHand<'_>> = fixes
         .iter()
         .filter_map(|(check, fix)| match fix {
-            Fix::ByHand(words) => Some(ByHand { check, words }),
+            Fix::ByHand(message) => Some(ByHand { check, words: message }),
             Fix::Settings(_) => None,
         })
         .collect();
@@ -85,8 +85,8 @@ fn settings_of(fix: &Fix) -> &[Setting] {
 
 /// Returns the failure for an unusable record file, in which case nothing was changed.
 pub(super) fn record_failure(error: &io::Error, record: &std::path::Path) -> Failure {
-    let words = format!("cannot keep what the settings were in {}: {error}", record.display());
-    let failure = Failure::failed("tune_failed", words);
+    let message = format!("cannot keep what the settings were in {}: {error}", record.display());
+    let failure = Failure::failed("tune_failed", message);
     match error.kind() {
         io::ErrorKind::PermissionDenied => failure.hint("run it as root, as in: sudo ringmain tune …"),
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
@@ -103,8 +103,8 @@ pub(super) fn check_no_failed_writes(failed: &[(Change, io::Error)], done: &str)
         0 => String::new(),
         others => format!(" (and {others} more)"),
     };
-    let words = format!("{}{others} could not be {done}: {error}", change.path);
-    let failure = Failure::failed("tune_failed", words);
+    let message = format!("{}{others} could not be {done}: {error}", change.path);
+    let failure = Failure::failed("tune_failed", message);
     Err(match error.kind() {
         io::ErrorKind::ReadOnlyFilesystem => {
             failure.hint("run it on the host itself, outside its containers")

@@ -75,7 +75,7 @@ fn summarize(findings: &[Finding], tunable: usize) -> Failure {
         1 => ", and 1 that costs little".to_owned(),
         others => format!(", and {others} that cost little"),
     };
-    let words = format!("{tunable} {things} here {cost} latency and can be changed{little}");
+    let message = format!("{tunable} {things} here {cost} latency and can be changed{little}");
     let hint = match (written, fixes.len() - written) {
         (0, _) => "that is done by hand, as each fix says".to_owned(),
         (_, 0) => "`ringmain tune apply` shows what it would write".to_owned(),
@@ -86,7 +86,7 @@ fn summarize(findings: &[Finding], tunable: usize) -> Failure {
             )
         }
     };
-    Failure::with_exit(EXIT_TUNABLE, "tunable", words).hint(hint)
+    Failure::with_exit(EXIT_TUNABLE, "tunable", message).hint(hint)
 }
 
 /// Loads a saved capture.
@@ -152,7 +152,7 @@ fn name(finding: &Finding) -> String {
 
 fn in_words(fix: &Fix) -> String {
     match fix {
-        Fix::ByHand(words) => words.clone(),
+        Fix::ByHand(message) => message.clone(),
         Fix::Settings(settings) => match settings.as_slice() {
             [] => String::new(),
             [Setting { path, value }] => format!("`ringmain tune apply` writes {value} into {path}"),
@@ -228,8 +228,8 @@ mod tests {
         let text = render(&findings(), false);
         let positions =
             ["mount_discard /srv: discard\n", "disk_scheduler vda: mq-deadline\n", "FINE\n", "UNKNOWN\n"];
-        let positions =
-            positions.map(|words| text.find(words).unwrap_or_else(|| panic!("{words} is missing in {text}")));
+        let positions = positions
+            .map(|message| text.find(message).unwrap_or_else(|| panic!("{message} is missing in {text}")));
         assert!(positions.is_sorted(), "{text}");
         assert!(
             text.contains(
@@ -262,7 +262,8 @@ mod tests {
     #[test]
     fn the_last_line_counts_what_apply_changes_and_what_it_cannot() {
         let findings = findings();
-        let failure = |words: &str, hint: &str| Failure::with_exit(EXIT_TUNABLE, "tunable", words).hint(hint);
+        let failure =
+            |message: &str, hint: &str| Failure::with_exit(EXIT_TUNABLE, "tunable", message).hint(hint);
         assert_eq!(
             summarize(&findings, 1),
             failure(

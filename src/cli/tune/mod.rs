@@ -65,7 +65,7 @@ impl<'a> FixDocument<'a> {
                     settings.map(|setting| SettingDocument { path: &setting.path, value: &setting.value });
                 Self { settings: settings.collect(), by_hand: None }
             }
-            Fix::ByHand(words) => Self { settings: Vec::new(), by_hand: Some(words) },
+            Fix::ByHand(message) => Self { settings: Vec::new(), by_hand: Some(message) },
         }
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failu
         Format::Json => write_document(&document),
         Format::Text => {
             write_text(&table(&document.acls).render())?;
-            if let Some(message) = words_of(force) {
+            if let Some(message) = message_of(force) {
                 note(format, "permissions", message);
             }
             Ok(())
@@ -49,7 +49,7 @@ pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failu
 }
 
 /// Returns a note for the user if ACLs are not enforced.
-fn words_of(force: u8) -> Option<&'static str> {
+fn message_of(force: u8) -> Option<&'static str> {
     if force == Force::Open.number() {
         Some(
             "this node refuses nobody anything: permissions are in force with `serve --auth required`, or with `--auth optional` after `ringmain acl trial off`",

@@ -151,11 +151,11 @@ impl Nodes<'_> {
             match response.await {
                 // A client fails over to another node if its own stops.
                 Ok(response) => responses.extend((response.node == endpoints.node).then_some(response)),
-                Err(failure) if endpoints.node == self.target => problem = failure.words(),
+                Err(failure) if endpoints.node == self.target => problem = failure.text(),
                 Err(failure) => note(
                     self.format,
                     "not_asked",
-                    &format!("node {} cannot be queried: {}", endpoints.node, failure.words()),
+                    &format!("node {} cannot be queried: {}", endpoints.node, failure.text()),
                 ),
             }
         }

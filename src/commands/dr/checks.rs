@@ -56,8 +56,8 @@ pub(super) async fn health(client: &Client, mirror: &MirrorStatus) -> Result<Str
 /// Checks that a lag is known and acceptable.
 pub(super) fn current(lag_ms: Option<u64>) -> Result<String, Failure> {
     let lag_ms = lag_ms.ok_or_else(|| failed("the lag is not known"))?;
-    let words = format!("{lag_ms} ms behind");
-    if lag_ms < LAG_MAX_MS { Ok(words) } else { Err(failed(words)) }
+    let message = format!("{lag_ms} ms behind");
+    if lag_ms < LAG_MAX_MS { Ok(message) } else { Err(failed(message)) }
 }
 
 /// Waits until a new mirror has the topics of `like` and has copied their records and group offsets once.
@@ -164,8 +164,8 @@ pub(super) async fn round_trip(client: &Client, topic: &str) -> Result<String, F
         };
         read::scan(client, topic, PartitionIndex(index), before.end..after.end, count).await?;
     }
-    let words = format!("{TEST_RECORDS} produced, {received} consumed");
-    if received == TEST_RECORDS { Ok(words) } else { Err(failed(words)) }
+    let message = format!("{TEST_RECORDS} produced, {received} consumed");
+    if received == TEST_RECORDS { Ok(message) } else { Err(failed(message)) }
 }
 
 /// Promoted topics, and the topics that they must equal.

@@ -55,7 +55,7 @@ impl Recorder {
                 outcome.unwrap_or_else(|_| Err(failed("not finished within --wait")))
             }
         };
-        let finding = outcome.map_or_else(|failure| Finding::Failed(failure.words()), Into::into);
+        let finding = outcome.map_or_else(|failure| Finding::Failed(failure.text()), Into::into);
         let has_failed = matches!(finding, Finding::Failed(_));
         self.report.add(step, started.elapsed(), finding);
         (!has_failed).then_some(())
@@ -189,14 +189,14 @@ impl<'a> Drill<'a> {
             None => Finding::Failed("the lag is not known".to_owned()),
             Some((0, 0)) => Finding::Passed("no record is missing".to_owned()),
             Some((records, ms)) => {
-                let words = format!(
+                let message = format!(
                     "{} known to be missing, and up to {ms} ms of writes",
                     counted(records, "record")
                 );
                 if self.arguments.for_real || ms >= LAG_MAX_MS {
-                    Finding::Failed(words)
+                    Finding::Failed(message)
                 } else {
-                    words.into()
+                    message.into()
                 }
             }
         };

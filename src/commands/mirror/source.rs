@@ -124,7 +124,7 @@ mod tests {
     fn a_ca_implies_tls_and_must_be_pem() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let arguments = SourceArguments { source_ca: Some(file.path().into()), ..SourceArguments::default() };
-        assert!(arguments.read(Vec::new()).unwrap_err().words().ends_with("is not a PEM file"));
+        assert!(arguments.read(Vec::new()).unwrap_err().text().ends_with("is not a PEM file"));
         std::fs::write(&file, "-----BEGIN CERTIFICATE-----").unwrap();
         assert!(arguments.read(Vec::new()).unwrap().tls.is_some_and(|tls| tls.ca.is_some()));
         assert_eq!(SourceArguments::default().read(Vec::new()), Ok(Source::default()));

@@ -150,8 +150,8 @@ fn read_prices(path: &Path) -> Result<Prices, Failure> {
     } else {
         Prices::parse(&content)
     };
-    prices.map_err(|words| {
-        Failure::from_message(EXIT_FAILED, "prices_invalid", &format!("{}: {words}", path.display()))
+    prices.map_err(|message| {
+        Failure::from_message(EXIT_FAILED, "prices_invalid", &format!("{}: {message}", path.display()))
     })
 }
 

@@ -115,18 +115,18 @@ impl LoadArguments {
         }
         if let (Some(first), None) = (measured.unlimited_topics.first(), self.retention) {
             let topics = counted(measured.unlimited_topics.len(), "topic");
-            let words = format!(
+            let message = format!(
                 "retention does not limit {topics}, first {first}: planned with 7 days; see --retention"
             );
-            note(format, "no_retention", &words);
+            note(format, "no_retention", &message);
         }
     }
 
     fn load(&self, measured: Option<&Measured>) -> Result<Load, Failure> {
         let nodes = self.nodes.or(measured.map(|found| found.nodes)).unwrap_or(3);
         if let Some(replicas) = self.replication_factor.filter(|&replicas| replicas > nodes) {
-            let words = format!("{replicas} replicas do not fit on {}", counted(nodes, "node"));
-            return Err(Failure::usage(words).hint("raise --nodes, or lower --replication-factor"));
+            let message = format!("{replicas} replicas do not fit on {}", counted(nodes, "node"));
+            return Err(Failure::usage(message).hint("raise --nodes, or lower --replication-factor"));
         }
         let replicas =
             self.replication_factor.map(f64::from).or(measured.and_then(|found| found.replication_factor));

@@ -78,18 +78,18 @@ pub(super) fn measure(
         let last_ends = ends(&client).await;
         drop(progress);
         if watched.is_empty() {
-            let words = "no node answered both times: one was restarted, or has gone away";
-            return Err(Failure::failed("not_measured", words).hint("try again"));
+            let message = "no node answered both times: one was restarted, or has gone away";
+            return Err(Failure::failed("not_measured", message).hint("try again"));
         }
         for member in &cluster.nodes {
             if !watched.iter().any(|node| node.node == member.node.get()) {
                 let why =
                     reasons.get(&member.node).map_or("its address for clients is not known", String::as_str);
-                let words = format!(
+                let message = format!(
                     "node {} could not be measured, and counts as the mean of the others: {why}",
                     member.node
                 );
-                note(format, "not_asked", &words);
+                note(format, "not_asked", &message);
             }
         }
         let nodes = cluster.nodes.len().max(watched.len()) as u32;
@@ -140,7 +140,7 @@ async fn connect_others(
     for (node, endpoint) in if_supported(client.other_nodes().await)?.unwrap_or_default() {
         match connect_to(&endpoint.to_string(), security.clone(), timeout).await {
             Ok(other) => others.push((node, other)),
-            Err(failure) => drop(reasons.insert(node, failure.words())),
+            Err(failure) => drop(reasons.insert(node, failure.text())),
         }
     }
     Ok(others)
@@ -201,7 +201,7 @@ async fn sample_all(
     for (node, other) in others {
         match sample_node(other).await {
             Ok(found) => samples.extend([found]),
-            Err(error) => drop(reasons.insert(*node, Failure::from(error).words())),
+            Err(error) => drop(reasons.insert(*node, Failure::from(error).text())),
         }
     }
     Ok(samples)

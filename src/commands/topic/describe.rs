@@ -146,7 +146,7 @@ fn render_text(topic: &TopicDocument) -> String {
         table.row(row);
     }
     let replaced = SettingsInForce::of(&topic.values).replaced();
-    let replaced = replaced.map(|words| format!("deleted values      {words}\n")).unwrap_or_default();
+    let replaced = replaced.map(|message| format!("deleted values      {message}\n")).unwrap_or_default();
     let differences = topic.difference_lines().map(|line| format!("unlike Kafka        {line}\n"));
     let differences = differences.collect::<Vec<_>>().concat();
     format!(

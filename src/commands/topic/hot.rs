@@ -51,9 +51,9 @@ pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failur
         return write_document(&document);
     }
     for node in &document.unheard_nodes {
-        let words =
+        let message =
             format!("node {node} has not answered, or runs an older release: what it leads is missing");
-        note(format, "node_unheard", &words);
+        note(format, "node_unheard", &message);
     }
     write_text(&text(&document))
 }
@@ -105,7 +105,7 @@ pub fn text(document: &HotDocument) -> String {
         text.push_str("\nWRITE SHARE compares a partition with the others on its shard. It is not utilization: only \"hot\" means at capacity.\n");
     }
     for busy in &document.partitions {
-        text.extend(busy.words.iter().map(|words| format!("\n{words}\n")));
+        text.extend(busy.words.iter().map(|message| format!("\n{message}\n")));
         text.extend(busy.remedies.iter().map(|remedy| format!("  - {}\n", remedy.words)));
     }
     text

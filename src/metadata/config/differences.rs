@@ -28,13 +28,13 @@ mod tests {
 
     #[test]
     fn only_a_value_with_another_effect_is_pointed_out() {
-        for (key, same, other, words) in [
+        for (key, same, other, message) in [
             ("compression.type", "producer", "lz4", "as their producer compressed them"),
             ("max.message.bytes", "16777216", "16777217", "above 16777216 bytes are refused"),
             ("unclean.leader.election.enable", "False", "true", "cluster recover"),
         ] {
             assert_eq!(difference(key, same), None, "{key}");
-            assert!(difference(key, other).is_some_and(|text| text.contains(words)), "{key}");
+            assert!(difference(key, other).is_some_and(|text| text.contains(message)), "{key}");
         }
         assert_eq!(
             [difference("retention.ms", "5"), difference("remote.storage.enable", "true")],

@@ -204,10 +204,10 @@ fn deadline_for_removing_a_deleted_value_is_reported() {
         (settings.replaced_gone_within_ms(), settings.replaced())
     };
     let compact = ("cleanup.policy", "compact");
-    let within = |ms, words: &str| (Some(ms), Some(format!("gone within {words}")));
+    let within = |ms, message: &str| (Some(ms), Some(format!("gone within {message}")));
     assert_eq!(reported(&[]), (None, None));
-    let words = "gone once more than 50 % of a partition is new; max.compaction.lag.ms sets a time";
-    assert_eq!(reported(&[compact]), (None, Some(words.to_owned())));
+    let message = "gone once more than 50 % of a partition is new; max.compaction.lag.ms sets a time";
+    assert_eq!(reported(&[compact]), (None, Some(message.to_owned())));
     let day = ("max.compaction.lag.ms", "86400000");
     assert_eq!(reported(&[compact, day]), within(86_400_000, "1 day"));
     assert_eq!(reported(&[compact, day, ("segment.ms", "1000")]), within(86_400_000, "1 day"));

@@ -10,7 +10,7 @@ use crate::level::Level;
 impl From<AssignmentError> for Refusal {
     fn from(error: AssignmentError) -> Self {
         let problem = match error {
-            AssignmentError::Nodes(error) => error.words(),
+            AssignmentError::Nodes(error) => error.message(),
             AssignmentError::Replicas(found, expected) => {
                 format!("all partitions need the same number of replicas, {expected}, and one has {found}")
             }

@@ -98,7 +98,7 @@ pub enum Rate {
 impl LayoutChange {
     /// Describes the change for the audit log.
     #[doc(hidden)]
-    pub fn words(&self) -> String {
+    pub fn message(&self) -> String {
         match self {
             Self::Admit { site, .. } => format!("the node at {}:{} joins", site.host, site.port),
             Self::Describe(_) => "addresses of nodes".to_owned(),

@@ -37,7 +37,7 @@ pub enum MoveError {
 
 impl MoveError {
     /// Returns a message for users.
-    pub fn words(&self) -> String {
+    pub fn message(&self) -> String {
         match self {
             Self::Unknown => "there is no such partition".to_owned(),
             Self::Nowhere => "it needs one node at least".to_owned(),
@@ -219,7 +219,7 @@ fn leave(catalog: &Catalog, node: NodeId, is_leaving: bool) -> Result<bool, Refu
         if is_leaving && catalog.layout.former.contains_key(&node) {
             return Ok(false);
         }
-        return refuse(MoveError::NotMember(node).words());
+        return refuse(MoveError::NotMember(node).message());
     }
     if is_leaving == catalog.layout.leaving.contains(&node) {
         return Ok(false);
@@ -252,7 +252,7 @@ fn changed_moves(catalog: &Catalog, mut moves: Vec<Move>) -> Result<Vec<Move>, R
             None => blocked_leaving_node(catalog, &catalog.settled(*partition)).map(MoveError::Leaving),
         };
         if let Some(problem) = problem {
-            return refuse(format!("{} is not moved: {}", catalog.name_of(*partition), problem.words()));
+            return refuse(format!("{} is not moved: {}", catalog.name_of(*partition), problem.message()));
         }
     }
     moves.retain(|Move { partition, nodes }| match nodes {

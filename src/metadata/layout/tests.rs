@@ -127,14 +127,14 @@ fn move_is_cancelled_immediately_if_no_leader_was_permitted_a_step() {
 fn impossible_move_is_refused_with_the_reason() {
     let mut catalog = cluster(4);
     leave(&mut catalog, 4).unwrap();
-    for (to, words) in [
+    for (to, message) in [
         (&[][..], "it needs one node at least"),
         (&[1, 1], "node 1 is named twice"),
         (&[1, 7], "the cluster has no node 7"),
         (&[1, 4], "node 4 is being decommissioned"),
     ] {
         let refusal = send(&mut catalog, Some(to)).unwrap_err();
-        assert!(refusal.starts_with(&format!("topic-1/0 is not moved: {words}")), "{refusal}");
+        assert!(refusal.starts_with(&format!("topic-1/0 is not moved: {message}")), "{refusal}");
     }
 }
 

@@ -127,7 +127,7 @@ impl Watch {
             }
             is_due
         });
-        (due.map(|(_, words)| words).collect(), over)
+        (due.map(|(_, message)| message).collect(), over)
     }
 }
 
@@ -159,12 +159,12 @@ impl ShardHost {
             wrong.push((Condition::Leaderless, format!("shard {shard}: {message}")));
         }
         if under_replicated > 0 {
-            let words = under_replicated_message(under_replicated, &self.state.nodes_behind());
-            wrong.push((Condition::UnderReplicated, format!("shard {shard}: {words}")));
+            let text = under_replicated_message(under_replicated, &self.state.nodes_behind());
+            wrong.push((Condition::UnderReplicated, format!("shard {shard}: {text}")));
         }
         let Some(cluster) = &mut self.state.cluster else { return };
         let (due, over) = cluster.watch.handle(now.mono, wrong);
-        due.iter().for_each(|words| warn!("{words}"));
+        due.iter().for_each(|text| warn!("{text}"));
         if over > 0 && cluster.watch.status.is_empty() {
             info!("shard {shard}: all partitions have their leaders and replicas again");
         }
@@ -177,23 +177,23 @@ impl ShardHost {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| is_concerned) else {
             return Vec::new();
         };
-        let quorum = self.state.quorum_problem().map(|words| (Condition::NoQuorum, words));
-        let further = self.state.extra_nodes().map(|words| (Condition::ExtraNodes, words));
-        let in_sync = min_in_sync_message(&self.state.catalog).map(|words| (Condition::InSyncMin, words));
+        let quorum = self.state.quorum_problem().map(|message| (Condition::NoQuorum, message));
+        let further = self.state.extra_nodes().map(|message| (Condition::ExtraNodes, message));
+        let in_sync = min_in_sync_message(&self.state.catalog).map(|message| (Condition::InSyncMin, message));
         let clocks = cluster.watch.clocks.keys().filter_map(|&node| {
             let off = cluster.watch.excessive_clock_offset(node)?;
             let (span, side) = (span(off.unsigned_abs()), if off > 0 { "ahead of" } else { "behind" });
-            let words = format!(
+            let message = format!(
                 "the clock of node {node} is {span} {side} this one's: records are dated and expire by it; keep the clocks of \
                  all nodes by NTP"
             );
-            Some((Condition::Clock(node), words))
+            Some((Condition::Clock(node), message))
         });
         let shared = self.shared_kafka_addresses().into_iter();
-        let shared = shared.map(|(node, words)| (Condition::SharedAddress(node), words));
-        let endless = self.state.endless_moves().map(|words| (Condition::EndlessMoves, words));
+        let shared = shared.map(|(node, message)| (Condition::SharedAddress(node), message));
+        let endless = self.state.endless_moves().map(|message| (Condition::EndlessMoves, message));
         let drained =
-            super::drain::problems(&self.state).map(|(node, words)| (Condition::Drained(node), words));
+            super::drain::problems(&self.state).map(|(node, message)| (Condition::Drained(node), message));
         quorum
             .into_iter()
             .chain(further)
@@ -219,7 +219,7 @@ impl ShardHost {
         let mut problems: Vec<String> = self.founding_problem().into_iter().collect();
         problems.extend(self.state.lease_problem().into_iter().chain(self.auth_problems()));
         problems.extend(unrecorded_address_problem(&self.state.catalog));
-        problems.extend(self.conditions().into_iter().map(|(_, words)| words));
+        problems.extend(self.conditions().into_iter().map(|(_, message)| message));
         for status in self.state.links.iter().flat_map(|links| links.status()) {
             let reachable = self.state.is_reachable(&status);
             problems.extend(problem_of(&status, reachable));
@@ -361,13 +361,13 @@ impl ShardState {
 /// Describes in one sentence why a node is not available, if it is not.
 fn problem_of(status: &PeerStatus, is_reachable: bool) -> Option<String> {
     let PeerStatus { node, address, connected, problem, .. } = status;
-    let words = match problem {
+    let message = match problem {
         Some(problem) => problem.as_str(),
         None if *connected == 0 => "cannot be reached",
         None if !is_reachable => "does not answer: it hangs, or the network drops its packets",
         None => return None,
     };
-    Some(format!("node {node} ({address}) {words}"))
+    Some(format!("node {node} ({address}) {message}"))
 }
 
 /// Formats a duration for humans.

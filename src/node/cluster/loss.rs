@@ -32,7 +32,7 @@ pub(crate) enum Acceptance {
 }
 
 impl Acceptance {
-    const fn words(self) -> &'static str {
+    const fn message(self) -> &'static str {
         match self {
             Self::Flag => "--accept-loss was given",
             Self::Command => "`cluster recover` was run",
@@ -79,7 +79,7 @@ impl ShardHost {
     pub(super) fn poll_loss(&mut self) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let Some((accepted, founding)) = cluster.accepts_loss.zip(cluster.founding.as_ref()) else { return };
-        let (given, remedy) = (accepted.words(), accepted.remedy());
+        let (given, remedy) = (accepted.message(), accepted.remedy());
         let is_replaced =
             |voter: &ReplicaId| founding.replica_id(voter.node).is_some_and(|replica| replica != *voter);
         cluster.replicas.resign_without(
@@ -152,7 +152,7 @@ impl ShardHost {
                  accepts a loss that nobody has looked at"
             );
         }
-        warn!("{}, and partitions of this node have no leader{}", accepted.words(), accepted.remedy());
+        warn!("{}, and partitions of this node have no leader{}", accepted.message(), accepted.remedy());
         self.state.note_recovery();
         for shard in 1..self.state.identity.shards {
             self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::AcceptMajorityLoss);

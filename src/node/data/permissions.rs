@@ -7,7 +7,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::PartitionId;
 
 use super::PartError;
-use crate::host::permissions::words;
+use crate::host::permissions::message;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -31,5 +31,5 @@ pub fn refuse_records(
     };
     let topic = Resource::topic(&topic.name);
     let is_permitted = authorizer.permits(from, api, operation, topic);
-    (!is_permitted).then(|| PartError::because(Reason::NotPermitted, words(from, operation, topic)))
+    (!is_permitted).then(|| PartError::because(Reason::NotPermitted, message(from, operation, topic)))
 }

@@ -276,9 +276,9 @@ mod tests {
         let mut node = node(2, 0);
         let first = greet(&mut node, 0, "10.0.0.2", "").unwrap();
         connect(&mut node, 1, Listener::Kafka, "10.0.0.3");
-        let (code, words) = greet(&mut node, 1, "10.0.0.4", "").unwrap_err();
+        let (code, message) = greet(&mut node, 1, "10.0.0.4", "").unwrap_err();
         assert_eq!(code, ErrorCode::OverBudget.number());
-        assert!(words.contains("listen.connections_max allows (2)"), "{words}");
+        assert!(message.contains("listen.connections_max allows (2)"), "{message}");
         let kafka = connect(&mut node, 1, Listener::Kafka, "10.0.0.4");
         assert!(node.is_closed(kafka));
         assert_eq!(
@@ -321,10 +321,10 @@ mod tests {
     fn address_at_its_limit_does_not_block_others() {
         let mut node = node(0, 1);
         greet(&mut node, 0, "10.0.0.2", "").unwrap();
-        let (_, words) = greet(&mut node, 1, "10.0.0.2", "").unwrap_err();
+        let (_, message) = greet(&mut node, 1, "10.0.0.2", "").unwrap_err();
         assert!(
-            words.starts_with("10.0.0.2 ") && words.contains("listen.connections_per_address"),
-            "{words}"
+            message.starts_with("10.0.0.2 ") && message.contains("listen.connections_per_address"),
+            "{message}"
         );
         greet(&mut node, 1, "10.0.0.3", "").unwrap();
     }

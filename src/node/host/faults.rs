@@ -57,13 +57,13 @@ impl Faults {
         self.total
     }
 
-    /// Logs `words` when the disk becomes full, and a notice when it has free space again.
-    pub(crate) fn log_disk_space(&mut self, shard: ShardId, is_full: bool, words: &str) {
+    /// Logs `message` when the disk becomes full, and a notice when it has free space again.
+    pub(crate) fn log_disk_space(&mut self, shard: ShardId, is_full: bool, message: &str) {
         if core::mem::replace(&mut self.is_full, is_full) == is_full {
             return;
         }
         if is_full {
-            tracing::error!(%shard, "{words}; reads and deletions go on: {HOW_TO_FREE_SPACE}");
+            tracing::error!(%shard, "{message}; reads and deletions go on: {HOW_TO_FREE_SPACE}");
         } else {
             tracing::info!(%shard, "the disk has room again: records are accepted");
         }

@@ -181,7 +181,7 @@ impl LoginManager {
         refusal: Refusal,
     ) {
         if refusal != Refusal::NotNow {
-            self.log_failure(now, from, login, words(refusal));
+            self.log_failure(now, from, login, message(refusal));
         }
     }
 
@@ -495,7 +495,7 @@ fn user_and_address(source: &Source) -> (&str, String) {
 }
 
 /// Returns the reason for a refusal, for the log only: clients get the same message for each.
-const fn words(refusal: Refusal) -> &'static str {
+const fn message(refusal: Refusal) -> &'static str {
     match refusal {
         Refusal::WrongProof => "the user or the password is wrong",
         Refusal::Nameless => {

@@ -392,8 +392,8 @@ impl ShardHost {
                 reporter.report(&self.state.catalog);
             }
         }
-        let words = full_disk_message(self.state.cluster.is_some());
-        self.faults.log_disk_space(self.state.identity.shard, self.state.store.lacks_disk_space(), words);
+        let message = full_disk_message(self.state.cluster.is_some());
+        self.faults.log_disk_space(self.state.identity.shard, self.state.store.lacks_disk_space(), message);
         self.faults.warn_clock_jump(self.state.identity.shard, self.state.store.held_back());
         self.poll_old_logs(effects);
     }

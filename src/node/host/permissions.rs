@@ -229,7 +229,7 @@ impl Clients {
 }
 
 /// Returns the error message for a client that is not authorized.
-pub fn words(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
+pub fn message(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
     let action = Action::new(from.user.as_deref(), operation, resource);
     match action.command() {
         Some(command) => format!("{NOT_PERMITTED}{action}; an administrator can permit it with `{command}`"),

@@ -90,7 +90,7 @@ fn requested_move(
     }
     check_move(&state.catalog, partition, &nodes).map_err(|problem| {
         let message = super::assignment::replica_list_message(&problem)
-            .unwrap_or_else(|| format!("The partition is not moved: {}.", problem.words()));
+            .unwrap_or_else(|| format!("The partition is not moved: {}.", problem.message()));
         Refused::new(KafkaError::InvalidReplicaAssignment, message)
     })?;
     let before = state.catalog.target(partition).len();

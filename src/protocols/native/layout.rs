@@ -92,7 +92,7 @@ fn native_decommission(
         return Flow::Next;
     };
     let change = match host.state.refuse_decommission(node).filter(|_| !stays) {
-        Some(words) => Err(host.state.refuse_if_metadata_stale().unwrap_or_else(|| invalid(words))),
+        Some(message) => Err(host.state.refuse_if_metadata_stale().unwrap_or_else(|| invalid(message))),
         None if host.state.is_standalone_only(&[node]) => {
             Err(invalid(format!("node {node} runs alone, and has no cluster to leave")))
         }
@@ -111,10 +111,10 @@ fn native_recover(
         return Flow::Next;
     };
     match cluster_id.map(|cluster_id| host.accept_loss(cluster_id)) {
-        Some(Err(words)) => {
+        Some(Err(message)) => {
             host.clients.respond_immediately(
                 from.connection,
-                super::encode_refusal(NativeHeader::of(frame), &invalid(words)),
+                super::encode_refusal(NativeHeader::of(frame), &invalid(message)),
             );
             return Flow::Next;
         }

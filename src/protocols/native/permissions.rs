@@ -7,7 +7,7 @@ use ringmain_metadata::controller::Command;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::Clients;
 use ringmain_node::host::mail::Mail;
-use ringmain_node::host::permissions::words;
+use ringmain_node::host::permissions::message;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::{Authorizer, RequestContext};
@@ -54,7 +54,7 @@ pub(super) fn may(
 ) -> bool {
     let is_permitted = context.authorizer().permits(from, &name_of(frame), operation, resource);
     if !is_permitted {
-        refuse_unauthorized(context.clients, from, frame, &words(from, operation, resource));
+        refuse_unauthorized(context.clients, from, frame, &message(from, operation, resource));
     }
     is_permitted
 }
@@ -72,7 +72,7 @@ pub(super) fn may_create(
             context.clients,
             from,
             frame,
-            &words(from, Operation::Create, Resource::topic(name)),
+            &message(from, Operation::Create, Resource::topic(name)),
         );
     }
     is_permitted
@@ -110,8 +110,8 @@ fn native_authorized_operations(
     reply(context.clients, from, frame, &response)
 }
 
-pub(super) fn refuse_unauthorized(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, words: &str) {
-    refuse(clients, from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, words);
+pub(super) fn refuse_unauthorized(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, message: &str) {
+    refuse(clients, from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, message);
 }
 
 /// Whether a client may make this request for a group and the topics that it names. If not, responds with an error.

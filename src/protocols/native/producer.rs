@@ -5,7 +5,7 @@ use ringmain_access::permissions::{ANY, Operation, Resource};
 use ringmain_metadata::controller::Refusal;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
-use ringmain_node::host::permissions::words;
+use ringmain_node::host::permissions::message;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_shard::effect::Effects;
@@ -47,14 +47,14 @@ fn native_init_producer(
         return Flow::Next;
     }
     if !host.authorizer().permits_producer(from, &Api::InitProducer) {
-        let words = words(from, Operation::Write, Resource::topic(ANY));
+        let message = message(from, Operation::Write, Resource::topic(ANY));
         refuse(
             &mut host.clients,
             from,
             frame.header.api,
             frame.header.correlation,
             ErrorCode::Unsupported,
-            &words,
+            &message,
         );
         return Flow::Next;
     }

@@ -236,9 +236,9 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     if !built.status.success() {
         return Ok(unusable("it does not compile", &built));
     }
-    let words_of = |scenario| words(patch, seeds, scenario);
+    let message_of = |scenario| words(patch, seeds, scenario);
     let text = fs::read_to_string(patch)?;
-    let outcome = simulate(copy, &words_of(scenario_of(&text)))?.in_scenario(scenario_of(&text));
+    let outcome = simulate(copy, &message_of(scenario_of(&text)))?.in_scenario(scenario_of(&text));
     // Neither those unit tests nor the scenarios use transactions, a tier or a mirror.
     if !is_of_cluster(patch)
         || is_in(patch, TIER)
@@ -257,7 +257,7 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
         return Ok(unusable("no seed has found it, and the unit tests cannot be run", &tested));
     }
     for scenario in SCENARIOS.iter().filter(|_| !is_in(patch, QUEUES)) {
-        match simulate(copy, &words_of(Some(scenario.name)))? {
+        match simulate(copy, &message_of(Some(scenario.name)))? {
             Outcome::Missed { .. } => {}
             other => return Ok(other.in_scenario(Some(scenario.name))),
         }

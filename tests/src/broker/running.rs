@@ -211,8 +211,8 @@ impl Drop for Broker {
 
 /// Returns the address that follows `name` in a ready line.
 fn address(line: &str, name: &str) -> Option<SocketAddr> {
-    let words = line.strip_prefix("ready ")?;
-    words.split_whitespace().find_map(|word| word.strip_prefix(name)).and_then(|word| word.parse().ok())
+    let message = line.strip_prefix("ready ")?;
+    message.split_whitespace().find_map(|word| word.strip_prefix(name)).and_then(|word| word.parse().ok())
 }
 
 #[cfg(test)]

@@ -180,8 +180,8 @@ impl Chaos {
             load.wait(self.dice.milliseconds(300, 5_000));
             self.put_right()?;
             if !wait_for(WHOLE_WITHIN, || load.open_gap() < served) {
-                let words = "records are not taken again, though nothing is wrong any more";
-                return Err(FailoverError::NotHealthy(words.to_owned()));
+                let message = "records are not taken again, though nothing is wrong any more";
+                return Err(FailoverError::NotHealthy(message.to_owned()));
             }
             if second.is_none() {
                 self.gaps.entry(fault.name()).or_default().push(load.longest_gap());

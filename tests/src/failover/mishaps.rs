@@ -234,7 +234,7 @@ impl Witness {
     fn wait_for(
         &self,
         nodes: &Nodes,
-        words: &str,
+        message: &str,
         mut repeat: impl FnMut() -> io::Result<()>,
     ) -> Result<String, FailoverError> {
         let watch = Stopwatch::start();
@@ -242,13 +242,13 @@ impl Witness {
         while logged.is_none() || reported.is_none() {
             if watch.left_of(SAID_WITHIN).is_none() {
                 let position = if reported.is_none() { "`cluster health`" } else { "its log" };
-                return Err(FailoverError::Unsaid(format!("{words:?} is not in {position}")));
+                return Err(FailoverError::Unsaid(format!("{message:?} is not in {position}")));
             }
             repeat()?;
             let log = fs::read(nodes.log(self.node))?;
-            logged = logged.or_else(|| line_with(words, log.get(self.heard_bytes..).unwrap_or_default()));
+            logged = logged.or_else(|| line_with(message, log.get(self.heard_bytes..).unwrap_or_default()));
             if reported.is_none() {
-                reported = health(nodes, self.node)?.and_then(|problems| line_with(words, &problems));
+                reported = health(nodes, self.node)?.and_then(|problems| line_with(message, &problems));
             }
             park_timeout(POLLED_EVERY);
         }

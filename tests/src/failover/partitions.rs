@@ -72,8 +72,8 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
     let (mut led, mut taken) = (Latencies::default(), Latencies::default());
     while !orphans.is_empty() || writer.has_outstanding() {
         if killed.left_of(SETTLED_WITHIN).is_none() {
-            let words = format!("{} partitions have no leader, others take no records", orphans.len());
-            return Err(FailoverError::NotHealthy(words));
+            let message = format!("{} partitions have no leader, others take no records", orphans.len());
+            return Err(FailoverError::NotHealthy(message));
         }
         if !orphans.is_empty() {
             let found = leaders(&client)?.filter(|(_, leader)| leader.is_some_and(|leader| leader != lost));
@@ -195,8 +195,8 @@ fn read_all(client: &Client, partitions: u32, history: &mut History) -> Result<(
         return Err(error.into());
     }
     if !is_read {
-        let words = format!("{} of {} records can be read", history.read(), history.acknowledged());
-        return Err(FailoverError::NotHealthy(words));
+        let message = format!("{} of {} records can be read", history.read(), history.acknowledged());
+        return Err(FailoverError::NotHealthy(message));
     }
     (0..partitions).for_each(|partition| history.check_whole_partition(WHOLE, partition));
     Ok(())

@@ -123,15 +123,15 @@ impl fmt::Display for FailoverError {
         match self {
             Self::Io(error) => write!(out, "a node cannot be started or ended: {error}"),
             Self::Client(error) => write!(out, "the cluster refuses what it should take: {error}"),
-            Self::NotHealthy(words) => write!(out, "the cluster is not whole in time: {words}"),
+            Self::NotHealthy(message) => write!(out, "the cluster is not whole in time: {message}"),
             Self::Ended(node) => write!(out, "node {} ended by itself", node + 1),
-            Self::Panicked(node, words) => {
-                write!(out, "something in node {} has panicked: {words}", node + 1)
+            Self::Panicked(node, message) => {
+                write!(out, "something in node {} has panicked: {message}", node + 1)
             }
-            Self::Groups(words) => write!(out, "groups do not work through every node: {words}"),
-            Self::Queue(words) => write!(out, "the queue has failed: {words}"),
+            Self::Groups(message) => write!(out, "groups do not work through every node: {message}"),
+            Self::Queue(message) => write!(out, "the queue has failed: {message}"),
             Self::Unsound => write!(out, "records are lost, doubled or out of order, or none was taken"),
-            Self::Unsaid(words) => write!(out, "a node does not say what is wrong: {words}"),
+            Self::Unsaid(message) => write!(out, "a node does not say what is wrong: {message}"),
             Self::Measured(error) => write!(out, "{error}"),
         }
     }

@@ -79,12 +79,12 @@ fn turn(
         nodes.start(node)?;
         wait_until_replicas_in_sync(nodes, &load)?;
     }
-    let words = if is_required {
+    let message = if is_required {
         "without an acknowledgement while nodes refuse plain connections"
     } else {
         "without an acknowledgement while nodes turn to TLS"
     };
-    figures.add(words, milliseconds(load.longest_gap()), "ms", GAP_GOAL);
+    figures.add(message, milliseconds(load.longest_gap()), "ms", GAP_GOAL);
     let history = load.finish(nodes)?;
     let given_up = history.sent() - history.acknowledged();
     figures.add("records given up meanwhile", given_up as f64, "", GIVEN_UP_GOAL);

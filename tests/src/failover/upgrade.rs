@@ -81,8 +81,8 @@ fn upgrade(
         // The old build leads its own partition again, with newer builds as followers.
         let leader = || nodes.leader(TOPIC, node, Duration::ZERO);
         if !wait_for(WHOLE_WITHIN, || leader().is_ok_and(|leader| leader == node)) {
-            let words = format!("node {} leads nothing since it went back", node + 1);
-            return Err(FailoverError::NotHealthy(words));
+            let message = format!("node {} leads nothing since it went back", node + 1);
+            return Err(FailoverError::NotHealthy(message));
         }
         set_for_group(nodes, "set while one is back")?;
         load.wait(AROUND);
@@ -142,8 +142,9 @@ fn write_new_kind(nodes: &mut Nodes, load: &Load) -> Result<(), FailoverError> {
         let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
         let levels: Vec<_> = counters.filter(|counter| counter.name.starts_with("metadata_level")).collect();
         if levels.is_empty() || levels.iter().any(|level| level.value != u64::from(Level::NEWEST.get())) {
-            let words = format!("node {} says of the metadata log, after the upgrade: {levels:?}", node + 1);
-            return Err(FailoverError::NotHealthy(words));
+            let message =
+                format!("node {} says of the metadata log, after the upgrade: {levels:?}", node + 1);
+            return Err(FailoverError::NotHealthy(message));
         }
     }
     set_for_group(nodes, "set at the end")?;
@@ -161,8 +162,8 @@ fn compare_topics(nodes: &Nodes) -> Result<(), FailoverError> {
     for node in 1..NODES {
         let others = topics(node)?;
         if others != first {
-            let words = format!("node 1 knows the topics {first:?}, and node {} {others:?}", node + 1);
-            return Err(FailoverError::NotHealthy(words));
+            let message = format!("node 1 knows the topics {first:?}, and node {} {others:?}", node + 1);
+            return Err(FailoverError::NotHealthy(message));
         }
     }
     Ok(())

@@ -115,9 +115,12 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
     }
     broker.stop()?;
     let reported = fs::read_to_string(&log).map_err(SiegeError::io("reading the broker's log"))?;
-    for words in ["the disk is full", "the disk has room again"] {
-        if !reported.contains(words) {
-            return Err(SiegeError::broken(format!("the broker's log says that {words}: {}", log.display())));
+    for message in ["the disk is full", "the disk has room again"] {
+        if !reported.contains(message) {
+            return Err(SiegeError::broken(format!(
+                "the broker's log says that {message}: {}",
+                log.display()
+            )));
         }
     }
     println!(

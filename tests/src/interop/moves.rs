@@ -183,8 +183,8 @@ impl Session {
     }
 
     /// Repeats a command until it prints `words`, and compares only the last output.
-    fn compare_when(&mut self, line: &str, words: &str) -> Result<(), InteropError> {
-        let printed = self.wait_until(line, words)?;
+    fn compare_when(&mut self, line: &str, message: &str) -> Result<(), InteropError> {
+        let printed = self.wait_until(line, message)?;
         self.transcript.push((line.to_owned(), printed));
         Ok(())
     }

@@ -74,13 +74,13 @@ fn exceed(sharing: &mut [Program]) -> Result<String, InteropError> {
     }
     let (producing, consuming) = (together(sharing, produce)?, together(sharing, consume)?);
     let due = SHARING * ROUNDS * RECORDS * RECORD_BYTES / BYTES_A_SECOND;
-    let words = format!(
+    let message = format!(
         "produces in {producing:.1} s and consumes in {consuming:.1} s what its quota gives in {due} s"
     );
     if producing.min(consuming) < f64::from(due - SECONDS_FREE) {
-        return Err(InteropError::client(name, words));
+        return Err(InteropError::client(name, message));
     }
-    Ok(format!("quotas: {name} {words}"))
+    Ok(format!("quotas: {name} {message}"))
 }
 
 /// Runs an operation on all programs and their topics, and returns the seconds until all have finished.

@@ -135,15 +135,15 @@ fn evaluate(spans: &[Value]) -> Option<String> {
     if !children.iter().all(is_child) || !times.is_sorted() {
         return None;
     }
-    let mut words = format!("traces: one order is trace {}", root["trace"].as_str()?);
+    let mut message = format!("traces: one order is trace {}", root["trace"].as_str()?);
     for span in [root].into_iter().chain(children) {
         let since = |time: &Value| Some((time.as_i64()? - began) as f64 / 1e6);
         let (service, name) = (span["service"].as_str()?, span["name"].as_str()?);
-        words += &format!(
+        message += &format!(
             "\n  {service:9} {name:17} {:9.3} to {:9.3} ms",
             since(&span["start"])?,
             since(&span["end"])?
         );
     }
-    Some(words)
+    Some(message)
 }

@@ -73,7 +73,7 @@ fn a_renewed_certificate_is_taken_without_a_restart() {
     }
     let reported = problems()[0].as_str().unwrap().to_owned();
     let expected = ["8", "9"].map(|days| format!("the certificate ends in {days} days: "));
-    assert!(expected.iter().any(|words| reported.starts_with(words)), "{reported}");
+    assert!(expected.iter().any(|message| reported.starts_with(message)), "{reported}");
     node.stop().unwrap();
 }
 

@@ -179,8 +179,8 @@ impl Seen {
 }
 
 impl Fix {
-    fn by_hand(words: impl Into<String>) -> Option<Self> {
-        Some(Self::ByHand(words.into()))
+    fn by_hand(message: impl Into<String>) -> Option<Self> {
+        Some(Self::ByHand(message.into()))
     }
 
     /// Creates a fix that writes `value` to each of the files.

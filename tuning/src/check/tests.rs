@@ -37,7 +37,7 @@ fn settings(fixture: &str, name: &str) -> Vec<(String, String)> {
     let fixes = findings.iter().filter(|finding| finding.check.name == name).filter_map(Finding::fix);
     let settings = fixes.flat_map(|fix| match fix {
         Fix::Settings(settings) => settings.clone(),
-        Fix::ByHand(words) => panic!("by hand: {words}"),
+        Fix::ByHand(message) => panic!("by hand: {message}"),
     });
     settings.map(|Setting { path, value }| (path, value)).collect()
 }
@@ -123,8 +123,8 @@ fn a_laptop_that_saves_power() {
     // Shards 0 to 3 would share two cores.
     let threads =
         check(&capture(LAPTOP)).into_iter().find(|finding| finding.check.name == "hardware_threads");
-    let words = "ringmain serve --shards 4 --no-pin, or nosmt among the kernel's arguments".to_owned();
-    assert_eq!(threads.as_ref().and_then(Finding::fix), Some(&Fix::ByHand(words)));
+    let message = "ringmain serve --shards 4 --no-pin, or nosmt among the kernel's arguments".to_owned();
+    assert_eq!(threads.as_ref().and_then(Finding::fix), Some(&Fix::ByHand(message)));
 }
 
 #[test]

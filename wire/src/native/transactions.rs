@@ -150,12 +150,12 @@ bodies! {
 
 /// Defines the codes with their numbers and messages.
 macro_rules! codes {
-    ($($name:ident = $number:literal, $words:literal;)+) => {
+    ($($name:ident = $number:literal, $message:literal;)+) => {
         /// An error of a transaction request. The numbers are Kafka's, and none has a different meaning as a group error code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
         #[non_exhaustive]
         pub enum TransactionErrorCode {
-            $(#[doc = concat!("Message: ", $words, ".")] $name,)+
+            $(#[doc = concat!("Message: ", $message, ".")] $name,)+
         }
 
         impl TransactionErrorCode {
@@ -172,7 +172,7 @@ macro_rules! codes {
 
         impl fmt::Display for TransactionErrorCode {
             fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-                out.write_str(match self { $(Self::$name => $words,)+ })
+                out.write_str(match self { $(Self::$name => $message,)+ })
             }
         }
     };

@@ -142,13 +142,13 @@ fn write_series(chart: &Chart, series: &Series, frame: &Frame, out: &mut String)
     let seen = *dots || points.len() == 1;
     for point in points.iter().step_by(points.len().div_ceil(TOOLTIPS_MAX).max(1)) {
         let (x, y) = (frame.x(point.x), frame.y(point.median));
-        let words = escape(&tooltip(chart, label, point));
+        let message = escape(&tooltip(chart, label, point));
         if seen {
             write!(out, "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"2.9\" fill=\"currentColor\"/>")?;
         }
         writeln!(
             out,
-            "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"7\" fill=\"#000\" fill-opacity=\"0\"><title>{words}</title></circle>"
+            "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"7\" fill=\"#000\" fill-opacity=\"0\"><title>{message}</title></circle>"
         )?;
     }
     out.push_str("</g>\n");

@@ -246,8 +246,8 @@ fn evaluate(
         records if is_said(records) => format!("flush.messages={records}"),
         _ => format!("flush.ms={flush_ms}"),
     };
-    let words = format!("acks={acks}, {flush}, replicas={replicas}, min.insync.replicas={in_sync_min}");
-    Acknowledgement { durability, words, stated_by: StatedBy::Broker }
+    let message = format!("acks={acks}, {flush}, replicas={replicas}, min.insync.replicas={in_sync_min}");
+    Acknowledgement { durability, words: message, stated_by: StatedBy::Broker }
 }
 
 #[cfg(test)]

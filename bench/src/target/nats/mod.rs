@@ -115,11 +115,11 @@ impl Target for NatsTarget {
     }
 
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
-        let (durability, words) = match self.synced {
+        let (durability, message) = match self.synced {
             true => (Durability::Synced, "storage file, sync_interval always"),
             false => (Durability::Written, "storage file, sync_interval not always"),
         };
-        Ok(Acknowledgement { durability, words: words.to_owned(), stated_by: StatedBy::Url })
+        Ok(Acknowledgement { durability, words: message.to_owned(), stated_by: StatedBy::Url })
     }
 
     fn connect_producer(&mut self, address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {

@@ -124,8 +124,8 @@ fn evaluate(settings: &BTreeMap<&str, &str>) -> Acknowledgement {
         ("yes", _) => Durability::Written,
         _ => Durability::Memory,
     };
-    let words = format!("appendonly {append_only}, appendfsync {sync}");
-    Acknowledgement { durability, words, stated_by: StatedBy::Broker }
+    let message = format!("appendonly {append_only}, appendfsync {sync}");
+    Acknowledgement { durability, words: message, stated_by: StatedBy::Broker }
 }
 
 /// Sends one command on a new connection and returns its reply, flattened into strings.

@@ -48,8 +48,8 @@ mod tests {
     fn evaluated(acks: Acks, replicas: u16, settings: &[(&str, &str)]) -> (Durability, String) {
         let settings: Vec<_> =
             settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let Acknowledgement { durability, words, .. } = evaluate(acks, replicas, &settings);
-        (durability, words)
+        let Acknowledgement { durability, words: message, .. } = evaluate(acks, replicas, &settings);
+        (durability, message)
     }
 
     #[test]
@@ -63,8 +63,8 @@ mod tests {
             &[("retention.ms", "1000")],
         ];
         for settings in synced {
-            let words = "acks=all, synced before every acknowledgement".to_owned();
-            assert_eq!(evaluated(Acks::All, 1, settings), (Durability::Synced, words), "{settings:?}");
+            let message = "acks=all, synced before every acknowledgement".to_owned();
+            assert_eq!(evaluated(Acks::All, 1, settings), (Durability::Synced, message), "{settings:?}");
         }
         let relaxed = evaluated(Acks::All, 1, &[("flush.messages", "1000")]);
         assert_eq!(relaxed, (Durability::Written, "acks=all, flush.messages=1000".to_owned()));
@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn copies_are_reported_and_outlast_a_node() {
         let replication = ("min.insync.replicas", "2");
-        let words = "acks=all, synced before every acknowledgement, replicas=3, min.insync.replicas=2";
-        assert_eq!(evaluated(Acks::All, 3, &[replication]), (Durability::Synced, words.to_owned()));
+        let message = "acks=all, synced before every acknowledgement, replicas=3, min.insync.replicas=2";
+        assert_eq!(evaluated(Acks::All, 3, &[replication]), (Durability::Synced, message.to_owned()));
         let relaxed = [("flush.ms", "200"), replication];
         assert_eq!(evaluated(Acks::All, 3, &relaxed).0, Durability::Replicated);
         assert_eq!(evaluated(Acks::Leader, 3, &relaxed).0, Durability::Written);

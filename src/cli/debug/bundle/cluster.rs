@@ -67,7 +67,7 @@ async fn topics(client: &Client, timeout: Duration) -> Contents {
     let known = match within(timeout, client.known_topics()).await {
         Ok(known) => known,
         Err(error) => {
-            contents.lack(FILE, &Failure::from(error).words());
+            contents.lack(FILE, &Failure::from(error).text());
             return contents;
         }
     };
@@ -90,7 +90,7 @@ async fn topics(client: &Client, timeout: Duration) -> Contents {
     let described = successful_responses(&mut contents, "topics", described);
     let replicas = successful_responses(&mut contents, "replicas of topics", replicas);
     let ends = successful_responses(&mut contents, "offsets of topics", ends);
-    let sizes = sizes.map_err(|error| contents.lack("sizes of topics", &Failure::from(error).words())).ok();
+    let sizes = sizes.map_err(|error| contents.lack("sizes of topics", &Failure::from(error).text())).ok();
     let documents = described.iter().map(|(name, topic)| {
         let of_partitions = topic.partitions.iter().map(|partition| {
             let found =
@@ -117,7 +117,7 @@ async fn groups(client: &Client, timeout: Duration) -> Contents {
     let listed = match within(timeout, client.list_groups("")).await {
         Ok(listed) => listed,
         Err(error) => {
-            contents.lack(FILE, &Failure::from(error).words());
+            contents.lack(FILE, &Failure::from(error).text());
             return contents;
         }
     };
@@ -213,7 +213,7 @@ fn successful_responses<T>(
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         let why = error.map_or_else(
             || "not asked, because others used up the time; raise --timeout".to_owned(),
-            |error| Failure::from(error).words(),
+            |error| Failure::from(error).text(),
         );
         contents.lack(&format!("{what} {}{more}", named.join(", ")), &why);
     }

@@ -45,7 +45,7 @@ impl Contents {
                 let text = serde_json::to_string_pretty(&document).expect("documents have text for keys");
                 self.add_text(name, holds, text + "\n");
             }
-            Err(failure) => self.lack(name, &failure.words()),
+            Err(failure) => self.lack(name, &failure.text()),
         }
     }
 

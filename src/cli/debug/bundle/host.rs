@@ -57,7 +57,7 @@ pub(super) fn gather(
         Ok(text) => {
             contents.add_text(FILES, "names, sizes and times of the files in the data directory", text);
         }
-        Err(failure) => contents.lack(FILES, &failure.words()),
+        Err(failure) => contents.lack(FILES, &failure.text()),
     });
 }
 
@@ -125,7 +125,7 @@ fn settings(values: &Values) -> BTreeMap<&'static str, Value> {
         } else {
             without_secrets(key.name, value)
         };
-        (key.name, json!({ "value": value, "default": key.default, "origin": config::words(key, origin) }))
+        (key.name, json!({ "value": value, "default": key.default, "origin": config::message(key, origin) }))
     });
     settings.collect()
 }
@@ -154,16 +154,16 @@ fn without_secrets(name: &str, value: &str) -> String {
 /// Lists the data directory, one line per file.
 fn files(data_dir: &Path) -> Result<String, Failure> {
     if let Err(error) = fs::symlink_metadata(data_dir.join("superblock")) {
-        let words = format!("no data directory can be seen at {}: {error}", data_dir.display());
+        let message = format!("no data directory can be seen at {}: {error}", data_dir.display());
         return Err(
-            Failure::failed("no_data_directory", words).hint("on a broker's host, name it with --data-dir")
+            Failure::failed("no_data_directory", message).hint("on a broker's host, name it with --data-dir")
         );
     }
     let mut lines = BTreeMap::new();
     list(data_dir, Path::new(""), 0, &mut lines);
     let mut text = String::new();
-    for (path, words) in &lines {
-        writeln!(text, "{}  {words}", path.to_string_lossy().escape_debug())
+    for (path, message) in &lines {
+        writeln!(text, "{}  {message}", path.to_string_lossy().escape_debug())
             .expect("a string takes everything");
     }
     if lines.len() >= FILES_MAX {
@@ -186,7 +186,7 @@ fn list(data_dir: &Path, folder: &Path, depth: usize, lines: &mut BTreeMap<PathB
             return;
         }
         let path = folder.join(entry.file_name());
-        let words = match entry.metadata() {
+        let message = match entry.metadata() {
             Ok(found) if found.is_file() => {
                 let modified =
                     TimestampMs(std::os::unix::fs::MetadataExt::mtime(&found).saturating_mul(1_000));
@@ -201,7 +201,7 @@ fn list(data_dir: &Path, folder: &Path, depth: usize, lines: &mut BTreeMap<PathB
             Ok(_) => "neither file nor folder".to_owned(),
             Err(error) => format!("cannot be read: {error}"),
         };
-        lines.entry(path).or_insert(words);
+        lines.entry(path).or_insert(message);
     }
 }
 

@@ -75,7 +75,7 @@ pub(super) async fn gather(
     for (what, visit) in visits {
         match visit.report {
             Ok(report) => add(contents, report, &mut seen),
-            Err(failure) => contents.lack(&what, &failure.words()),
+            Err(failure) => contents.lack(&what, &failure.text()),
         }
     }
     client
@@ -105,7 +105,7 @@ async fn query_all(
     for (_, what, outcome) in outcomes {
         match outcome {
             Ok(visit) => visits.push((what, visit)),
-            Err(failure) => contents.lack(&what, &failure.words()),
+            Err(failure) => contents.lack(&what, &failure.text()),
         }
     }
     visits
@@ -170,7 +170,7 @@ fn add(contents: &mut Contents, Report { stats, health, info, gaps }: Report, se
     contents.add(&format!("{folder}/health.json"), "what is wrong, as this node sees it", Ok(health));
     contents.add(&format!("{folder}/info.json"), "its version, counters, memory and latencies", Ok(info));
     for (what, failure) in gaps {
-        contents.lack(&format!("{what} of node {}", stats.node), &failure.words());
+        contents.lack(&format!("{what} of node {}", stats.node), &failure.text());
     }
 }
 
@@ -201,8 +201,8 @@ mod tests {
         let shards = vec![ShardHeat { partitions: vec![busy], ..Default::default() }];
         let ok_or_gap = HotResponse { shards, unheard: Vec::new() };
         let named = |ok_or_gap| {
-            let words = ringmain_admin::documents::HotDocument::new(ok_or_gap).summary_lines().concat();
-            (words.contains("orders"), words.contains("ann"))
+            let message = ringmain_admin::documents::HotDocument::new(ok_or_gap).summary_lines().concat();
+            (message.contains("orders"), message.contains("ann"))
         };
         assert_eq!([named(ok_or_gap.clone()), named(without_keys(ok_or_gap))], [(true, true), (true, false)]);
     }

@@ -45,7 +45,7 @@ pub(super) async fn run(
         move |rebalance| {
             assigned_flag.store(rebalance.kind() == RebalanceKind::Assigned, Ordering::Release);
             let count = rebalance.partitions().len();
-            let words = match rebalance.kind() {
+            let message = match rebalance.kind() {
                 RebalanceKind::Assigned => {
                     format!("this consumer has {} now", counted(count, "partition"))
                 }
@@ -54,7 +54,7 @@ pub(super) async fn run(
                     format!("{} {go} back to the group", counted(count, "partition"))
                 }
             };
-            note(format, "rebalance", &words);
+            note(format, "rebalance", &message);
         },
     );
     let member = client.subscribe(group, &[&arguments.topic], config).await;
@@ -118,12 +118,12 @@ impl GroupConsumption<'_> {
                 let is_assigned = self.is_assigned.load(Ordering::Acquire);
                 if outside.is_due(is_assigned, instant()) {
                     let group = self.group;
-                    let words = format!(
+                    let message = format!(
                         "the group has given this consumer no partitions yet: `ringmain group explain {group}` says whom it waits for, \
                          `ringmain txn list --open` whether a transaction has its offsets, and `ringmain cluster health` whether nodes are \
                          missing"
                     );
-                    note(self.format, "group_waits", &words);
+                    note(self.format, "group_waits", &message);
                 }
                 if waits_since.is_none() && is_assigned {
                     waits_since = Some(instant());

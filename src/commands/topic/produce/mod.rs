@@ -266,13 +266,13 @@ impl ProduceRun<'_> {
             self.detection_lines_left -= 1;
             if looks_like_record(line) {
                 self.detection_lines_left = 0;
-                let words = "the input looks like records in JSON, and each line of it becomes a value as it is; --input json makes \
+                let message = "the input looks like records in JSON, and each line of it becomes a value as it is; --input json makes \
                              records of them, and --input lines says that this is meant";
-                note(self.format, "input", words);
+                note(self.format, "input", message);
             }
         }
-        if let Some(words) = self.encoding.check_line(line).map_err(StopReason::Failed)? {
-            note(self.format, "input", words);
+        if let Some(message) = self.encoding.check_line(line).map_err(StopReason::Failed)? {
+            note(self.format, "input", message);
         }
         let (rules, headers) = (self.rules, self.headers);
         self.send(&rules.record(line, headers, clock::now())).await

@@ -94,9 +94,9 @@ pub(super) async fn failed(transaction: Option<&Transaction<'_>>) -> StopReason 
 fn explain(error: ClientError) -> Failure {
     match &error {
         ClientError::Transaction { id, code: TransactionErrorCode::Fenced, .. } => {
-            let words =
+            let message =
                 format!("the time-out of {id:?} is over, or somebody else has taken the id or ended it");
-            Failure::failed("fenced", words)
+            Failure::failed("fenced", message)
                 .hint("if it was the time-out, --transaction-timeout gives more time")
         }
         _ => error.into(),

@@ -99,8 +99,8 @@ impl ShardHost {
         let (wanted, site) = (applicant.application.node, &applicant.application.site);
         check_site(site).map_err(|problem| (Reason::UnknownNode, problem))?;
         let in_use = |node| {
-            let words = format!("node {node} is running already; leave --node-id out, or give another one");
-            Err((Reason::SameNode, words))
+            let message = format!("node {node} is running already; leave --node-id out, or give another one");
+            Err((Reason::SameNode, message))
         };
         if wanted == Some(self.state.identity.node) {
             return in_use(self.state.identity.node);
@@ -119,9 +119,9 @@ impl ShardHost {
             self.activate_cluster(now);
         }
         if self.state.catalog.cluster().is_none() || !self.life.is_serving() {
-            let words =
+            let message =
                 self.founding_problem().unwrap_or_else(|| "the node that was asked is busy".to_owned());
-            return Err((Reason::NotYet, words));
+            return Err((Reason::NotYet, message));
         }
         let disk = replica_id_of(applicant.application.disk);
         let members = self.state.catalog.members();
@@ -134,7 +134,7 @@ impl ShardHost {
         };
         if self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_heard(node)) {
             // The node may have been wiped a moment ago.
-            return in_use(node).map_err(|(_, words)| (Reason::NotYet, words));
+            return in_use(node).map_err(|(_, message)| (Reason::NotYet, message));
         }
         Ok(JoinOutcome::Member(node))
     }
@@ -188,8 +188,8 @@ impl ShardState {
         match (member, decision) {
             (Some(member), _) => self.admit_node(connection, member.node, effects),
             (None, Ok(_)) => {
-                let words = "the node that was asked has yet to hear what was decided".to_owned();
-                self.reject_join_request(connection, (Reason::NotYet, words), effects);
+                let message = "the node that was asked has yet to hear what was decided".to_owned();
+                self.reject_join_request(connection, (Reason::NotYet, message), effects);
             }
             (None, Err(refusal)) => {
                 let reason = if refusal.reason.may_pass() { Reason::NotYet } else { Reason::UnknownNode };
@@ -211,13 +211,13 @@ impl ShardState {
     fn reject_join_request(
         &mut self,
         connection: ConnectionId,
-        (reason, words): Refused,
+        (reason, message): Refused,
         effects: &mut Effects<Mail>,
     ) {
         if reason != Reason::NotYet {
-            info!("a node that asks to join is refused: {words}");
+            info!("a node that asks to join is refused: {message}");
         }
-        self.links.iter_mut().for_each(|links| links.turn_down(connection, reason, words.clone(), effects));
+        self.links.iter_mut().for_each(|links| links.turn_down(connection, reason, message.clone(), effects));
     }
 
     /// Returns the message for operators if this node has been decommissioned.

@@ -243,7 +243,7 @@ impl ShardState {
                 info!(target: "ringmain::audit", "node {node} ({}:{}) has joined the cluster", site.host, site.port);
             }
             LayoutChange::Leave { .. } | LayoutChange::Forget(_) | LayoutChange::Recovered { .. } => {
-                info!("{}", change.words());
+                info!("{}", change.message());
             }
             _ => {}
         }

@@ -88,8 +88,8 @@ impl PendingChange {
             // Leaves a trace of the requests that were in progress if the node crashes.
             if tracing::enabled!(target: "ringmain::audit", Level::DEBUG) {
                 let (user, client) = (&*entry.user, &entry.client);
-                for words in entry.lines(Outcome::Unknown) {
-                    tracing::debug!(target: "ringmain::audit", user, %client, "requested: {words}");
+                for message in entry.lines(Outcome::Unknown) {
+                    tracing::debug!(target: "ringmain::audit", user, %client, "requested: {message}");
                 }
             }
             Box::new(entry)
@@ -103,8 +103,8 @@ impl PendingChange {
 }
 
 /// Logs a change that a client has made just now. Use a [`PendingChange`] if the result comes later.
-pub fn log_change(from: &Requester, words: &str) {
-    Entry::new(from, Description::new(words.to_owned())).outcomes.fill(Outcome::Done);
+pub fn log_change(from: &Requester, message: &str) {
+    Entry::new(from, Description::new(message.to_owned())).outcomes.fill(Outcome::Done);
 }
 
 /// Quotes a client-chosen name and limits its length.
@@ -172,8 +172,8 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let (user, client, repeats) = (&*self.user, &self.client, Some(self.repeats).filter(|&it| it > 0));
         for (outcome, verb) in [(Outcome::Done, "changed"), (Outcome::Unknown, "may have changed")] {
-            for words in self.lines(outcome) {
-                tracing::info!(target: "ringmain::audit", user, %client, repeats, "{verb}: {words}");
+            for message in self.lines(outcome) {
+                tracing::info!(target: "ringmain::audit", user, %client, repeats, "{verb}: {message}");
             }
         }
     }
@@ -261,8 +261,8 @@ mod tests {
         PendingChange::begin(host, host.clients.requester(connection).unwrap(), || Some(description))
     }
 
-    fn line(words: &str) -> String {
-        format!("{words} user=\"ANONYMOUS\" client=127.0.0.1")
+    fn line(message: &str) -> String {
+        format!("{message} user=\"ANONYMOUS\" client=127.0.0.1")
     }
 
     #[test]

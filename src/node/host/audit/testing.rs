@@ -84,6 +84,6 @@ pub(crate) fn lines_after_hanging_up(
     take_lines();
     node.send_and_reset(connection, request);
     node.pass(Duration::from_millis(10));
-    let words = |line: String| line.strip_suffix(" user=\"ann\" client=127.0.0.1").expect(&line).to_owned();
-    take_lines().into_iter().map(words).collect()
+    let message = |line: String| line.strip_suffix(" user=\"ann\" client=127.0.0.1").expect(&line).to_owned();
+    take_lines().into_iter().map(message).collect()
 }

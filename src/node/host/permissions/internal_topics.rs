@@ -8,7 +8,7 @@ use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::runtime_settings::Update;
 use ringmain_shard::reason::Reason;
 
-use super::{AclEvaluator, words};
+use super::{AclEvaluator, message};
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -40,7 +40,7 @@ pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Co
             let operation = Operation::AlterConfigs;
             let denied =
                 groups.find(|&group| !authorizer.permits(from, &"AlterConfigs", operation, group))?;
-            Some(Refusal { reason: Reason::NotPermitted, message: words(from, operation, denied) })
+            Some(Refusal { reason: Reason::NotPermitted, message: message(from, operation, denied) })
         }
         _ => None,
     }

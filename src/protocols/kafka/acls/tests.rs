@@ -106,7 +106,7 @@ fn invalid_acls_are_refused_with_kafkas_messages_and_the_rest_are_created() {
     let mut client = Client::permitted(1, &[]);
     client.permit(&[], Some(true));
     let good = || creation(2, "orders", 3);
-    for (bad, words) in [
+    for (bad, message) in [
         (creation(4, "ours", 3), "The only valid name for the CLUSTER resource is kafka-cluster"),
         (creation(2, "", 3), "Invalid empty resource name"),
         (creation(1, "orders", 3), "Invalid resourceType ANY"),
@@ -126,7 +126,7 @@ fn invalid_acls_are_refused_with_kafkas_messages_and_the_rest_are_created() {
         let reported = create(&mut client, vec![bad, good()]);
         assert_eq!(
             reported,
-            [(KafkaError::InvalidRequest, words.to_owned()), (KafkaError::None, String::new())]
+            [(KafkaError::InvalidRequest, message.to_owned()), (KafkaError::None, String::new())]
         );
     }
     assert_eq!(describe(&mut client, &any()).len(), 1);

@@ -181,7 +181,7 @@ fn prepare(broker: &mut impl Broker) {
 fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
     let number =
         |numbers: &[(&str, i8)], word| numbers.iter().find(|known| known.0 == word).expect("known").1;
-    for (kind, operation) in permitted.split(", ").filter_map(|words| words.split_once(' ')) {
+    for (kind, operation) in permitted.split(", ").filter_map(|message| message.split_once(' ')) {
         let names: &[&str] = match kind {
             "topic" => &TOPICS[..2],
             "group" => &GROUPS,
