@@ -61,7 +61,7 @@ fn acls(acl: Acl) -> AlterAcls {
 }
 
 fn quota(key: &str) -> AlterQuota {
-    let entity = Entity::parse([("user", Some("ann"))].into_iter()).unwrap();
+    let entity = Entity::parse([("user", Some("ann"))]).unwrap();
     AlterQuota::new(entity, [(key, Some(50.0))]).unwrap()
 }
 
