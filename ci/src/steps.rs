@@ -528,8 +528,8 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_needs_come_earlier() {
-        for (place, step) in STEPS.iter().enumerate() {
-            let earlier = &STEPS[..place];
+        for (index, step) in STEPS.iter().enumerate() {
+            let earlier = &STEPS[..index];
             assert!(earlier.iter().all(|other| other.name != step.name), "{} stands there twice", step.name);
             if let Some(needed) = step.needs {
                 assert!(

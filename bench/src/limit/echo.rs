@@ -384,8 +384,8 @@ impl Echo {
                 self.connections[0].responses.append(&mut group.unread);
                 self.send(0)?;
             }
-            for (index, respond) in responses {
-                self.connections[index].responses.extend_from_slice(&respond);
+            for (index, response) in responses {
+                self.connections[index].responses.extend_from_slice(&response);
                 self.send(index)?;
             }
         }

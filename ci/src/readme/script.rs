@@ -34,13 +34,13 @@ ringmain_ci_ready() {
 /// The script that runs the commands of `blocks` of a page in order, in one shell.
 pub(crate) fn text(page: &str, blocks: &[Block]) -> String {
     let mut script = PREAMBLE.to_owned();
-    for (place, command) in blocks.iter().flat_map(|block| &block.commands).enumerate() {
-        push_command(&mut script, page, place, command);
+    for (index, command) in blocks.iter().flat_map(|block| &block.commands).enumerate() {
+        push_command(&mut script, page, index, command);
     }
     script
 }
 
-fn push_command(script: &mut String, page: &str, place: usize, command: &ReadmeCommand) {
+fn push_command(script: &mut String, page: &str, index: usize, command: &ReadmeCommand) {
     let text = command.text.replace("cargo run --release -- ", "ringmain ");
     let shown = text.replace('\'', r"'\''");
     let line = command.line;
@@ -48,7 +48,7 @@ fn push_command(script: &mut String, page: &str, place: usize, command: &ReadmeC
         Some(serve) => writeln!(
             script,
             "ringmain_ci_started\necho '{page}:{line}: {shown}'\n\
-             : >../output-{place}\n{serve} >../output-{place} &\nringmain_ci_ready ../output-{place} $!"
+             : >../output-{index}\n{serve} >../output-{index} &\nringmain_ci_ready ../output-{index} $!"
         ),
         None => writeln!(script, "ringmain_ci_started\necho '{page}:{line}: {shown}'\n{text}"),
     };
@@ -76,11 +76,11 @@ impl Reached {
     }
 
     /// Returns the result of the command at the given index, from 0. If the script failed, the last command started is the cause.
-    pub(crate) fn tally_of(self, place: usize) -> Tally {
+    pub(crate) fn tally_of(self, index: usize) -> Tally {
         let last = self.started.saturating_sub(1);
-        if place < last || place == last && self.succeeded {
+        if index < last || index == last && self.succeeded {
             Tally::PASSED
-        } else if place == last {
+        } else if index == last {
             Tally::FAILED
         } else {
             Tally::SKIPPED

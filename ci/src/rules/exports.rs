@@ -107,12 +107,12 @@ mod tests {
 
     #[test]
     fn types_are_followed_through_signatures_fields_and_methods() {
-        let asks = "pub struct Client {\nkept: Secret,\n}\nimpl Client {\npub async fn ask(\n&self,\n) -> Answer {\nSecret\n}\n}\n";
-        assert_eq!(found(asks), ["lacks Answer", "lacks Blame", "lacks Epoch"]);
+        let client = "pub struct Client {\nkept: Secret,\n}\nimpl Client {\npub async fn ask(\n&self,\n) -> Answer {\nSecret\n}\n}\n";
+        assert_eq!(found(client), ["lacks Answer", "lacks Blame", "lacks Epoch"]);
         assert_eq!(
-            found(&format!("pub use ringmain_wire::ids::{{\nAnswer, Blame,\nEpoch,\n}};\n{asks}")),
+            found(&format!("pub use ringmain_wire::ids::{{\nAnswer, Blame,\nEpoch,\n}};\n{client}")),
             [""; 0]
         );
-        assert_eq!(found(&asks.replace("pub async", "pub(crate) async")), [""; 0]);
+        assert_eq!(found(&client.replace("pub async", "pub(crate) async")), [""; 0]);
     }
 }

@@ -106,7 +106,7 @@ impl Pending {
 
 impl AdminRequests {
     /// Queues a request. It times out at `deadline`.
-    pub(super) fn send_request(&mut self, id: RequestId, request: AdminRequest, deadline: Duration) {
+    pub(super) fn submit(&mut self, id: RequestId, request: AdminRequest, deadline: Duration) {
         let pending = Pending {
             request,
             deadline,
@@ -255,22 +255,14 @@ mod tests {
     fn a_refusal_that_passes_is_asked_again_until_the_time_is_over() {
         let (mut requests, mut jitter) = (AdminRequests::default(), Jitter::new(1));
         let refused = |code: ErrorCode| Err(ClientError::refused(code.number(), String::new()));
-        requests.send_request(
-            RequestId(1),
-            AdminRequest::query(Api::DescribeCluster, ()),
-            Duration::from_secs(1),
-        );
+        requests.submit(RequestId(1), AdminRequest::query(Api::DescribeCluster, ()), Duration::from_secs(1));
         requests.handle_response(Duration::ZERO, RequestId(1), refused(ErrorCode::NotLeader), &mut jitter);
         assert_eq!(requests.poll_response(), None);
         assert!(requests.deadline(Duration::ZERO).is_some_and(|at| at < Duration::from_secs(1)));
         requests.handle_timeout(Duration::from_secs(1));
         assert!(matches!(requests.poll_response(), Some((_, Err(ClientError::TimedOut { .. })))));
 
-        requests.send_request(
-            RequestId(2),
-            AdminRequest::query(Api::DescribeCluster, ()),
-            Duration::from_secs(9),
-        );
+        requests.submit(RequestId(2), AdminRequest::query(Api::DescribeCluster, ()), Duration::from_secs(9));
         let unsupported = refused(ErrorCode::UnsupportedVersion);
         requests.handle_response(Duration::ZERO, RequestId(2), unsupported.clone(), &mut jitter);
         assert_eq!(requests.poll_response(), Some((RequestId(2), unsupported)));

@@ -58,7 +58,7 @@ struct Pending {
 
 impl OffsetRequests {
     /// Queues a request for at most [`PARTITIONS_MAX`] partitions of one shard. It times out at `deadline`.
-    pub(super) fn send_request(
+    pub(super) fn submit(
         &mut self,
         id: RequestId,
         shard: ShardId,
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn a_question_without_an_answer_in_time_is_given_up_once() {
         let mut requests = OffsetRequests::default();
-        requests.send_request(RequestId(1), ShardId(0), Vec::new(), Duration::from_secs(1));
+        requests.submit(RequestId(1), ShardId(0), Vec::new(), Duration::from_secs(1));
         assert_eq!(requests.due(), [(RequestId(1), ShardId(0))]);
         requests.handle_timeout(Duration::from_millis(999));
         assert_eq!(requests.poll_response(), None);

@@ -394,7 +394,7 @@ impl ClientCore {
 
     /// Submits a request. Its outcome is reported as [`Event::Answered`] within `timeout`.
     pub fn ask(&mut self, now: Duration, request: Request, timeout: Duration) -> RequestId {
-        self.requests.send_request(request, now.saturating_add(timeout))
+        self.requests.submit(request, now.saturating_add(timeout))
     }
 
     /// Stops waiting for a request's response. The request may still be executed.
@@ -413,7 +413,7 @@ impl ClientCore {
         timeout: Duration,
     ) -> RequestId {
         let id = self.requests.next_id();
-        self.admin_requests.send_request(id, request, now.saturating_add(timeout));
+        self.admin_requests.submit(id, request, now.saturating_add(timeout));
         id
     }
 
@@ -426,7 +426,7 @@ impl ClientCore {
         timeout: Duration,
     ) -> RequestId {
         let id = self.requests.next_id();
-        self.ends.send_request(id, shard, partitions, now.saturating_add(timeout));
+        self.ends.submit(id, shard, partitions, now.saturating_add(timeout));
         id
     }
 

@@ -142,7 +142,7 @@ struct Pending {
 
 impl Requests {
     /// Queues a request. It times out at `deadline`.
-    pub(super) fn send_request(&mut self, request: Request, deadline: Duration) -> RequestId {
+    pub(super) fn submit(&mut self, request: Request, deadline: Duration) -> RequestId {
         self.take(request, false, deadline)
     }
 

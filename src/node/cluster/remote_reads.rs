@@ -99,7 +99,7 @@ impl RemoteReads {
         !self.reads.get(&position).is_some_and(is_settled)
     }
 
-    fn send_request(&mut self, position: ReadPosition, request: u64, until: Mono) {
+    fn mark_requested(&mut self, position: ReadPosition, request: u64, until: Mono) {
         self.expect(until);
         let reading = self.reads.entry(position).or_insert_with(|| RemoteRead::new(until));
         (reading.in_flight, reading.until) = (Some(request), until);
@@ -231,7 +231,7 @@ impl ShardHost {
             };
             let sent = peer.filter(|&peer| links.send(peer, encode(Kind::Read, &body, [])).is_ok());
             let due = now + wait + TIMEOUT;
-            cluster.remote_read_cache.send_request(position, request, due);
+            cluster.remote_read_cache.mark_requested(position, request, due);
             if let Some(peer) = sent {
                 cluster.remote.insert(request, peer, due, RemoteRequest::Read(position));
             } else {
@@ -451,7 +451,7 @@ mod tests {
     fn records_that_do_not_fit_are_kept_for_the_next_read() {
         let mut remote_read_cache = RemoteReads::default();
         assert!(remote_read_cache.lacks(position(3)));
-        remote_read_cache.send_request(position(3), 1, LATER);
+        remote_read_cache.mark_requested(position(3), 1, LATER);
         remote_read_cache.wait(position(3), 70);
         assert!(!remote_read_cache.lacks(position(3)), "it is asked once");
         let three = batches(3, 3);
@@ -469,7 +469,7 @@ mod tests {
     #[test]
     fn all_waiters_for_the_same_records_get_them() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.send_request(position(0), 1, LATER);
+        remote_read_cache.mark_requested(position(0), 1, LATER);
         remote_read_cache.wait(position(0), 70);
         remote_read_cache.wait(position(0), 71);
         let one = batches(0, 1);
@@ -482,7 +482,7 @@ mod tests {
     #[test]
     fn errors_are_reported_once() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.send_request(position(3), 1, LATER);
+        remote_read_cache.mark_requested(position(3), 1, LATER);
         remote_read_cache.wait(position(3), 70);
         assert!(
             remote_read_cache.respond((2, position(3)), reported(), Bytes::new(), LATER).is_empty(),
@@ -502,7 +502,7 @@ mod tests {
     #[test]
     fn empty_response_is_requested_again_and_its_watermarks_are_kept() {
         let mut remote_read_cache = RemoteReads::default();
-        remote_read_cache.send_request(position(7), 1, LATER);
+        remote_read_cache.mark_requested(position(7), 1, LATER);
         remote_read_cache.respond((1, position(7)), reported(), Bytes::new(), LATER);
         assert!(remote_read_cache.lacks(position(7)));
         assert_eq!(remote_read_cache.take(position(7), 9, true).0.high_watermark, Offset(7));

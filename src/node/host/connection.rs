@@ -425,7 +425,7 @@ impl Connection {
             None => None,
             Some(frame_bytes) => {
                 (self.has_requested_budget, self.has_next_frame) = (true, false);
-                if !budget.send_request(self.client.connection, frame_bytes, now) {
+                if !budget.try_acquire(self.client.connection, frame_bytes, now) {
                     return;
                 }
                 let mut into = self.take_received();

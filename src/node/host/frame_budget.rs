@@ -73,8 +73,8 @@ impl FrameBudget {
 
     /// Requests budget for a frame of `bytes` on `connection`. Returns false if it has to wait; [`poll_admitted`](Self::poll_admitted)
     /// returns it when it can proceed.
-    pub fn send_request(&mut self, connection: ConnectionId, bytes: usize, now: Mono) -> bool {
-        self.class_mut(bytes).send_request(connection, bytes, now)
+    pub fn try_acquire(&mut self, connection: ConnectionId, bytes: usize, now: Mono) -> bool {
+        self.class_mut(bytes).try_acquire(connection, bytes, now)
     }
 
     /// Records progress on the admitted frame of `frame_bytes` on `connection`, whose buffer now takes `buffer_bytes`.
@@ -167,7 +167,7 @@ impl SizeClass {
         Self { bytes_max, bytes: 0, holders: SortedMap::new(), waiting: VecDeque::new() }
     }
 
-    fn send_request(&mut self, connection: ConnectionId, bytes: usize, now: Mono) -> bool {
+    fn try_acquire(&mut self, connection: ConnectionId, bytes: usize, now: Mono) -> bool {
         if self.holders.contains_key(&connection) {
             return true;
         }
@@ -249,17 +249,17 @@ mod tests {
     /// Returns a budget that six large frames have used up.
     fn full(now: Mono) -> FrameBudget {
         let mut room = FrameBudget::new(FRAME_BYTES_MAX);
-        assert!((0..6).all(|slot| room.send_request(id(slot), LARGE, now)));
+        assert!((0..6).all(|slot| room.try_acquire(id(slot), LARGE, now)));
         room
     }
 
     #[test]
     fn frames_stay_within_the_budget_and_wait_in_order() {
         let mut room = full(Mono(0));
-        assert!(room.send_request(id(0), LARGE, Mono(0)), "it has its room already");
+        assert!(room.try_acquire(id(0), LARGE, Mono(0)), "it has its room already");
         for slot in 6..100 {
-            assert!(!room.send_request(id(slot), LARGE, Mono(0)));
-            assert!(!room.send_request(id(slot), LARGE, Mono(0)), "asking twice is waiting once");
+            assert!(!room.try_acquire(id(slot), LARGE, Mono(0)));
+            assert!(!room.try_acquire(id(slot), LARGE, Mono(0)), "asking twice is waiting once");
         }
         assert!(room.large.bytes <= LARGE_BYTES_MAX);
         assert_eq!(room.poll_admitted(Mono(0)), None);
@@ -268,16 +268,16 @@ mod tests {
         assert_eq!(room.poll_admitted(Mono(0)), Some(id(6)));
         assert_eq!(room.poll_admitted(Mono(0)), None);
         room.give_back(id(0));
-        assert!(!room.send_request(id(200), LARGE, Mono(0)), "others came first");
+        assert!(!room.try_acquire(id(200), LARGE, Mono(0)), "others came first");
         assert_eq!(room.poll_admitted(Mono(0)), Some(id(8)), "7 has gone");
     }
 
     #[test]
     fn large_frames_do_not_block_normal_ones() {
         let mut room = full(Mono(0));
-        assert!(!room.send_request(id(6), LARGE, Mono(0)));
-        assert!(room.send_request(id(7), 64 * 1024, Mono(0)));
-        assert!(room.send_request(id(8), MEDIUM_FRAME_BYTES, Mono(0)));
+        assert!(!room.try_acquire(id(6), LARGE, Mono(0)));
+        assert!(room.try_acquire(id(7), 64 * 1024, Mono(0)));
+        assert!(room.try_acquire(id(8), MEDIUM_FRAME_BYTES, Mono(0)));
     }
 
     #[test]
@@ -285,7 +285,7 @@ mod tests {
         let mut room = full(Mono(0));
         let late = Mono(0) + GRACE + Duration::from_secs(8);
         assert_eq!((room.deadline(), room.poll_overdue(late)), (None, None));
-        assert!(!room.send_request(id(6), LARGE, Mono(0)));
+        assert!(!room.try_acquire(id(6), LARGE, Mono(0)));
         room.handle_frame_complete(id(0));
         assert_eq!(room.deadline(), Some(late));
         assert_eq!(room.poll_overdue(Mono(late.0 - 1)), None);
@@ -299,8 +299,8 @@ mod tests {
     #[test]
     fn stalled_maximum_size_frame_times_out_before_its_full_transfer_time() {
         let (mut room, start) = (FrameBudget::new(100 << 20), Mono(0));
-        assert!(room.send_request(id(0), 100 << 20, start));
-        assert!(!room.send_request(id(1), 20 << 20, start));
+        assert!(room.try_acquire(id(0), 100 << 20, start));
+        assert!(!room.try_acquire(id(1), 20 << 20, start));
         let mut hear = |seconds| {
             room.hold(id(0), 100 << 20, 2 << 20, start + Duration::from_secs(seconds));
             room.deadline()
@@ -369,7 +369,7 @@ mod tests {
         let later = Mono(0) + Duration::from_secs(60);
         client.poll::<()>(later, &mut room, &mut Vec::new());
         assert!(room.is_held_by(id(0)));
-        let waiting = (1..100).find(|&slot| !room.send_request(id(slot), MEDIUM_FRAME_BYTES, later));
+        let waiting = (1..100).find(|&slot| !room.try_acquire(id(slot), MEDIUM_FRAME_BYTES, later));
         assert!(waiting.is_some());
         assert_eq!(room.poll_overdue(later), None, "it has just begun");
     }
@@ -390,6 +390,6 @@ mod tests {
     #[test]
     fn largest_frame_always_fits_an_unused_budget() {
         let mut room = FrameBudget::new(u32::MAX);
-        assert!(room.send_request(id(0), u32::MAX as usize, Mono(0)));
+        assert!(room.try_acquire(id(0), u32::MAX as usize, Mono(0)));
     }
 }

@@ -163,14 +163,14 @@ impl ShardHost {
             let change = PendingChange::begin(self, from, || describe_commit(&offsets.commit));
             Box::new((offsets, change))
         };
-        let requesting = RequestKind {
+        let request_kind = RequestKind {
             reply,
             responses: vec![Code::Unavailable.into(); missing],
             changes: addressed_requests.iter().map(change).collect(),
             missing,
             then: then.map(with_change),
         };
-        let number = self.requests.insert(Waiting::Transactions(requesting));
+        let number = self.requests.insert(Waiting::Transactions(request_kind));
         let tasks = addressed_requests.into_iter().enumerate().map(|(position, request)| match request {
             Ok(leader_request) => Task::Request(Origin::Client(number, position), leader_request),
             Err(response) => Task::Response(Origin::Client(number, position), response),
@@ -187,15 +187,15 @@ impl ShardHost {
         response: TransactionReply,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(Waiting::Transactions(requesting)) = self.requests.get_mut(number) else {
+        let Some(Waiting::Transactions(request_kind)) = self.requests.get_mut(number) else {
             unreachable!("a question about a transaction was answered twice");
         };
         self.access
             .audit
-            .finish(core::mem::take(&mut requesting.changes[position]), audit::outcome(&response));
-        requesting.responses[position] = response;
-        requesting.missing -= 1;
-        if requesting.missing == 0
+            .finish(core::mem::take(&mut request_kind.changes[position]), audit::outcome(&response));
+        request_kind.responses[position] = response;
+        request_kind.missing -= 1;
+        if request_kind.missing == 0
             && let Some(Waiting::Transactions(RequestKind { reply, responses, then, .. })) =
                 self.requests.remove(number)
         {

@@ -179,7 +179,7 @@ impl Transactions {
         self.respond(origin, response);
     }
 
-    fn send_request(
+    fn submit(
         &mut self,
         origin: Origin,
         partition: PartitionId,
@@ -226,7 +226,7 @@ impl ShardHost {
                 Task::Request(origin, leader_request) => {
                     self.route_leader_request(now, origin, leader_request, effects);
                 }
-                Task::Response(origin, respond) => self.route_response(now, origin, respond, effects),
+                Task::Response(origin, response) => self.route_response(now, origin, response, effects),
                 Task::NotifyGroups(origin, partition, marker) => {
                     let number = self.transactions.wait(origin);
                     self.notify_groups_of_marker(now, number, partition, &marker, effects);

@@ -30,7 +30,7 @@ impl ShardHost {
         let Delivery { partition, marker, since, .. } = delivery;
         let origin = Origin::Coordinator(slot, Box::new(delivery));
         if self.state.catalog.topic_of(partition).is_some() {
-            return self.transactions.send_request(
+            return self.transactions.submit(
                 origin,
                 partition,
                 ForwardScope::Cluster,

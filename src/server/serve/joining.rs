@@ -50,7 +50,7 @@ impl From<io::Error> for JoinFailure {
 ///
 /// # Errors
 /// Returns why the node was not admitted, and the remedy.
-pub(super) fn send_request(
+pub(super) fn apply_to_join(
     nodes: &[(String, u16)],
     rpc: SocketAddr,
     application: &Application,

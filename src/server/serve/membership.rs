@@ -71,7 +71,7 @@ fn join_cluster(
         rack: setup.rack.clone(),
     };
     let application = Application { version_max: VERSION, node, disk, site };
-    joining::send_request(seeds, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
+    joining::apply_to_join(seeds, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
 }
 
 fn refuse(problem: String) -> ServeError {

@@ -32,8 +32,8 @@ impl GroupWrite {
         heads: &[EntryHead],
     ) -> Self {
         let bytes = bytes.freeze();
-        let location = |head: EntryHead| PlacedEntry { head, bytes: bytes.slice(head.range()) };
-        let entries = heads.iter().copied().map(location).collect();
+        let place = |head: EntryHead| PlacedEntry { head, bytes: bytes.slice(head.range()) };
+        let entries = heads.iter().copied().map(place).collect();
         Self { sequence, file, position, durable, bytes, entries }
     }
 }

@@ -40,7 +40,7 @@ impl ClientCore {
         timeout: Duration,
     ) -> RequestId {
         let id = self.requests.next_id();
-        self.groups.send_request(id, member, request, now.saturating_add(timeout));
+        self.groups.submit(id, member, request, now.saturating_add(timeout));
         id
     }
 

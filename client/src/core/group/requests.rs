@@ -77,7 +77,7 @@ struct Pending {
 
 impl GroupRequests {
     /// Queues a request. A member's requests use their own connection, because a join can wait for as long as other members take.
-    pub(in crate::core) fn send_request(
+    pub(in crate::core) fn submit(
         &mut self,
         id: RequestId,
         member: Option<ConsumerKey>,
@@ -164,8 +164,8 @@ mod tests {
         let mut requests = GroupRequests::default();
         let list = TypedRequest { api: Api::ListGroups, body: ListGroupsRequest::default() };
         let delete = TypedRequest { api: Api::DeleteGroup, body: DeleteGroupRequest::default() };
-        requests.send_request(RequestId(1), None, Box::new(list), Duration::from_secs(1));
-        requests.send_request(RequestId(2), Some(ConsumerKey(7)), Box::new(delete), Duration::from_secs(9));
+        requests.submit(RequestId(1), None, Box::new(list), Duration::from_secs(1));
+        requests.submit(RequestId(2), Some(ConsumerKey(7)), Box::new(delete), Duration::from_secs(9));
         assert_eq!(
             requests.due(),
             [(RequestId(1), Lane::Control), (RequestId(2), Lane::Group(ConsumerKey(7)))]

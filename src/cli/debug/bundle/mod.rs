@@ -93,7 +93,7 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
     // Resolved once for all nodes, because the password may come from stdin.
     let security = arguments.broker.security()?;
     let step_timeout = arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT);
-    let mut contents = send_request(&arguments.broker, &security, step_timeout)?;
+    let mut contents = collect_from_cluster(&arguments.broker, &security, step_timeout)?;
     host::gather(&mut contents, arguments.config.as_deref(), arguments.data_dir.as_deref(), step_timeout);
     let bytes = save(&path, &contents, made_at).map_err(|error| cannot_write(&path, &error))?;
     let path = path.to_string_lossy();
@@ -106,7 +106,7 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
 }
 
 /// Collects the information that brokers provide.
-fn send_request(
+fn collect_from_cluster(
     broker: &BrokerArguments,
     security: &Security,
     step_timeout: Duration,

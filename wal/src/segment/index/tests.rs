@@ -20,7 +20,7 @@ fn placed(batches: impl IntoIterator<Item = (u32, i64, i64)>) -> Vec<Placed> {
     builder.append(TimestampMs(0), None, None, &[]);
     let template = BatchHeader::parse(&builder.finish().unwrap()).unwrap();
     let (mut position, mut offset) = (0, 0);
-    let location = |(length, gap, timestamp)| {
+    let place = |(length, gap, timestamp)| {
         let base_offset = Offset(offset + gap);
         let max_timestamp = TimestampMs(timestamp);
         let header = BatchHeader { base_offset, length, last_offset_delta: 2, max_timestamp, ..template };
@@ -29,7 +29,7 @@ fn placed(batches: impl IntoIterator<Item = (u32, i64, i64)>) -> Vec<Placed> {
         offset = header.next_offset().0;
         placed
     };
-    batches.into_iter().map(location).collect()
+    batches.into_iter().map(place).collect()
 }
 
 fn built(batches: &[Placed]) -> IndexBuilder {
