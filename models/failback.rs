@@ -186,8 +186,8 @@ impl State {
             }
             Step::AwaitNode(NODES) => Step::AwaitReplicas,
             Step::AwaitNode(node) => {
-                let asked = if has(Guard::EveryNode) { node } else { self.leader };
-                Step::AwaitNode(node + usize::from(self.applied[asked]))
+                let requested = if has(Guard::EveryNode) { node } else { self.leader };
+                Step::AwaitNode(node + usize::from(self.applied[requested]))
             }
             Step::AwaitReplicas => {
                 let differs = self.logs.iter().any(|log| *log != self.logs[self.leader]);

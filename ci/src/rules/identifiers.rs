@@ -27,6 +27,17 @@ const TERMS: &[(&[&str], &[&str], &str)] = &[
     (&["seat", "seats"], EVERYWHERE, "permit, slot"),
 ];
 
+/// Banned except in the names of tests, which are sentences and use them as verbs.
+const VERBS: &[(&[&str], &[&str], &str)] = &[
+    (&["answer", "answers", "answered", "unanswered"], EVERYWHERE, "response"),
+    (&["ask", "asks", "asked", "asker", "question", "questions"], EVERYWHERE, "request"),
+];
+
+/// Where the client's released requests and responses are named.
+const CLIENT_USERS: &[&str] = &["client/", "tests/"];
+/// Where the released cross-shard messages of groups and transactions are named.
+const POSTS: &[&str] = &["src/node/groups/", "src/node/transactions/routing.rs"];
+
 /// The files that define or name the released API.
 const COMPAT: &[&str] =
     &["src/compat/", "client/src/compat.rs", "client/src/protocol.rs", "tests/tests/node/released_api/"];
@@ -34,6 +45,20 @@ const COMPAT: &[&str] =
 /// Identifiers that stay, and where: released fields and methods of types that the broker still uses, and words in their ordinary meaning.
 const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("with_group_patience", EVERYWHERE),
+    ("Answer", CLIENT_USERS),
+    ("Answered", CLIENT_USERS),
+    ("ask", CLIENT_USERS),
+    ("produces_answered", EVERYWHERE),
+    ("fetches_answered", EVERYWHERE),
+    ("commits_answered", EVERYWHERE),
+    ("Answer", POSTS),
+    ("answer", POSTS),
+    ("Ask", POSTS),
+    ("ask", POSTS),
+    ("poll_answer", &["src/coordinators/groups/", "src/node/groups/"]),
+    ("Asked", &["src/coordinators/groups/", "src/node/groups/"]),
+    // A field of benchmark results.
+    ("unanswered", &["bench/", "src/cli/bench/"]),
     // A field of log lines.
     ("untold", &["shard/src/tls/failures.rs", "src/node/host/", "src/protocols/kafka/mod.rs"]),
     ("judge", &["src/access/permissions/", "src/metadata/permissions.rs"]),
@@ -53,12 +78,15 @@ fn find(tree: &Tree) -> Vec<Finding> {
         if is_in(COMPAT) {
             continue;
         }
+        let mut is_test = false;
         for (line, identifier) in identifiers(text) {
+            let verbs = if is_test { &[] } else { VERBS };
+            is_test = identifier == "test" || is_test && matches!(identifier, "async" | "fn" | "ignore");
             // An older copy is that of a data directory.
             let words = snake_case(identifier).replace("older_copy", "");
             let has = |banned: &[&str]| words.split('_').any(|word| banned.contains(&word));
             if let Some((.., standard)) =
-                TERMS.iter().find(|(banned, folders, _)| has(banned) && is_in(folders))
+                TERMS.iter().chain(verbs).find(|(banned, folders, _)| has(banned) && is_in(folders))
                 && !EXCEPTIONS.iter().any(|(name, folders)| *name == identifier && is_in(folders))
             {
                 findings.push(Finding::new(path, line, format!("{identifier}: write {standard}")));
@@ -137,6 +165,12 @@ mod tests {
     fn literals_and_longer_words_are_not_found() {
         assert_eq!(found("a.rs", r##"f('"', "a \" told \\", r#"a " told"#, outstanding);"##), []);
         assert_eq!(found("a.rs", r#"f('"', "a \\", told);"#).len(), 1);
+    }
+
+    #[test]
+    fn only_the_name_of_a_test_may_use_a_verb() {
+        let text = "#[test]\nfn it_answers() {\nanswer();\n}\nfn answers() {}";
+        assert_eq!(found("a.rs", text).iter().map(|(line, _)| *line).collect::<Vec<_>>(), [3, 5]);
     }
 
     #[test]

@@ -165,7 +165,7 @@ mod tests {
         SegmentId { partition: PartitionId::default(), name: Offset(base).into() }
     }
 
-    /// Returns the header of the batch at `index` in a series of single-record batches.
+    /// Returns the header of the batch at `entry_index` in a series of single-record batches.
     fn header(entry_index: u32) -> BatchHeader {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(TimestampMs(entry_index.into()), None, None, &[]);
