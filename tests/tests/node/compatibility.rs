@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use ringmain::host::mail::Mail;
-use ringmain::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
+use ringmain::host::{FormerLogs, HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
 use ringmain::metadata::catalog::{Catalog, Change};
 use ringmain::metadata::controller::{AddPartitions, Command, Controller, CreateTopic, Origin, Step};
 use ringmain::peer::Kind;
@@ -101,7 +101,11 @@ fn shard(number: u16) -> ShardHost {
         catalog: Catalog::default(),
         partitions: (number == 0).then(|| Partition::new(PartitionId::METADATA, epoch)).into_iter().collect(),
         damaged: BTreeSet::new(),
-        former_logs: None,
+        former_logs: (number == 0).then(|| FormerLogs {
+            checkpoint_path: "checkpoint".to_owned(),
+            checkpoint_slots: [(0, vec![0; 4096].into())].into(),
+            paths: VecDeque::new(),
+        }),
     })
 }
 
