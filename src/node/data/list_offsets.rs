@@ -109,7 +109,7 @@ impl ShardHost {
             match refused {
                 Some(PartError { reason, .. }) => parts[position as usize] = Err(reason),
                 None => {
-                    sub_requests.entry(self.state.owner(part.partition)).or_default().push((position, part))
+                    sub_requests.entry(self.state.owner(part.partition)).or_default().push((position, part));
                 }
             }
         }

@@ -116,7 +116,7 @@ impl Journal {
             for record in records {
                 match JournalEntry::<IgnoredAny>::read(&record) {
                     Some((key, begun, positions)) => {
-                        apply_entry(key, begun, positions.map(|_| record.offset))
+                        apply_entry(key, begun, positions.map(|_| record.offset));
                     }
                     None => tracing::warn!(offset = %record.offset, "{TOPIC} holds a record that is no key"),
                 }
