@@ -186,7 +186,7 @@ fn in_a_cluster_the_leader_traces_replication_and_others_trace_forwarding() {
     let producer = cluster.client(0).producer(ProducerConfig::default());
     producer.send("orders", &ProduceRecord::new("first")).unwrap().wait().unwrap();
     (0..3).for_each(|position| {
-        produce(&cluster.client(position), "orders", 0, position as u128 + 1, Codec::Lz4)
+        produce(&cluster.client(position), "orders", 0, position as u128 + 1, Codec::Lz4);
     });
     let mut spans = Vec::new();
     while spans.len() < 5 {
