@@ -14,7 +14,7 @@ use crate::host::requester::Requester;
 /// How fresh this node's mapping from names to topics is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataFreshness {
-    /// The node has a [lease](super::lease), so it has no topic whose deletion was acknowledged.
+    /// The node has a lease, so it has no topic whose deletion was acknowledged.
     Recent,
     /// The node has lost its lease and its controller, while a majority may still be making changes. Clients should use another node.
     Isolated,

@@ -172,7 +172,7 @@ pub struct FetchRequest {
     pub bytes_min: usize,
     /// The size limit, though at least one whole batch is returned if there is one.
     pub bytes_max: usize,
-    /// Served in this order (KIP-74), except for partitions that were just served: see [`fetch_order`].
+    /// Served in this order (KIP-74), except for partitions that were just served: see `fetch_order`.
     pub parts: Vec<FetchPart>,
 }
 

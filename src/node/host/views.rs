@@ -6,7 +6,7 @@ use super::kafka_settings::KafkaSettings;
 
 /// Authorizes requests against the shard's metadata, and records denials in the audit log.
 ///
-/// The ACL checks are in [`permissions`](super::permissions), and the checks for stale metadata in [`fence`](crate::cluster::fence).
+/// The ACL checks are in [`permissions`](super::permissions), and the checks for stale metadata in `cluster::fence`.
 #[derive(Clone, Copy)]
 pub struct Authorizer<'a> {
     /// The shard's partitions and metadata.

@@ -7,7 +7,7 @@ use crate::native::cluster::PartitionReplicas;
 use crate::native::hot::ShardHeat;
 use crate::native::status::DiskUsage;
 
-/// Body of [`Kind::ReplicasRequest`](super::Kind::AskReplicas).
+/// Body of [`Kind::ReplicasRequest`](super::Kind::ReplicasRequest).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ReplicasRequest {
     /// The sender's request ID.
@@ -25,14 +25,14 @@ pub struct Replicas {
     pub partitions: Vec<PartitionReplicas>,
 }
 
-/// Body of [`Kind::HeatRequest`](super::Kind::AskHeat).
+/// Body of [`Kind::HeatRequest`](super::Kind::HeatRequest).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct HeatRequest {
     /// The sender's request ID.
     pub request: u64,
 }
 
-/// Body of [`Kind::HeatResponse`](super::Kind::HeatTold).
+/// Body of [`Kind::HeatResponse`](super::Kind::HeatResponse).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct HeatResponse {
     /// The ID of the request.

@@ -144,7 +144,7 @@ pub enum Kind {
     Alive = KINDS_FROM + 3,
     /// Replication messages between replicas: [`Replication`].
     Replication = KINDS_FROM + 4,
-    /// The sender's cluster membership state: [`Membership`].
+    /// The sender's cluster membership state: [`MembershipStatus`].
     Membership = KINDS_FROM + 5,
     /// A batch for a partition that the receiver leads: [`ProduceOn`].
     Produce = KINDS_FROM + 6,

@@ -5,7 +5,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 
-/// Body of [`Kind::Replication`](super::Kind::Copies).
+/// Body of [`Kind::Replication`](super::Kind::Replication).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Replication {
     /// The messages, in the order in which they were sent.

@@ -40,7 +40,7 @@ pub struct ProducedOn {
     pub append_time: TimestampMs,
 }
 
-/// Body of [`Kind::ThrottleUpdate`](super::Kind::PaceTold). It replaces the sender's previous one and is valid for five seconds.
+/// Body of [`Kind::ThrottleUpdate`](super::Kind::ThrottleUpdate). It replaces the sender's previous one and is valid for five seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ThrottleUpdate {
     /// The partitions whose producers must be throttled; empty when throttling ends.
@@ -125,7 +125,7 @@ pub struct RecordsOn {
     pub log_start: Offset,
 }
 
-/// Body of [`Kind::PeerGroupRequest`](super::Kind::AskGroup): a forwarded native request, whose body is the payload. That protocol is already
+/// Body of [`Kind::PeerGroupRequest`](super::Kind::PeerGroupRequest): a forwarded native request, whose body is the payload. That protocol is already
 /// compatible across versions, so nodes reuse it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PeerGroupRequest {
@@ -137,7 +137,7 @@ pub struct PeerGroupRequest {
     pub correlation: u32,
 }
 
-/// Body of [`Kind::PeerGroupResponse`](super::Kind::GroupAnswered). The payload is the response frame for the client, or empty if no response
+/// Body of [`Kind::PeerGroupResponse`](super::Kind::PeerGroupResponse). The payload is the response frame for the client, or empty if no response
 /// is available.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PeerGroupResponse {

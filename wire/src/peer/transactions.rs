@@ -107,7 +107,7 @@ impl From<TransactionErrorCode> for TransactionReply {
     }
 }
 
-/// The payload of [`PeerGroupRequest`](super::AskGroup) that replaces a client's request to commit offsets in a transaction.
+/// The payload of [`PeerGroupRequest`](super::PeerGroupRequest) that replaces a client's request to commit offsets in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct EnrolledCommit {
     /// The transaction's producer.
