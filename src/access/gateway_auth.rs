@@ -99,7 +99,7 @@ impl ImpersonationAuth {
 impl fmt::Debug for ImpersonationAuth {
     /// Omits the secret.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("Voucher")
+        out.write_str("ImpersonationAuth")
     }
 }
 
@@ -114,7 +114,7 @@ mod tests {
         for presented in [&[7; 31][..], &[], &[8; 32]] {
             assert_eq!(impersonation.check_proof(presented), None, "{presented:?}");
         }
-        assert_eq!(format!("{impersonation:?}"), "Voucher");
+        assert_eq!(format!("{impersonation:?}"), "ImpersonationAuth");
     }
 
     #[test]

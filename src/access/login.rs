@@ -98,7 +98,7 @@ pub struct Logins {
     pub lifetime: Option<Duration>,
     /// The impersonation credential of this node's gateway, if there is a gateway.
     pub impersonation: Option<ImpersonationAuth>,
-    /// Shared with the other shards and the gateway through the voucher.
+    /// Shared with the other shards and the gateway through the impersonation credential.
     pub throttle: Arc<LoginThrottle>,
     /// Set if clients may authenticate with tokens.
     pub tokens: Option<Arc<TokenVerifier>>,

@@ -73,12 +73,12 @@ impl Net {
     /// Starts a node with one shard per port.
     fn start(&mut self, node: u32, generation: u32, ports: &[u16]) {
         for (shard, &port) in (0..).zip(ports) {
-            self.position(introduction(node, shard, generation, ports), port);
+            self.add_shard(introduction(node, shard, generation, ports), port);
         }
         self.run();
     }
 
-    fn position(&mut self, this: Introduction, port: u16) -> usize {
+    fn add_shard(&mut self, this: Introduction, port: u16) -> usize {
         let links = Links::new(this, peers());
         self.shards.push(TestShard { links, port, reach: Reach::Listening, ends: SortedMap::new() });
         self.shards.len() - 1
@@ -86,7 +86,7 @@ impl Net {
 
     /// Starts a process with one shard and an instance id, which nodes of this release have.
     fn start_instance(&mut self, node: u32, generation: u32, port: u16) {
-        let index = self.position(introduction(node, 0, generation, &[port]), port);
+        let index = self.add_shard(introduction(node, 0, generation, &[port]), port);
         self.shards[index].links.set_instance(index as u64 + 1);
         self.run();
     }
@@ -99,7 +99,7 @@ impl Net {
 
     /// Returns the index of the shard that listens at `port`.
     fn at(&self, port: u16) -> usize {
-        self.shards.iter().position(|position| position.port == port).expect("it was started")
+        self.shards.iter().position(|shard| shard.port == port).expect("it was started")
     }
 
     /// Kills the process of a shard. Its host notifies all other shards.
@@ -180,7 +180,7 @@ impl Net {
 
     fn connect(&mut self, index: usize, dial: DialToken, address: &str) {
         let port: u16 = address.strip_prefix("host:").expect("the host of all").parse().expect("a port");
-        let position = self.shards.iter().position(|position| position.port == port && port != 0);
+        let position = self.shards.iter().position(|shard| shard.port == port && port != 0);
         let reach = position.map_or(Reach::Refusing, |position| self.shards[position].reach);
         let mut effects = Vec::new();
         match (position, reach) {
@@ -342,7 +342,7 @@ fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
     let lost = |loss| LinkEvent::Lost { peer: peer(2, 0), loss };
     assert_eq!(reported(&net), [lost(Loss::Closed), lost(Loss::Refused)], "at the same moment");
     net.run_until(net.now + Duration::from_secs(5));
-    assert_eq!(reported(&net).len(), 2, "each is told once");
+    assert_eq!(reported(&net).len(), 2, "each is reported once");
     assert!(net.problem(10, 2).is_some_and(|problem| problem.contains("connection refused")));
 
     // The node comes back with two shards, one of them at a new port.
@@ -377,21 +377,21 @@ fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     let mut net = three();
     // Node 2 of another cluster takes over the port of this cluster's node 2.
     net.kill(20);
-    let unauthenticated = Introduction { cluster: Some([9; 16]), ..introduction(2, 0, 1, &[20]) };
-    net.position(unauthenticated, 20);
+    let foreign = Introduction { cluster: Some([9; 16]), ..introduction(2, 0, 1, &[20]) };
+    net.add_shard(foreign, 20);
     net.run_until(net.now + Duration::from_secs(1));
     for (port, node) in [(10, 2), (20, 1)] {
         let problem = net.problem(port, node).unwrap_or_default();
         assert!(problem.contains("belongs to cluster") && problem.contains("wrong --data-dir"), "{problem}");
     }
     assert_eq!(net.reached(20), 0);
-    let unauthenticated = net.shards[net.at(10)].links.unknown_node_problem(net.now).unwrap_or_default();
-    assert!(unauthenticated.contains("node 2 belongs to cluster"), "{unauthenticated}");
+    let problem = net.shards[net.at(10)].links.unknown_node_problem(net.now).unwrap_or_default();
+    assert!(problem.contains("node 2 belongs to cluster"), "{problem}");
 
     // A second node 3 starts while the first is still running.
     net.send(30, peer(1, 0), b"alive").unwrap();
     let twin = Introduction { disk: [99; 16], ..introduction(3, 0, 1, &[40]) };
-    net.position(twin, 40);
+    net.add_shard(twin, 40);
     net.run();
     let problem = net.problem(40, 1).unwrap_or_default();
     assert!(

@@ -192,7 +192,7 @@ fn least_enters(log: &Path, request_of: impl Fn(TopicId) -> Vec<u8>, requests: u
 }
 
 /// Returns how often each byte of a larger batch is copied, in thousandths, rounded to half a copy.
-fn replicas(small: Taken, large: Taken) -> u64 {
+fn copies(small: Taken, large: Taken) -> u64 {
     let difference = REQUESTS * DIFFERENCE_BYTES as u64;
     (large.bytes.saturating_sub(small.bytes) * 2 + difference / 2) / difference * 500
 }
@@ -236,10 +236,10 @@ fn requests_cost_no_more_than_their_ceilings() {
     let counted = [
         ("produce_allocations", produced[0].allocations),
         ("produce_enters", least_enters(&log, small_produce, REQUESTS) - idle),
-        ("produce_copies", replicas(produced[0], produced[1])),
+        ("produce_copies", copies(produced[0], produced[1])),
         ("fetch_allocations", fetched[0].allocations),
         ("fetch_enters", least_enters(&log, small_fetch, REQUESTS) - idle),
-        ("fetch_copies", replicas(fetched[0], fetched[1])),
+        ("fetch_copies", copies(fetched[0], fetched[1])),
     ];
     println!("{counted:?} {produced:?} {fetched:?}");
     let ceilings: toml::Table = include_str!("../../ci/ceilings.toml").parse().unwrap();

@@ -177,7 +177,7 @@ fn truncation_and_log_start_are_needed_until_a_later_state_covers_them() {
     partition.state_logging(position(12));
     partition.move_log_start(Offset(2), position(13));
     partition.state_logged(position(12), Offset(6), partition.truncations());
-    assert_eq!(partition.oldest_needed_position(), Some(position(12)), "the cut is told of");
+    assert_eq!(partition.oldest_needed_position(), Some(position(12)), "the truncation is logged");
     log_state(&mut partition, 20);
     assert_eq!(partition.oldest_needed_position(), Some(position(20)), "the log start too");
 }
@@ -289,7 +289,7 @@ fn rest_of_a_damaged_replica_is_followed_by_the_next_epoch() {
     replica.epoch_started(LeaderEpoch(3), voters.clone(), true, position(2));
     let rows = [(LeaderEpoch(1), Offset(0)), (LeaderEpoch(3), Offset(0))];
     assert_eq!(replica.epochs().rows(), rows);
-    assert_eq!(replica.voters_of(LeaderEpoch(3)), voters, "other copies never hear of the epoch before");
+    assert_eq!(replica.voters_of(LeaderEpoch(3)), voters, "other replicas never hear of the epoch before");
 }
 
 #[test]

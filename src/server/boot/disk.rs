@@ -88,8 +88,8 @@ impl DataDirectory {
             }
         };
         create_durably(root).map_err(failed("create the data directory"))?;
-        if let Some(unauthenticated) = find_foreign_entry(root).map_err(failed("list the data directory"))? {
-            return Err(LockError::Foreign { stranger: unauthenticated });
+        if let Some(entry) = find_foreign_entry(root).map_err(failed("list the data directory"))? {
+            return Err(LockError::Foreign { stranger: entry });
         }
         // Lock the directory before creating the lock file. If another broker runs without that file, a new one must not look like its
         // lock.

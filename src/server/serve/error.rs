@@ -67,8 +67,8 @@ impl ServeError {
     pub fn locking(path: &Path, error: LockError) -> Self {
         match error {
             LockError::Held { holder } => Self::Locked { path: path.to_owned(), holder },
-            LockError::Foreign { stranger: unauthenticated } => {
-                Self::Foreign { path: path.to_owned(), stranger: unauthenticated }
+            LockError::Foreign { stranger: entry } => {
+                Self::Foreign { path: path.to_owned(), stranger: entry }
             }
             LockError::Failed(error) => Self::Lock(error),
         }
@@ -206,8 +206,8 @@ impl core::fmt::Display for ServeError {
             Self::Locked { path, holder } => {
                 write!(out, "the data directory {} is in use by another broker ({holder})", path.display())
             }
-            Self::Foreign { path, stranger: unauthenticated } => {
-                write!(out, "{} holds {unauthenticated:?}, which is not a broker's data", path.display())
+            Self::Foreign { path, stranger: entry } => {
+                write!(out, "{} holds {entry:?}, which is not a broker's data", path.display())
             }
             Self::Lock(error) => write!(out, "{error}"),
             Self::DataDirectory { path, error } => {

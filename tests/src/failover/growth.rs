@@ -154,13 +154,13 @@ impl Run<'_> {
     }
 
     /// Checks that the placement of every partition of every topic satisfies `is_so`.
-    fn expect_positions(&self, should: &str, is_so: impl Fn(&[u32]) -> bool) -> Done {
+    fn expect_placements(&self, should: &str, is_so: impl Fn(&[u32]) -> bool) -> Done {
         let placements = self.placements()?;
         let is_right = placements.iter().all(|(_, partitions)| partitions.iter().all(|nodes| is_so(nodes)));
         expect(is_right && placements.len() > 2, || format!("all partitions should {should}: {placements:?}"))
     }
 
-    fn position_of(&self, topic: &str) -> Result<Vec<u32>, FailoverError> {
+    fn placement_of(&self, topic: &str) -> Result<Vec<u32>, FailoverError> {
         let found = self.placements()?.into_iter().find(|(name, _)| name == topic);
         Ok(found.map(|(_, mut partitions)| partitions.swap_remove(0)).unwrap_or_default())
     }
@@ -175,7 +175,7 @@ impl Run<'_> {
 
     fn expect_position(&self, topic: &str, wanted: &[u32]) -> Done {
         self.wait_for_rest()?;
-        let found = self.position_of(topic)?;
+        let found = self.placement_of(topic)?;
         expect(found == wanted, || format!("{topic} should be on {wanted:?}, and is on {found:?}"))
     }
 
@@ -196,7 +196,7 @@ impl Run<'_> {
         self.join(1)?;
         self.join(2)?;
         self.wait_for_rest()?;
-        self.expect_positions("have three copies", |nodes| nodes.len() == 3)
+        self.expect_placements("have three replicas", |nodes| nodes.len() == 3)
     }
 
     fn moved_bytes(&self) -> Result<u64, FailoverError> {
@@ -222,7 +222,7 @@ impl Run<'_> {
         expect(moved >= ARCHIVE_BYTES as u64, || format!("only {moved} bytes are counted as moved"))?;
         self.nodes.members.remove(0);
         expect(self.nodes.end(0, WHOLE_WITHIN)?, || "the node that has left does not stop".to_owned())?;
-        self.expect_positions("have three copies, and none on node 1", |nodes| {
+        self.expect_placements("have three replicas, and none on node 1", |nodes| {
             nodes.len() == 3 && !nodes.contains(&1)
         })
     }
@@ -247,7 +247,7 @@ impl Run<'_> {
     /// Checks that a move whose target is killed reports what it waits for and can be cancelled, and that one whose controller is killed
     /// continues.
     fn lose_target_and_controller(&mut self) -> Done {
-        let before = self.position_of(ARCHIVE)?;
+        let before = self.placement_of(ARCHIVE)?;
         self.reassign(ARCHIVE, &[5, 6, 2], &["--throttle", "1MiB"])?;
         self.nodes.kill(4)?;
         let mut said = String::new();
@@ -286,7 +286,7 @@ impl Run<'_> {
         self.command(&["decommission", "2", "--wait", DONE_WITHIN])?;
         self.wait_for_rest()?;
         self.command(&["balance", "--measure", "1", "--wait", DONE_WITHIN])?;
-        self.expect_positions("have three copies, and none on node 2", |nodes| {
+        self.expect_placements("have three replicas, and none on node 2", |nodes| {
             nodes.len() == 3 && !nodes.contains(&2)
         })
     }

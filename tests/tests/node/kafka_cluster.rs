@@ -232,7 +232,7 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
 
     nodes.remove(0).stop().expect("it stops in order");
     brokers.remove(0);
-    assert_eq!(fetched(&response(waiting)), ErrorCode::NotLeaderOrFollower, "it is told at once");
+    assert_eq!(fetched(&response(waiting)), ErrorCode::NotLeaderOrFollower, "the response is immediate");
     // Both of two replicas are needed, so some partitions now have no leader. Metadata must report that, not the stopped node.
     wait_for("the node that is gone is told of no more", || {
         let views: Option<Vec<_>> = brokers.iter().map(|&node| cluster(node, "orders")).collect();

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_reported_and_outlast_a_node() {
+    fn replicas_are_reported_and_outlast_a_node() {
         let replication = ("min.insync.replicas", "2");
         let message = "acks=all, synced before every acknowledgement, replicas=3, min.insync.replicas=2";
         assert_eq!(evaluated(Acks::All, 3, &[replication]), (Durability::Synced, message.to_owned()));

@@ -1,5 +1,5 @@
 //! A program written against release 0.3.0 (`a86e5452`), which has to compile against every later one. It names every public path, matches
-//! every exhaustive enum without a wildcard, builds every exhaustive struct, and calls every function with the released types.
+//! every exhaustive enum without a wildcard, builds every exhaustive struct, and calls the functions with the released types.
 //!
 //! Lines are only ever added. `_` stands for a type of an internal crate, which programs cannot name.
 #![expect(elided_lifetimes_in_paths, reason = "the macros name types by their paths alone")]
