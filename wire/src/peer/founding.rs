@@ -4,7 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::NodeId;
 
-/// Body of [`Kind::MembershipStatus`](super::Kind::MembershipStatus): a node's cluster membership state.
+/// Body of [`Kind::Membership`](super::Kind::Membership): a node's cluster membership state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MembershipStatus {
     /// The ID of its cluster; `None` if it has never had a peer.
