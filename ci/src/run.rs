@@ -1,6 +1,5 @@
-//! Runs the planned steps in order, two at a time if they are compatible. A failed step blocks only the steps that depend on it.
+//! Runs the planned steps in order, several at a time if they are compatible. A failed step blocks only the steps that depend on it.
 
-use core::slice::Iter;
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 use std::thread;
@@ -15,19 +14,20 @@ use crate::skips::{self, Skips};
 use crate::steps::{self, Step, StepConcurrency, Work};
 use crate::workspace::Workspace;
 
-/// Number of concurrent steps. A CPU-bound step keeps a small machine busy while another waits.
-const LANES: usize = 2;
+/// The threads that run steps, by the kind that each takes first. CPU-bound steps keep a small machine busy while the others wait.
+const LANES: [StepConcurrency; 3] =
+    [StepConcurrency::Welcome, StepConcurrency::Welcome, StepConcurrency::Polite];
 
 /// Runs `plan`.
 pub(crate) fn run(plan: &[&'static Step], workspace: &Workspace, report: &mut Report) {
     let report = Mutex::new(report);
     for group in steps::groups(plan) {
-        let waiting = Mutex::new(group.iter());
+        let (waiting, report) = (&Mutex::new(group.to_vec()), &report);
         thread::scope(|scope| {
-            for _ in group.iter().take(LANES) {
-                scope.spawn(|| {
-                    while let Some(step) = begin_next(&waiting, &report) {
-                        finish(step, workspace, &report);
+            for preferred in LANES {
+                scope.spawn(move || {
+                    while let Some(step) = begin_next(waiting, preferred, report) {
+                        finish(step, workspace, report);
                     }
                 });
             }
@@ -37,13 +37,20 @@ pub(crate) fn run(plan: &[&'static Step], workspace: &Workspace, report: &mut Re
 
 /// Takes the next step, if any, and reports its start before another can be taken.
 fn begin_next(
-    waiting: &Mutex<Iter<'_, &'static Step>>,
+    waiting: &Mutex<Vec<&'static Step>>,
+    preferred: StepConcurrency,
     report: &Mutex<&mut Report>,
 ) -> Option<&'static Step> {
     let mut waiting = locked(waiting);
-    let step = waiting.next()?;
+    let step = take_next(&mut waiting, preferred)?;
     locked(report).handle_start(step.name, step.to_string()[step.name.len()..].trim_start());
     Some(step)
+}
+
+/// Removes the first step of the preferred kind, or else the first step.
+fn take_next(waiting: &mut Vec<&'static Step>, preferred: StepConcurrency) -> Option<&'static Step> {
+    let index = waiting.iter().position(|step| step.company == preferred).unwrap_or(0);
+    (index < waiting.len()).then(|| waiting.remove(index))
 }
 
 fn finish(step: &'static Step, workspace: &Workspace, report: &Mutex<&mut Report>) {
@@ -186,6 +193,13 @@ mod tests {
         let ended = run_command(&step, words(script), counting, &workspace, &mut |_| ()).unwrap();
         std::fs::remove_dir_all(folder).unwrap();
         ended
+    }
+
+    #[test]
+    fn a_lane_takes_its_own_kind_first_and_then_any() {
+        let mut waiting = ["siege", "sim", "rot", "fuzz"].map(|name| steps::find(name).unwrap()).to_vec();
+        let taken = std::iter::from_fn(|| take_next(&mut waiting, StepConcurrency::Polite));
+        assert_eq!(taken.map(|step| step.name).collect::<Vec<_>>(), ["sim", "fuzz", "siege", "rot"]);
     }
 
     #[test]

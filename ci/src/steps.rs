@@ -68,11 +68,11 @@ pub(crate) enum Work {
     Benchmarks,
 }
 
-/// All steps in starting order. CPU-bound steps are placed next to steps that wait for disks and clients.
+/// All steps. Those of one kind of [`StepConcurrency`] start in this order.
 pub(crate) const STEPS: &[Step] = &[
-    check("format", When::Always, 60, &["cargo", "fmt", "--all", "--check"]),
-    step("rules", When::Always, 60, Work::Rules),
-    step("host", When::Whole, 300, Work::Host(host::PROGRAMS)),
+    check("format", When::Always, 60, &["cargo", "fmt", "--all", "--check"]).run_concurrently(),
+    step("rules", When::Always, 60, Work::Rules).run_concurrently(),
+    step("host", When::Whole, 300, Work::Host(host::PROGRAMS)).run_concurrently(),
     // Other runs lint as part of the build.
     check(
         "clippy",
@@ -94,10 +94,12 @@ pub(crate) const STEPS: &[Step] = &[
             "node",
             "--test",
             "seeds",
+            "--test",
+            "failback",
             "--no-fail-fast",
         ],
     ),
-    check("build", When::Whole, 2400, BUILD),
+    check("build", When::Whole, 2400, BUILD).run_concurrently(),
     // The broker must build alone, without the dependency features that other workspace members enable.
     check("alone", When::Full, 600, &["cargo", "check", "--package", "ringmain"]),
     // Clippy checks standard library use against that version in every run; only this step covers the language and dependencies.
@@ -112,7 +114,7 @@ pub(crate) const STEPS: &[Step] = &[
     check("client-docs", When::Whole, 600, CLIENT_DOCS).run_concurrently(),
     check("all-docs", When::Full, 600, ALL_DOCS).run_concurrently(),
     proof("siege", 300, SIEGE).run_concurrently(),
-    // This step mostly waits, so CPU-bound steps follow it. Its first run installs the clients.
+    // Its first run installs the clients.
     proof("interop", 900, INTEROP).run_concurrently(),
     proof("sim", 900, SIM).at_low_priority(),
     proof("sim-cluster", 900, SIM_CLUSTER).at_low_priority(),

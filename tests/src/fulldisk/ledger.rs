@@ -7,14 +7,14 @@ use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::FetchRequest;
 
+use crate::crash::dice::Dice;
 use crate::crash::session::{Session, SessionError};
-use crate::fuzz::dice::Dice;
 use crate::siege::client::{fetch, fetch_part, produce};
 use crate::siege::error::SiegeError;
 
 pub(super) const PARTITIONS: u32 = 4;
 const BATCH_RECORDS: i64 = 8;
-const RECORD_WORDS: usize = 512;
+const RECORD_BYTES: usize = 4096;
 const TIME: TimestampMs = TimestampMs(1_700_000_000_000);
 const FETCH_BYTES: u32 = 1 << 20;
 /// Length of the batch prefix that the broker may rewrite: base offset, length and leader epoch.
@@ -82,7 +82,7 @@ impl Ledger {
     pub(super) fn bytes_of(&self, topic: TopicId) -> u64 {
         let numbers =
             self.batches.iter().filter(|((id, _), _)| *id == topic).map(|(_, numbers)| numbers.len());
-        numbers.sum::<usize>() as u64 * (BATCH_RECORDS as usize * RECORD_WORDS * 8) as u64
+        numbers.sum::<usize>() as u64 * (BATCH_RECORDS as usize * RECORD_BYTES) as u64
     }
 
     /// Reads back everything that was acknowledged. If a batch's outcome is unknown, one extra batch may be present.
@@ -148,8 +148,7 @@ fn batch(number: u64) -> Vec<u8> {
     let mut dice = Dice::new(1, number);
     let mut builder = BatchBuilder::new(Codec::None);
     for _ in 0..BATCH_RECORDS {
-        let value: Vec<u8> = (0..RECORD_WORDS).flat_map(|_| dice.number().to_le_bytes()).collect();
-        builder.append(TIME, None, Some(&value), &[]);
+        builder.append(TIME, None, Some(&dice.noise(RECORD_BYTES)), &[]);
     }
     builder.finish().expect("a batch with records can be built").to_vec()
 }

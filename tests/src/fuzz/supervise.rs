@@ -9,6 +9,8 @@ use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::thread;
 
+use rustix::fs::{MemfdFlags, memfd_create};
+
 use super::cases::Cases;
 use super::inside::{MEMORY_BYTES_MAX, Progress};
 use super::{Ending, Target};
@@ -61,7 +63,8 @@ pub fn run(
     mutations: u64,
 ) -> Result<Outcome, Box<dyn core::error::Error>> {
     let cases = Cases::new(target, seed, mutations)?;
-    let progress = tempfile::tempfile()?;
+    // In memory, because every case writes to it.
+    let progress = File::from(memfd_create("progress", MemfdFlags::CLOEXEC)?);
     let mut child = Command::new(std::env::current_exe()?)
         .args([INSIDE, target.name, "--seed", &seed.to_string(), "--mutations", &mutations.to_string()])
         // A backtrace needs more memory than is left. Replay the case to get one.

@@ -68,8 +68,10 @@ impl WrittenPartition {
         let Self { topic, index, .. } = self;
         let mixed = (number ^ u64::from(index.get()) << 40).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         let mut value = format!("{}-{index}-{number}-", topic.name).into_bytes();
-        let filler_bytes = mixed % topic.filler_bytes_max;
-        value.extend((0..filler_bytes).map(|position| b'a' + ((number + position) % 26) as u8));
+        let (first, filler_bytes) = ((number % 26) as usize, (mixed % topic.filler_bytes_max) as usize);
+        value.extend_from_slice(
+            &b"abcdefghijklmnopqrstuvwxyz".repeat(filler_bytes / 26 + 2)[first..][..filler_bytes],
+        );
         let timestamp = TimestampMs(1_000_000 + i64::try_from(number).unwrap_or(i64::MAX));
         let key = (!number.is_multiple_of(3)).then(|| format!("key-{}", mixed % 100).into_bytes());
         Content { timestamp, key, value: Some(value), headers: Vec::new() }

@@ -42,8 +42,6 @@ mod transactions;
 mod web;
 mod workers;
 
-#[path = "../../../models/failback.rs"]
-mod failback_model;
 #[expect(dead_code, reason = "the test below calls what its main calls")]
 #[path = "../../../client/examples/order_workers.rs"]
 mod order_workers;
