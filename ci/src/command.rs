@@ -210,9 +210,8 @@ fn forward_lines(output: PipeReader, events: &SyncSender<Event>) {
     drop(events.send(Event::OutputClosed));
 }
 
-/// Settings for a one-off build: no incremental cache, no debug info and no crate-local LTO.
-const ONE_OFF_BUILD_ENV: [(&str, &str); 3] =
-    [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "0"), ("CARGO_PROFILE_DEV_LTO", "off")];
+/// Settings for a one-off build: no incremental cache and no debug info.
+const ONE_OFF_BUILD_ENV: [(&str, &str); 2] = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "0")];
 
 /// Returns whether `CI=true` marks this as a CI server, where skips count as failures.
 pub(crate) fn is_ci_server() -> bool {
