@@ -27,6 +27,11 @@ pub trait Bucket: fmt::Debug + Send + Sync {
 
     /// Deletes an object. Also succeeds if it does not exist.
     fn delete(&self, key: &str) -> Pending<()>;
+
+    /// If an upload has shown that the store keeps deleted objects as old versions, returns a rule for the store that removes those.
+    fn lifecycle_rule(&self) -> Option<String> {
+        None
+    }
 }
 
 /// A part of a listing.

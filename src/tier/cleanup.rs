@@ -1,5 +1,6 @@
 //! Deletes expired backups, and the objects that neither the tier nor a backup needs. Runs on the controller.
 
+use core::cell::Cell;
 use core::convert::Infallible;
 use core::time::Duration;
 
@@ -8,6 +9,7 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
+use crate::bucket::{BucketError, ErrorKind};
 use crate::cut::{self, Cut};
 use crate::leader::{self, BACKUP_LEASE};
 use crate::object::{ObjectName, TOPICS};
@@ -19,6 +21,8 @@ use crate::{backup, fill, ownership};
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// How far the clocks of two nodes may differ.
 const CLOCK_SKEW_MS: i64 = 60 * 60 * 1_000;
+/// How soon a cleanup is repeated that an unavailable store or an election has interrupted.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const CONCURRENT_DELETES: usize = 8;
 /// The number of objects that are deleted on the strength of one check of the ownership.
 const ROUND_OBJECTS: usize = 100_000;
@@ -26,8 +30,10 @@ const ROUND_OBJECTS: usize = 100_000;
 pub(crate) async fn run(service: &Service) -> Infallible {
     // When the bucket was last listed, and the catalog's version and the oldest cut at the time.
     let mut swept = None;
+    let mut interval = service.settings.cleanup_interval;
     loop {
-        service.node.sleep(service.settings.cleanup_interval).await;
+        service.node.sleep(interval).await;
+        interval = service.settings.cleanup_interval;
         if !service.node.role().await.is_controller()
             || service.ownership.token().is_err()
             || !fill::restoring(service).is_empty()
@@ -50,6 +56,12 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         service.backup.is_blocked.set(false);
         if let Err(error) = result {
             tracing::warn!("unneeded objects are deleted later: {error}");
+            if matches!(
+                error,
+                Error::Retry(_) | Error::Store(BucketError { kind: ErrorKind::Unavailable, .. })
+            ) {
+                interval = interval.min(RETRY_INTERVAL);
+            }
         }
     }
 }
@@ -108,7 +120,7 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
         let oldest = oldest.filter(|_| last.as_ref().is_none_or(|last| !is_after_cut(object, last)));
         is_needed(object, &service.node.catalog(), oldest, keep_from)
     };
-    let (mut after, mut unneeded) = (None, Vec::new());
+    let (mut after, mut unneeded, rejection) = (None, Vec::new(), Cell::new(None));
     loop {
         let mut page = tier.list_page(TOPICS, after.as_deref()).await?;
         unneeded.extend(
@@ -125,7 +137,14 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
                 unneeded.drain(..).filter(|object| !is_needed(object)).map(|object| object.key()).collect();
             let delete = async |key: &String| {
                 service.ownership.token()?;
-                tier.delete(key).await
+                match tier.delete(key).await {
+                    // An object under a legal hold, for example, must not keep the others.
+                    Err(error @ Error::Store(BucketError { kind: ErrorKind::Rejected, .. })) => {
+                        rejection.set(Some(error));
+                    }
+                    deleted => deleted?,
+                }
+                Ok(())
             };
             futures_util::stream::iter(&keys)
                 .map(Ok)
@@ -134,7 +153,7 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
             tracing::debug!("deleted {} objects that are no longer needed", keys.len());
         }
         if after.is_none() {
-            return Ok(true);
+            return rejection.take().map_or(Ok(true), Err);
         }
     }
 }

@@ -18,13 +18,13 @@ use ringmain_service::port::Role;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::TopicId;
 
-use crate::bucket::{BucketError, ErrorKind};
+use crate::bucket::ErrorKind;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
 
 const OWNERS: &str = "owners/";
-/// How often a node without metadata tries an unavailable store before it gives up starting.
-const START_ATTEMPTS: u32 = 3;
+/// How long the store may delay the start of a node that has used it.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often an owner confirms that it still is one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a node checks while it is no owner.
@@ -90,30 +90,47 @@ async fn owners(tier: &Remote, cluster: [u8; 16]) -> Result<Vec<Owner>> {
     Ok(tier.list(OWNERS).await?.into_iter().map(owner).collect())
 }
 
-/// Checks the store and the prefix before the node serves. A store that is merely unavailable does not stop a cluster that has used it.
+/// Checks the store and the prefix before the node serves. No failure of the store stops a cluster that has used it: the node has local
+/// topics to serve, and its health reports the failure.
 pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
     let tier = service.tier()?;
-    let check = async || {
+    let url = tier.bucket.url();
+    let used = || service.node.catalog().storage().claim.clone().map(|(_, used)| used);
+    let check = async {
         check(service, &service.node.role().await).await?;
         probe(service, tier).await
     };
-    let mut checked = check().await;
-    for _ in 1..START_ATTEMPTS {
-        let is_unavailable =
-            matches!(checked, Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. })));
-        if is_unavailable && service.node.catalog().storage().claim.is_none() {
-            service.node.sleep(Duration::from_secs(1)).await;
-            checked = check().await;
-        }
+    let checked = match used() {
+        Some(_) => service.node.within(START_TIMEOUT, check).await.unwrap_or(Ok(())),
+        None => check.await,
+    };
+    if let Some(rule) = tier.bucket.lifecycle_rule() {
+        tracing::warn!(
+            "{url} is versioned, so the store keeps deleted and expired records, and bills them; this lifecycle rule removes them: {rule}"
+        );
     }
     match checked {
-        Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. }))
-            if service.node.catalog().storage().claim.is_some() =>
+        Ok(()) | Err(Error::Retry(_)) => Ok(()),
+        // A new URL that the store rejects is probably mistyped.
+        Err(Error::Store(error))
+            if used().is_some_and(|used| used == url || error.kind == ErrorKind::Unavailable) =>
         {
             Ok(())
         }
-        Ok(()) | Err(Error::Retry(_)) => Ok(()),
-        Err(error) => Err(Error::Invalid(format!("the tier {} cannot be used: {error}", tier.bucket.url()))),
+        Err(error) => Err(Error::Invalid(format!("the tier {url} cannot be used: {error}"))),
+    }
+}
+
+/// Tests a store whose last request has failed, because a node without work would otherwise report that failure for ever.
+pub(crate) async fn watch_store(service: &Service) -> Infallible {
+    loop {
+        service.node.sleep(RECHECK_INTERVAL).await;
+        let Some(tier) = service.tier().ok().filter(|tier| tier.failure().is_some()) else { continue };
+        // The outcome is recorded in the tier. The key is fixed, so that a store that deletes nothing does not fill up.
+        let key = format!("probes/node-{}", service.node.role().await.node);
+        if tier.put(&key, Vec::new()).await.is_ok() {
+            let _ = tier.delete(&key).await;
+        }
     }
 }
 
@@ -134,7 +151,7 @@ async fn probe(service: &Service, tier: &Remote) -> Result<()> {
         (false, _) => "reads of byte ranges",
         (_, false) => "sorted listings that start after a key and show new objects at once",
     };
-    Err(Error::Invalid(format!("the store lacks {lacks}; use a general-purpose S3 bucket")))
+    Err(Error::Invalid(format!("the store lacks {lacks}; use a general-purpose bucket")))
 }
 
 /// Keeps checking. Returns only if the first check finds that the prefix belongs to another cluster.

@@ -1,7 +1,8 @@
-//! Requests to a bucket: counts them, pages through listings, and verifies what is read.
+//! Requests to a bucket: counts and retries them, pages through listings, and verifies what is read.
 
 use core::fmt;
 use core::ops::Range;
+use core::time::Duration;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -9,9 +10,14 @@ use bytes::Bytes;
 use ringmain_service::{Runtime, compute};
 use ringmain_wire::ids::{Offset, PartitionId};
 
-use crate::bucket::{Bucket, BucketError, ErrorKind, Page};
+use crate::bucket::{Bucket, BucketError, ErrorKind, Page, Pending};
 use crate::object::{self, Chain, Chunk, ObjectName};
 use crate::stats::{Metric, Stats};
+
+/// The longest pause before each retry of a request. The shortest is half of it.
+const RETRY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
+/// Requests that time out are retried only once.
+const RETRY_WITHIN: Duration = Duration::from_secs(10);
 
 /// Why an operation of the service failed.
 #[derive(Clone, Debug)]
@@ -42,21 +48,37 @@ pub(crate) struct Remote {
     pub(crate) bucket: Arc<dyn Bucket>,
     pub(crate) runtime: Rc<dyn Runtime>,
     pub(crate) stats: Arc<Stats>,
-    /// The error of the last write, and that of the last other request, if they failed. A full store fails only writes.
+    /// The error of the last request other than a PUT, and that of the last PUT, if they failed. A full store fails only writes.
     pub(crate) failures: core::cell::RefCell<[Option<String>; 2]>,
 }
 
 impl Remote {
-    fn count<T>(&self, requests: &Metric, result: Result<T, BucketError>) -> Result<T> {
-        requests.add(1);
+    /// Makes a request, and retries it while the store is unavailable. Once one has failed for good, the next is not retried, which limits
+    /// the load on a failing store.
+    async fn request<T>(&self, requests: &Metric, request: impl Fn() -> Pending<T>) -> Result<T> {
+        let class = usize::from(core::ptr::eq(requests, &raw const self.stats.puts));
+        let (began, mut retries) = (self.runtime.now().mono, 0);
+        let result = loop {
+            requests.add(1);
+            let result = request().await;
+            let kind =
+                result.as_ref().err().map(|error| error.kind).filter(|&kind| kind != ErrorKind::Missing);
+            self.stats.failed_requests.add(usize::from(kind.is_some()));
+            let may_retry = kind == Some(ErrorKind::Unavailable)
+                && self.failures.borrow()[class].is_none()
+                && (retries == 0 || self.runtime.now().mono < began + RETRY_WITHIN);
+            let Some(pause_ms) = RETRY_PAUSES_MS.get(retries).filter(|_| may_retry) else { break result };
+            self.runtime
+                .sleep(Duration::from_millis(pause_ms - self.runtime.random() % (pause_ms / 2)))
+                .await;
+            retries += 1;
+        };
         let failure = result.as_ref().err().filter(|error| error.kind != ErrorKind::Missing);
-        self.stats.failed_requests.add(usize::from(failure.is_some()));
         let before = self.failure();
-        let is_write = core::ptr::eq(requests, &raw const self.stats.puts);
-        self.failures.borrow_mut()[usize::from(is_write)] = failure.map(ToString::to_string);
+        self.failures.borrow_mut()[class] = failure.map(ToString::to_string);
         match (before, self.failure()) {
             (None, Some(error)) => {
-                tracing::warn!("a request to {} failed, and is retried: {error}", self.bucket.url());
+                tracing::warn!("requests to {} fail: {error}", self.bucket.url());
             }
             (Some(_), None) => tracing::info!("{} is available again", self.bucket.url()),
             _ => {}
@@ -71,11 +93,11 @@ impl Remote {
     }
 
     pub(crate) async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<()> {
-        self.count(&self.stats.puts, self.bucket.put(key, parts).await)
+        self.request(&self.stats.puts, || self.bucket.put(key, parts.clone())).await
     }
 
     pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes> {
-        match self.count(&self.stats.gets, self.bucket.get(key, range).await) {
+        match self.request(&self.stats.gets, || self.bucket.get(key, range.clone())).await {
             Err(Error::Store(BucketError { kind: ErrorKind::Missing, .. })) => {
                 Err(self.damaged(key, "is missing"))
             }
@@ -84,11 +106,11 @@ impl Remote {
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<()> {
-        self.count(&self.stats.deletes, self.bucket.delete(key).await)
+        self.request(&self.stats.deletes, || self.bucket.delete(key)).await
     }
 
     pub(crate) async fn list_page(&self, prefix: &str, after: Option<&str>) -> Result<Page> {
-        self.count(&self.stats.lists, self.bucket.list(prefix, after).await)
+        self.request(&self.stats.lists, || self.bucket.list(prefix, after)).await
     }
 
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>> {

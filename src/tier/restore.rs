@@ -88,6 +88,8 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         }
         service.node.sleep(POLL_INTERVAL).await;
     }
+    // The source is no longer needed, so its failures are none of this node's.
+    service.stats.unavailable.set(service.tier().is_ok_and(|tier| tier.failure().is_some()));
     Ok(())
 }
 

@@ -141,7 +141,7 @@ impl Service {
                 tasks.extend([never(fill::run(self)), never(restore::run(self))]);
             }
             if self.tier.is_some() {
-                tasks.push(ownership::run(self).boxed_local());
+                tasks.extend([ownership::run(self).boxed_local(), never(ownership::watch_store(self))]);
                 tasks.extend([never(leader::run(self)), never(starts::run(self))]);
                 tasks.extend([never(backup::run(self)), never(cleanup::run(self))]);
             }
