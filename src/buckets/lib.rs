@@ -1,27 +1,34 @@
-//! The object stores behind the tier: S3 and a local directory.
+//! The object stores behind the tier: S3, Azure Blob Storage, Google Cloud Storage and a local directory.
 
+mod azure;
+mod cloud;
 mod directory;
+mod google;
 mod http;
 mod s3;
 mod status;
 mod threads;
+mod variables;
 
 use core::str::FromStr;
 use std::sync::Arc;
 
 use ringmain_tier::bucket::{Bucket, BucketError, ErrorKind};
 
-/// Where the credentials for S3 come from (`tier.credentials`).
+use self::cloud::Cloud;
+use self::variables::Variables;
+
+/// Where the credentials for a store come from (`tier.credentials`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Credentials {
-    /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally `AWS_SESSION_TOKEN`. No host but the endpoint is contacted.
+    /// Keys in the environment. No host but the endpoint is contacted.
     #[default]
     Keys,
-    /// The role of the EC2 instance.
+    /// The identity of the virtual machine, from its metadata server.
     Instance,
-    /// The role of the ECS task, or EKS Pod Identity.
+    /// The identity of the container, from an agent on its host.
     Container,
-    /// `AWS_ROLE_ARN`, assumed with the token in `AWS_WEB_IDENTITY_TOKEN_FILE`.
+    /// A role that is assumed with the token in a file.
     WebIdentity,
 }
 
@@ -40,7 +47,7 @@ impl FromStr for Credentials {
     }
 }
 
-/// Opens `s3://bucket/prefix` or `file:///directory`. Makes no request.
+/// Opens `s3://bucket/prefix`, `az://container/prefix`, `gs://bucket/prefix` or `file:///directory`. Makes no request.
 ///
 /// The work is done on the bucket's own threads, which start on first use and may run on the same cores as the caller of `open`. The
 /// futures can be polled from any executor.
@@ -52,21 +59,45 @@ pub fn open(
     environment: &dyn Fn(&str) -> Option<String>,
     credentials: Credentials,
 ) -> Result<Arc<dyn Bucket>, String> {
-    let has_parameters = url.contains(['?', '#']);
-    match url.split_once("://") {
-        Some(("file", path)) if path.starts_with('/') && !has_parameters => {
-            Ok(Arc::new(directory::Directory::new(path)))
-        }
-        Some(("s3", location)) if !location.contains(['@', ':']) && !has_parameters => {
-            let environment = |name: &str| environment(name).filter(|value| !value.is_empty());
-            Ok(Arc::new(s3::S3::new(location, &environment, credentials)?))
-        }
-        _ => Err(
-            "expected s3://BUCKET/PREFIX or file:///DIRECTORY, without a user, port or query; keys go in \
-                  AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the store's address in AWS_ENDPOINT_URL"
-                .to_owned(),
-        ),
+    let expected = || {
+        "expected s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX, with names of letters, digits and - _ . =, or \
+         file:///DIRECTORY; keys and the store's address go in environment variables"
+            .to_owned()
+    };
+    let (scheme, location) =
+        url.split_once("://").filter(|_| !url.contains(['?', '#'])).ok_or_else(expected)?;
+    if scheme == "file" && location.starts_with('/') {
+        return Ok(Arc::new(directory::Directory::new(location)));
     }
+    let location = location.trim_end_matches('/');
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.=".contains(&byte);
+    if !location.split('/').all(|name| !matches!(name, "" | "." | "..") && name.bytes().all(is_plain)) {
+        return Err(expected());
+    }
+    let (bucket, prefix) = location
+        .split_once('/')
+        .map_or((location, String::new()), |(bucket, path)| (bucket, format!("{path}/")));
+    let variables = Variables(environment);
+    let (provider, stores) = match scheme {
+        "s3" => (&s3::S3, s3::open(bucket, variables, credentials)?),
+        "az" => (&azure::AZURE, azure::open(bucket, variables, credentials)?),
+        "gs" => (&google::GOOGLE, google::open(bucket, variables, credentials)?),
+        _ => return Err(expected()),
+    };
+    Ok(Arc::new(Cloud::new(format!("{scheme}://{location}"), prefix, provider, stores)))
+}
+
+/// Like [`open`], for the source of a restore, which may be in another region or account: a variable with `RESTORE_` before its name
+/// takes precedence.
+///
+/// # Errors
+/// As for [`open`].
+pub fn open_source(
+    url: &str,
+    environment: &dyn Fn(&str) -> Option<String>,
+    credentials: Credentials,
+) -> Result<Arc<dyn Bucket>, String> {
+    open(url, &|name| Variables(environment).of_source(name), credentials)
 }
 
 fn error(kind: ErrorKind, message: impl ToString) -> BucketError {

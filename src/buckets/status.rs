@@ -1,40 +1,60 @@
-//! Interprets S3's error responses.
+//! Interprets the error responses of the stores.
 
-use hyper::StatusCode;
+use hyper::Response;
 use ringmain_tier::bucket::BucketError;
 use ringmain_tier::bucket::ErrorKind::{Rejected, Unavailable};
 
 use crate::{error, no_such_object, too_short};
 
-/// Values that must not be repeated from a response.
-#[derive(Default)]
-pub(crate) struct Secrets(pub(crate) Vec<String>);
-
-impl core::fmt::Debug for Secrets {
-    fn fmt(&self, out: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        out.write_str("Secrets")
-    }
+/// What differs between the kinds of store, once they are configured.
+pub(crate) struct Provider {
+    /// The variable with the store's address.
+    pub(crate) endpoint: &'static str,
+    /// The variable with private certificate authorities.
+    pub(crate) authorities: &'static str,
+    /// What to check if the credentials are refused.
+    pub(crate) keys: &'static str,
+    /// The variables whose values must not be repeated.
+    pub(crate) secrets: &'static [&'static str],
+    /// What to do if access is denied.
+    pub(crate) permissions: &'static str,
+    /// What to do if the key that encrypts the bucket is refused.
+    pub(crate) key_permissions: &'static str,
+    /// The start of the root element of a listing.
+    pub(crate) listing: &'static str,
+    /// Whether a listing may begin before the key that was asked for.
+    pub(crate) may_ignore_start: bool,
+    /// Returns the rule that removes the old versions below a prefix. `None` if uploads do not show whether there are any.
+    pub(crate) lifecycle_rule: Option<fn(&str) -> String>,
 }
 
+/// Values that must not be repeated from a response.
+#[derive(Clone)]
+pub(crate) struct Secrets(pub(crate) Vec<String>);
+
 /// Returns the error for a response. Of the body, which may echo credentials, it repeats only the error code and the region.
-pub(crate) fn interpret(
-    status: StatusCode,
-    region_header: Option<&str>,
-    body: &str,
-    secrets: &Secrets,
-) -> BucketError {
+pub(crate) fn interpret(provider: &Provider, response: &Response<Vec<u8>>, secrets: &Secrets) -> BucketError {
+    let Provider { endpoint, keys, permissions, key_permissions, .. } = provider;
+    let (status, body) = (response.status().as_u16(), &*String::from_utf8_lossy(response.body()));
+    let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
     let is_public = |text: &str| !secrets.0.iter().any(|secret| text.contains(secret));
     let code = element(body, "Code")
-        .filter(|code| code.len() < 40 && code.bytes().all(|byte| byte.is_ascii_alphabetic()))
+        .or_else(|| header("x-ms-error-code"))
+        .filter(|code| {
+            code.len() < 50 && code.bytes().all(|byte| byte.is_ascii_alphabetic() || b".:".contains(&byte))
+        })
         .unwrap_or_default();
-    let region = region_header
+    let region = header("x-amz-bucket-region")
         .or_else(|| element(body, "Region"))
         .filter(|region| is_region(region) && is_public(region));
-    let (kind, advice) = match (status.as_u16(), code) {
-        // A bare 404 can come from a proxy, and says nothing about the object.
-        (404, "NoSuchKey") => return no_such_object(),
-        (416, _) => return too_short(),
-        (_, "NoSuchBucket" | "InvalidBucketName") => {
+    let message = element(body, "Message").unwrap_or_default();
+    let is_about_key = ["KMS", "Kms", "kms:", "KeyVault"].iter().any(|mark| code.contains(mark))
+        || [" KMS ", " kms:"].iter().any(|mark| message.contains(mark));
+    let (kind, advice) = match (status, code) {
+        (404, "NoSuchKey" | "BlobNotFound") => return no_such_object(),
+        // Azurite responds to a range that begins at the end with an empty part.
+        (416 | 206, _) => return too_short(),
+        (_, "NoSuchBucket" | "InvalidBucketName" | "ContainerNotFound") => {
             (Rejected, "the bucket does not exist; create it, or correct the URL")
         }
         (
@@ -43,15 +63,18 @@ pub(crate) fn interpret(
             | "SignatureDoesNotMatch"
             | "InvalidToken"
             | "InvalidTokenId"
-            | "ExpiredToken",
-        ) => (
+            | "ExpiredToken"
+            | "AuthenticationFailed"
+            | "AuthenticationRequired"
+            | "InvalidAuthenticationInfo",
+        ) => (Rejected, &*format!("the credentials are wrong or expired; check {keys}")),
+        (_, "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed" | "InvalidRegion")
+        | (_, "IllegalLocationConstraintException") => (
             Rejected,
-            "the credentials are wrong or expired; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN",
-        ),
-        (301 | 307, _)
-        | (_, "AuthorizationHeaderMalformed" | "InvalidRegion" | "IllegalLocationConstraintException") => (
-            Rejected,
-            &*format!("the region is wrong; set AWS_REGION to {}", region.unwrap_or("that of the bucket")),
+            &*format!(
+                "the region is wrong; set AWS_REGION to {}, or RESTORE_AWS_REGION for the source of a restore",
+                region.unwrap_or("that of the bucket")
+            ),
         ),
         (_, "RequestTimeTooSkewed") => {
             (Rejected, "the clocks differ too much; synchronize this host's clock")
@@ -59,18 +82,29 @@ pub(crate) fn interpret(
         (507, _) | (_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => {
             (Unavailable, "the store is full; free space or raise the quota")
         }
-        (401 | 403, _) => (
+        (429 | 503, _) | (_, "KMS.ThrottlingException" | "ThrottlingException") => {
+            (Unavailable, "the store is overloaded or starting; try again later")
+        }
+        (400..500, _) if is_about_key => (
             Rejected,
-            "access is denied; allow s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket",
+            &*format!(
+                "the key that encrypts the bucket cannot be used; check that it is enabled, and {key_permissions}"
+            ),
         ),
-        (429 | 503, _) => (Unavailable, "the store is overloaded or starting; try again later"),
-        (501, _) => (Rejected, "the store does not implement this request; use an S3-compatible store"),
+        (401 | 403, _) => (Rejected, &*format!("access is denied; {permissions}")),
+        (407, _) => (Rejected, "the proxy requires a login; put it into HTTP_PROXY"),
+        (501, _) => (Rejected, "the store does not implement this request; use a compatible store"),
         (408 | 409 | 500.., _) | (_, "RequestTimeout" | "IncompleteBody") => {
             (Unavailable, "the store failed; try again later")
         }
-        _ => (Rejected, "unexpected response; check that AWS_ENDPOINT_URL names an S3 API"),
+        // A proxy whose store is down may respond with anything. Its 404 says nothing about the object.
+        (_, "") => (
+            Unavailable,
+            &*format!("the response is not from an object store; check the store, and {endpoint}"),
+        ),
+        _ => (Rejected, &*format!("the store refuses the request; check its settings, and {endpoint}")),
     };
-    let response = format!("HTTP {} {}", status.as_u16(), if is_public(code) { code } else { "" });
+    let response = format!("HTTP {status} {}", if is_public(code) { code } else { "" });
     error(kind, format!("{advice} ({})", response.trim_end()))
 }
 

@@ -1,29 +1,18 @@
 //! Sends single HTTP requests to the provider. They are rare, so each has its own connection.
 
-use core::error::Error;
 use core::time::Duration;
 use std::sync::LazyLock;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::handshake;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use ringmain_client::{ClientError, Tls};
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
+use ringmain_http::{Client, ErrorKind, Proxies};
 use url::{Host, Position, Url};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 static HOST_AUTHORITIES: LazyLock<Result<Tls, ClientError>> = LazyLock::new(Tls::trusting_host);
-
-type Failure = Box<dyn Error + Send + Sync>;
 
 /// Parses a URL of the provider. Whoever can alter its responses can log in as anybody, so it needs TLS unless it is on this host.
 pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
@@ -53,55 +42,31 @@ pub(crate) async fn send(
     tls: Option<&Tls>,
     form: Option<Form>,
 ) -> Result<(StatusCode, String), String> {
-    match tokio::time::timeout(TIMEOUT, connect_and_send(url, tls, form)).await {
-        Ok(response) => response.map_err(|error| format!("{url}: {error}")),
-        Err(_) => Err(format!("{url}: no response within {} s", TIMEOUT.as_secs())),
-    }
-}
-
-async fn connect_and_send(
-    url: &Url,
-    tls: Option<&Tls>,
-    form: Option<Form>,
-) -> Result<(StatusCode, String), Failure> {
-    let request = Request::builder()
-        .uri(&url[Position::BeforePath..Position::AfterQuery])
-        .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
-        .header(USER_AGENT, concat!("ringmain/", env!("CARGO_PKG_VERSION")))
-        .header(ACCEPT, "application/json");
+    let request = Request::builder().uri(&url[..Position::AfterQuery]).header(ACCEPT, "application/json");
     let request = match form {
-        None => request.body(Full::default())?,
+        None => request.body(Vec::new()),
         Some(Form { body, authorization }) => {
             let request = request.method("POST").header(CONTENT_TYPE, "application/x-www-form-urlencoded");
             authorization
                 .into_iter()
                 .fold(request, |request, value| request.header(AUTHORIZATION, value))
-                .body(body.into())?
+                .body(vec![body.into()])
         }
     };
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let stream = TcpStream::connect((host, url.port_or_known_default().unwrap_or_default())).await?;
-    if url.scheme() == "http" {
-        return exchange(stream, request).await;
+    let request = request.map_err(|error| format!("{url}: {error}"))?;
+    let tls = tls.cloned();
+    let tls = move || {
+        let tls = tls.as_ref().map_or_else(|| HOST_AUTHORITIES.as_ref().map_err(ToString::to_string), Ok)?;
+        Ok(tls.rustls().clone())
+    };
+    let client = Client::new(tls, Proxies::of_process(), TIMEOUT);
+    let response = async { client.send(request).await?.read(RESPONSE_BYTES_MAX).await };
+    match tokio::time::timeout(TIMEOUT, response).await {
+        Ok(Ok(response)) => Ok((response.status(), String::from_utf8_lossy(response.body()).into_owned())),
+        Ok(Err(error)) if error.kind == ErrorKind::Tls => Err(format!("{url}: {error}; see --oidc-ca")),
+        Ok(Err(error)) => Err(format!("{url}: {error}")),
+        Err(_) => Err(format!("{url}: no response within {} s", TIMEOUT.as_secs())),
     }
-    let tls = tls.map_or_else(|| HOST_AUTHORITIES.as_ref().map_err(ToString::to_string), Ok)?;
-    let stream = TlsConnector::from(tls.rustls().clone())
-        .connect(ServerName::try_from(host.to_owned())?, stream)
-        .await;
-    exchange(stream.map_err(|error| format!("TLS: {error}; see --oidc-ca"))?, request).await
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, String), Failure> {
-    let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
-    // Dropping this closes the connection.
-    let mut task = JoinSet::new();
-    task.spawn(connection);
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
-    Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
 }
 
 #[test]

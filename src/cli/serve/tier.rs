@@ -15,10 +15,10 @@ use crate::cli::config::keys::tier::{
 
 #[derive(Debug, Default, Args)]
 pub(super) struct TierArguments {
-    /// This cluster's prefix for tiered storage and backups: `s3://bucket/prefix` or `file:///dir`.
+    /// This cluster's prefix for tiered storage and backups: `s3://bucket/prefix`, `az://container/prefix`, `gs://bucket/prefix` or `file:///dir`.
     #[arg(long, value_name = "URL")]
     tier: Option<String>,
-    /// Where S3 credentials come from: keys (the AWS_* variables), instance, container or web-identity [default: keys].
+    /// Where the store's credentials come from: keys (environment variables), instance, container or web-identity [default: keys].
     #[arg(long, value_name = "SOURCE")]
     tier_credentials: Option<String>,
     /// How often objects that are no longer needed are deleted [default: 1h].
@@ -55,13 +55,16 @@ impl TierArguments {
         // `Values::get` and clap would repeat an invalid value, which could be a key.
         let credentials = parse_credentials(values.text(CREDENTIALS.name).unwrap_or_default())
             .map_err(|problem| Failure::usage(format!("{}: {problem}", values.spoken(CREDENTIALS.name))))?;
-        let open = |name: &str, url: &str| {
-            ringmain_buckets::open(url, &|variable| std::env::var(variable).ok(), credentials)
-                .map_err(|problem| Failure::from_message(EXIT_USAGE, "usage", &format!("{name}: {problem}")))
+        let environment = |variable: &str| std::env::var(variable).ok();
+        let invalid = |name: &str, problem: String| {
+            Failure::from_message(EXIT_USAGE, "usage", &format!("{name}: {problem}"))
         };
         let tier_name = values.spoken(URL.name);
-        let tier = values.text(URL.name).map(|url| open(&tier_name, url)).transpose()?;
-        let source = self.restore.as_ref().map(|url| open("--restore", url)).transpose()?;
+        let tier = values.text(URL.name).map(|url| ringmain_buckets::open(url, &environment, credentials));
+        let tier = tier.transpose().map_err(|problem| invalid(&tier_name, problem))?;
+        let source =
+            self.restore.as_ref().map(|url| ringmain_buckets::open_source(url, &environment, credentials));
+        let source = source.transpose().map_err(|problem| invalid("--restore", problem))?;
         let backup_interval = values.get(BACKUP_INTERVAL.name, parse_interval_or_off)?;
         match (&tier, &source) {
             (None, _) if backup_interval.is_some() => {

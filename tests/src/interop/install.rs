@@ -58,6 +58,12 @@ impl Package {
         made_of: &["provider/package.json", "provider/package-lock.json", "provider/provider.js"],
         script: "cp \"$sources\"/provider/* . && npm ci --no-audit --no-fund --loglevel=error",
     };
+    const AZURITE: Self = Self {
+        name: "azurite",
+        has: "start.js",
+        made_of: &["azurite/package.json", "azurite/package-lock.json", "azurite/start.js"],
+        script: "cp \"$sources\"/azurite/* . && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error",
+    };
     const AXE: Self = Self {
         name: "axe",
         has: AXE_SCRIPT,
@@ -225,6 +231,13 @@ pub(super) fn provider() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::PROVIDER.install(&packages)?;
     Ok(packages.join(Package::PROVIDER.name).join(Package::PROVIDER.has))
+}
+
+/// Returns the path of the script that starts Azurite, and installs it first if necessary.
+pub(crate) fn azurite() -> Result<PathBuf, InteropError> {
+    let packages = packages()?;
+    Package::AZURITE.install(&packages)?;
+    Ok(packages.join(Package::AZURITE.name).join(Package::AZURITE.has))
 }
 
 /// Returns the path of the MinIO server, and installs it first if necessary.

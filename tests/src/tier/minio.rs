@@ -22,7 +22,7 @@ const KEY_ID: &str = "ringmain-tests";
 const REGION: &str = "eu-test-1";
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// The variables that configure an S3 client. A later entry overrides an earlier one.
+/// The variables that configure a store's client. A later entry overrides an earlier one.
 pub type Variables = Vec<(&'static str, String)>;
 
 /// A MinIO server with its own data directory. It is killed when dropped, or when the thread that started it ends.
@@ -147,9 +147,21 @@ pub fn url(prefix: &str) -> String {
 /// # Errors
 /// Fails if the URL or the variables are invalid.
 pub fn open(url: &str, variables: &Variables) -> Result<Arc<dyn Bucket>, String> {
+    open_with(url, variables, Credentials::Keys)
+}
+
+/// Like [`open`], with another source of credentials.
+///
+/// # Errors
+/// Fails if the URL or the variables are invalid.
+pub fn open_with(
+    url: &str,
+    variables: &Variables,
+    credentials: Credentials,
+) -> Result<Arc<dyn Bucket>, String> {
     let environment =
         |name: &str| variables.iter().rfind(|(key, _)| *key == name).map(|(_, value)| value.clone());
-    ringmain_buckets::open(url, &environment, Credentials::Keys)
+    ringmain_buckets::open(url, &environment, credentials)
 }
 
 /// Waits for a bucket's request on an executor that has no IO driver and no timers.

@@ -1,9 +1,11 @@
 //! Tests the tier and backups against a real S3 server.
 
+pub mod azurite;
 pub mod backup;
 pub mod faults;
 pub mod measure;
 pub mod minio;
+pub mod mock;
 mod objects;
 pub mod proxy;
 pub(crate) mod records;

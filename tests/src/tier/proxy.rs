@@ -180,7 +180,10 @@ fn send(upstream: SocketAddr, head: &str, body: &[u8]) -> io::Result<TcpStream> 
 }
 
 /// Reads the first line and the headers, and returns them without the empty line that ends them.
-fn read_head(stream: &mut impl BufRead) -> io::Result<String> {
+///
+/// # Errors
+/// Fails if the stream ends before that line.
+pub fn read_head(stream: &mut impl BufRead) -> io::Result<String> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         if stream.read_line(&mut head)? == 0 {

@@ -1,4 +1,4 @@
-//! The contract of `Bucket`, tested on a directory and on MinIO, and the errors that are specific to each.
+//! The contract of `Bucket`, tested on a directory, MinIO, Azurite and a mock of Google Cloud Storage, and the errors that are specific to each.
 
 use std::fmt::Debug;
 use std::fs::{self, File};
@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use ringmain_tests::tier::azurite::{Azurite, CONTAINER};
 use ringmain_tests::tier::minio::{Minio, SECRET, block_on, open, url};
+use ringmain_tests::tier::mock::Mock;
 use ringmain_tests::tier::proxy::{Fault, Proxy};
 use ringmain_tier::bucket::ErrorKind::{self, Missing, Rejected, Unavailable};
 use ringmain_tier::bucket::{Bucket, Page, Pending};
 
-fn put(bucket: &dyn Bucket, key: &str, text: &'static str) {
+pub(super) fn put(bucket: &dyn Bucket, key: &str, text: &'static str) {
     block_on(bucket.put(key, vec![text.into()])).unwrap();
 }
 
@@ -23,7 +25,7 @@ fn keys(bucket: &dyn Bucket, prefix: &str, after: Option<&str>) -> Vec<String> {
 }
 
 #[track_caller]
-fn fails<T: Debug>(request: Pending<T>, kind: ErrorKind, text: &str) {
+pub(super) fn fails<T: Debug>(request: Pending<T>, kind: ErrorKind, text: &str) {
     let error = block_on(request).unwrap_err();
     assert!(error.kind == kind && error.message.contains(text), "{error:?}");
     assert!(!error.message.contains(SECRET), "{error:?}");
@@ -78,7 +80,9 @@ fn check_listings(bucket: &dyn Bucket) {
         requests.into_iter().try_for_each(block_on).unwrap();
     }
     let first = block_on(bucket.list("many/", None)).unwrap();
-    assert_eq!(first, Page { keys: many[..1000].to_vec(), is_truncated: true });
+    // Azure's pages have 5,000 keys.
+    let page_keys = if bucket.url().starts_with("az:") { many.len() } else { 1000 };
+    assert_eq!(first, Page { keys: many[..page_keys].to_vec(), is_truncated: page_keys < many.len() });
     assert_eq!(keys(bucket, "many/", Some(&many[999])), many[1000..]);
 }
 
@@ -97,6 +101,39 @@ fn s3_keeps_the_contract() {
     let bucket = minio.bucket("one/prefix/").unwrap();
     check_objects(&*bucket);
     check_listings(&*bucket);
+}
+
+#[test]
+fn azure_keeps_the_contract_and_names_what_is_misconfigured() {
+    let azurite = Azurite::start().unwrap();
+    let (url, mut variables) = (format!("az://{CONTAINER}/one/prefix"), azurite.variables());
+    let bucket = open(&url, &variables).unwrap();
+    check_objects(&*bucket);
+    check_listings(&*bucket);
+    fails(open("az://absent/p", &variables).unwrap().list("a/", None), Rejected, "bucket does not exist");
+    variables.push(("AZURE_STORAGE_ACCOUNT_KEY", "d3Jvbmc=".to_owned()));
+    fails(open(&url, &variables).unwrap().get("a", None), Rejected, "check the key");
+}
+
+#[test]
+fn google_keeps_the_contract_with_the_key_of_a_service_account() {
+    let (mock, file) = (Mock::start().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let variables = vec![
+        ("GOOGLE_BASE_URL", mock.url()),
+        ("GOOGLE_APPLICATION_CREDENTIALS", file.path().display().to_string()),
+    ];
+    let account = |key| serde_json::json!({"private_key": key, "private_key_id": "1", "client_email": "tier@project.test"});
+    fs::write(&file, account(SECRET).to_string()).unwrap();
+    let message = open("gs://bucket/p", &variables).unwrap_err();
+    assert!(message.starts_with("GOOGLE_APPLICATION_CREDENTIALS") && !message.contains(SECRET), "{message}");
+
+    fs::write(&file, account(include_str!("../../fixtures/tls/rsa.pkcs1.pem")).to_string()).unwrap();
+    let bucket = open("gs://bucket/p", &variables).unwrap();
+    check_objects(&*bucket);
+    check_listings(&*bucket);
+    assert!(
+        mock.take_requests().iter().all(|request| request.headers["authorization"].starts_with("Bearer ey"))
+    );
 }
 
 #[test]
@@ -166,7 +203,7 @@ fn s3_reports_faults_and_does_not_retry() {
     for (fault, kind, text) in [
         (Fault::Respond(503, echo.clone()), Unavailable, "overloaded"),
         (Fault::Respond(403, echo.clone()), Rejected, "denied"),
-        (Fault::Respond(404, String::new()), Rejected, "AWS_ENDPOINT_URL"),
+        (Fault::Respond(404, String::new()), Unavailable, "AWS_ENDPOINT_URL"),
         (Fault::HalfDownloads, Unavailable, "cut short after 5 bytes"),
     ] {
         proxy.set(fault);

@@ -33,6 +33,8 @@ mod queues;
 mod ranges;
 mod released_api;
 mod released_data;
+mod store_faults;
+mod stores;
 mod test_broker;
 mod tier;
 mod tls;

@@ -42,7 +42,7 @@ pub(super) fn settings(tier: &Path) -> Settings {
     Settings { tier: Some(bucket(tier)), cleanup_interval: Duration::from_millis(200), ..Settings::default() }
 }
 
-fn start(data_dir: PathBuf, settings: Settings) -> (Beside, Client) {
+pub(super) fn start(data_dir: PathBuf, settings: Settings) -> (Beside, Client) {
     let mut options = ServeOptions::small(data_dir, 1);
     options.upkeep.retention_every = Duration::from_millis(20);
     let kafka = "127.0.0.1:0".parse().unwrap();
@@ -59,7 +59,7 @@ pub(super) fn create(client: &Client, name: &str, settings: &str) {
 }
 
 /// Writes records of 100 kB, each with ten times its offset as its timestamp.
-fn write(client: &Client, topic: &str, offsets: std::ops::Range<i64>) {
+pub(super) fn write(client: &Client, topic: &str, offsets: std::ops::Range<i64>) {
     let producer = client.producer(ProducerConfig::default());
     for offset in offsets {
         let value = vec![offset as u8; 100_000];
@@ -69,7 +69,7 @@ fn write(client: &Client, topic: &str, offsets: std::ops::Range<i64>) {
 }
 
 /// Returns the offsets of a topic's records, after checking that they are those from [`write`].
-fn read(client: &Client, topic: &str) -> Vec<i64> {
+pub(super) fn read(client: &Client, topic: &str) -> Vec<i64> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_range(topic, Start::Beginning..Start::End).unwrap();
     let check = |record: ringmain_client::Record| {

@@ -12,12 +12,12 @@ pub(in crate::cli) const URL: Key = Key {
     flag: "--tier",
     unit: "URL",
     default: "",
-    what: "this cluster's prefix for tiered storage and backups: s3://bucket/prefix or file:///dir",
+    what: "this cluster's prefix for tiered storage and backups: s3://bucket/prefix, az://container/prefix, gs://bucket/prefix or file:///dir",
     // Keeps credentials out of `config print`. `serve` and `config lint` validate the rest.
     check: |text| {
         if text.contains('?') || text.contains('@') && !text.starts_with("file://") {
             return Err(
-                "expected s3://bucket/prefix without a user or query; keys go in the AWS_* variables"
+                "expected s3://bucket/prefix without a user or query; keys go in environment variables"
                     .to_owned(),
             );
         }
@@ -30,7 +30,7 @@ pub(in crate::cli) const CREDENTIALS: Key = Key {
     flag: "--tier-credentials",
     unit: "source",
     default: "keys",
-    what: "where S3 credentials come from: keys (the AWS_* variables), instance, container or web-identity",
+    what: "where the store's credentials come from: keys (environment variables), instance, container or web-identity",
     check: |text| parse_credentials(text).map(drop),
 };
 
@@ -64,11 +64,10 @@ pub(in crate::cli) const BACKUP_KEEP: Key = Key {
 /// The settings into which someone may mistakenly put a key. Errors do not repeat their values.
 pub(in crate::cli) const UNQUOTED: [&str; 2] = [URL.name, CREDENTIALS.name];
 
-/// Parses the source of S3 credentials.
+/// Parses the source of credentials.
 pub(in crate::cli) fn parse_credentials(text: &str) -> Result<Credentials, String> {
-    text.parse().map_err(|_| {
-        "expected a source of S3 credentials: keys, instance, container or web-identity".to_owned()
-    })
+    text.parse()
+        .map_err(|_| "expected a source of credentials: keys, instance, container or web-identity".to_owned())
 }
 
 /// Parses a duration of at least a second.

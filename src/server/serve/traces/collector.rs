@@ -2,21 +2,14 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use axum::body::{Body, to_bytes};
 use bytes::Bytes;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
-use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
+use hyper::{Request, StatusCode};
+use ringmain_http::{Client, ErrorKind, Proxies};
 use ringmain_traces::otlp;
 use ringmain_wire::batch::Codec;
 use rustix::time::{ClockId, clock_gettime};
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tokio::time::timeout_at;
-use tokio_rustls::TlsConnector;
 
 use super::{TraceSettings, retry};
 
@@ -42,24 +35,17 @@ impl Failure {
     }
 }
 
-/// A connection, closed on drop.
-struct Connection {
-    requests: SendRequest<Body>,
-    _connection_task: JoinSet<hyper::Result<()>>,
-}
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
 pub(super) struct Collector {
     settings: TraceSettings,
-    connection: Option<Connection>,
+    client: Client,
 }
 
 impl Collector {
-    pub(super) const fn new(settings: TraceSettings) -> Self {
-        Self { settings, connection: None }
+    pub(super) fn new(settings: TraceSettings) -> Self {
+        let tls = settings.tls.as_ref().map(|tls| tls.rustls().clone());
+        let tls =
+            move || tls.clone().ok_or_else(|| "a collector without TLS needs a proxy without TLS".to_owned());
+        Self { client: Client::new(tls, Proxies::of_process(), settings.timeout), settings }
     }
 
     pub(super) fn origin(&self) -> String {
@@ -77,40 +63,37 @@ impl Collector {
     }
 
     /// Sends a body from [`compress`](Self::compress) and returns how many of its spans were rejected.
-    pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
+    pub(super) async fn send(&self, body: Bytes) -> Result<u64, Failure> {
         let timeout = self.settings.timeout;
         let deadline = tokio::time::Instant::now() + timeout;
         let silent = |_| Failure::transient(format!("no response within {timeout:?}"));
-        let (connection, response) = timeout_at(deadline, self.exchange(body)).await.map_err(silent)??;
-        let (head, body) = response.into_parts();
+        let response = timeout_at(deadline, self.client.send(self.request(body))).await.map_err(silent)?;
+        let response = response.map_err(|error| {
+            let advice = if error.kind == ErrorKind::Tls { "; see --traces-ca" } else { "" };
+            Failure::transient(format!("{error}{advice}"))
+        })?;
+        let head = &response.head;
         // OTLP requires 200, but some backends respond with 202 or 204, which OpenTelemetry's own exporters accept.
         if !head.status.is_success() {
             let now = UNIX_EPOCH + Duration::try_from(clock_gettime(ClockId::Realtime)).unwrap_or_default();
             return Err(status_failure(head.status, retry::requested_delay(&head.headers, now)));
         }
         // The collector may have accepted the spans, so a retry could duplicate them.
-        let Ok(Ok(body)) = timeout_at(deadline, to_bytes(body, RESPONSE_BYTES_MAX)).await else {
+        let Ok(Ok(response)) = timeout_at(deadline, response.read(RESPONSE_BYTES_MAX)).await else {
             return Err(Failure::permanent(format!(
                 "its response is incomplete or too long{ADDRESS_ADVICE}"
             )));
         };
-        self.connection = Some(connection);
-        let content_type = head.headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or_default());
-        otlp::rejected(content_type, &body)
+        let content_type =
+            response.headers().get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or_default());
+        otlp::rejected(content_type, response.body())
             .ok_or_else(|| Failure::permanent(format!("its response is not OTLP{ADDRESS_ADVICE}")))
     }
 
-    /// Sends the request and waits for the head of the response.
-    async fn exchange(&mut self, body: Bytes) -> Result<(Connection, Response<Body>), Failure> {
-        let mut connection = match self.connection.take().filter(|kept| !kept.requests.is_closed()) {
-            Some(kept) => kept,
-            None => self.connect().await?,
-        };
-        let mut request = Request::post(self.settings.path.as_str())
-            .header(HOST, self.settings.authority.as_str())
-            .header(USER_AGENT, concat!("ringmain/", env!("CARGO_PKG_VERSION")))
+    fn request(&self, body: Bytes) -> Request<Vec<Bytes>> {
+        let mut request = Request::post(self.origin() + &self.settings.path)
             .header(CONTENT_TYPE, self.settings.encoding.content_type())
-            .body(Body::from(body))
+            .body(vec![body])
             .expect("path and host are parts of a URL");
         request.headers_mut().extend(self.settings.headers.clone());
         // A compressed response could not be checked.
@@ -118,30 +101,7 @@ impl Collector {
         if self.settings.uses_gzip {
             request.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        connection.requests.ready().await.map_err(Failure::transient)?;
-        let response = connection.requests.send_request(request).await.map_err(Failure::transient)?;
-        Ok((connection, response.map(Body::new)))
-    }
-
-    async fn connect(&self) -> Result<Connection, Failure> {
-        let host = self.settings.host();
-        let plain = TcpStream::connect((host, self.settings.port())).await.map_err(Failure::transient)?;
-        plain.set_nodelay(true).map_err(Failure::transient)?;
-        let stream: Box<dyn Stream> = match &self.settings.tls {
-            None => Box::new(plain),
-            Some(tls) => {
-                let name = ServerName::try_from(host.to_owned()).map_err(Failure::transient)?;
-                let encrypted = TlsConnector::from(tls.rustls().clone()).connect(name, plain).await;
-                Box::new(
-                    encrypted
-                        .map_err(|error| Failure::transient(format!("TLS: {error}; see --traces-ca")))?,
-                )
-            }
-        };
-        let (requests, carried) = handshake(TokioIo::new(stream)).await.map_err(Failure::transient)?;
-        let mut carrier = JoinSet::new();
-        carrier.spawn(carried);
-        Ok(Connection { requests, _connection_task: carrier })
+        request
     }
 }
 

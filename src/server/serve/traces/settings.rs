@@ -137,12 +137,8 @@ impl TraceSettings {
         format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.authority)
     }
 
-    pub(super) fn host(&self) -> &str {
+    fn host(&self) -> &str {
         self.authority.host().trim_matches(['[', ']'])
-    }
-
-    pub(super) fn port(&self) -> u16 {
-        self.authority.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 })
     }
 }
 
@@ -177,10 +173,10 @@ mod tests {
     fn a_url_without_a_path_gets_that_of_spans() {
         let of = |url| {
             let settings = TraceSettings::new(url, None)?;
-            Ok::<_, String>(format!("{} {} {}", settings.host(), settings.port(), settings.path))
+            Ok::<_, String>(format!("{} {} {}", settings.host(), settings.origin(), settings.path))
         };
-        assert_eq!(of("http://127.0.0.1:4318").unwrap(), "127.0.0.1 4318 /v1/traces");
-        assert_eq!(of("http://[::1]/otlp/v1/traces?a=b").unwrap(), "::1 80 /otlp/v1/traces?a=b");
+        assert_eq!(of("http://127.0.0.1:4318").unwrap(), "127.0.0.1 http://127.0.0.1:4318 /v1/traces");
+        assert_eq!(of("http://[::1]/otlp/v1/traces?a=b").unwrap(), "::1 http://[::1] /otlp/v1/traces?a=b");
         for wrong in
             ["127.0.0.1:4318", "grpc://a:4317", "http://a:99999", "http://:1", "http://ann:hunter2@a"]
         {

@@ -1,0 +1,129 @@
+//! A node whose object store fails single requests, or all of them for a while.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ringmain_client::blocking::Client;
+use ringmain_tests::tier::mock::{Mock, Response};
+use ringmain_tier::settings::{Restore, Settings};
+use ringmain_wire::ids::TopicId;
+
+use super::buckets::put;
+use super::cluster::wait;
+use super::directory;
+use super::stores::s3;
+use super::tier::{create, read, start, write};
+
+fn problems(client: &Client) -> Vec<String> {
+    client.tier_status().unwrap().remove(0).problems
+}
+
+/// Fails every other attempt of each request, beginning with the first.
+fn fail_first_attempts(mock: &Mock) {
+    let mut failed = std::collections::BTreeSet::new();
+    mock.set_rule(move |request| {
+        let key = (
+            request.method.clone(),
+            request.path.clone(),
+            request.query.clone(),
+            request.headers.get("range").cloned(),
+        );
+        (!failed.remove(&key) && failed.insert(key)).then(|| Response::error(503, "SlowDown", ""))
+    });
+}
+
+#[test]
+fn single_failures_end_no_start_backup_verification_or_restore() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    fail_first_attempts(&mock);
+    let (node, client) = start(
+        directory.path().join("old"),
+        Settings { tier: Some(Arc::clone(&bucket)), ..Settings::default() },
+    );
+    create(&client, "orders", "retention.ms=-1");
+    write(&client, "orders", 0..3);
+    client.back_up().unwrap();
+    assert_eq!(client.verify_backup(None, true).unwrap().problems, [""; 0]);
+    assert_eq!(problems(&client), [""; 0]);
+    node.stop().unwrap();
+
+    let restore = Some(Restore { source: bucket, at: None });
+    let (node, client) = start(directory.path().join("new"), Settings { restore, ..Settings::default() });
+    assert_eq!(read(&client, "orders"), [0, 1, 2]);
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_node_restarts_whatever_its_store_responds() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let start = || {
+        start(
+            directory.path().join("data"),
+            Settings { tier: Some(Arc::clone(&bucket)), ..Settings::default() },
+        )
+    };
+    let (node, client) = start();
+    create(&client, "orders", "retention.ms=-1");
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    let faults = [
+        (404, "", "not from an object store"),
+        (403, "RequestTimeTooSkewed", "clock"),
+        (403, "ExpiredToken", "expired"),
+    ];
+    for (offset, (status, code, reported)) in (0..).zip(faults) {
+        mock.set_rule(move |_| Some(Response::error(status, code, "")));
+        let (node, client) = start();
+        write(&client, "orders", offset..offset + 1);
+        assert!(problems(&client).concat().contains(reported), "{:?}", problems(&client));
+        node.stop().unwrap();
+    }
+}
+
+#[test]
+fn a_failed_upload_is_no_longer_reported_once_the_store_works() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let start = || {
+        start(
+            directory.path().join("data"),
+            Settings { tier: Some(Arc::clone(&bucket)), ..Settings::default() },
+        )
+    };
+    let (node, client) = start();
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    // Only the probes fail, so the node has no upload to repeat.
+    mock.set_rule(|request| {
+        (request.method == "PUT" && request.path.contains("/probes/"))
+            .then(|| Response::error(403, "AccessDenied", ""))
+    });
+    let (node, client) = start();
+    wait(|| problems(&client), |problems| problems.concat().contains("denied"));
+    mock.set_rule(|_| None);
+    wait(|| problems(&client), Vec::is_empty);
+    node.stop().unwrap();
+}
+
+#[test]
+fn an_object_that_cannot_be_deleted_keeps_no_others() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    // Old objects of an unknown topic and owner, more than are deleted at once.
+    for end in 1..=20 {
+        put(&*bucket, &format!("topics/{}/0/{end:019}-0-1-1-1-1-100-46-1-7-0", TopicId([7; 16])), "x");
+    }
+    let held = mock.paths("/bucket/p/topics/")[..19].to_vec();
+    mock.set_rule({
+        let held = held.clone();
+        move |request| {
+            (request.method == "DELETE" && held.contains(&request.path))
+                .then(|| Response::error(403, "AccessDenied", ""))
+        }
+    });
+    let settings =
+        Settings { tier: Some(bucket), cleanup_interval: Duration::from_millis(200), ..Settings::default() };
+    let (node, _) = start(directory.path().join("data"), settings);
+    wait(|| mock.paths("/bucket/p/topics/"), |paths| *paths == held);
+    node.stop().unwrap();
+}
