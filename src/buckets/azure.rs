@@ -14,6 +14,7 @@ const SAS_TOKEN: &str = "AZURE_STORAGE_SAS_TOKEN";
 
 pub(crate) static AZURE: Provider = Provider {
     endpoint: "AZURE_STORAGE_ENDPOINT",
+    credential_endpoints: &["AZURE_AUTHORITY_HOST", "AZURE_MSI_ENDPOINT", "IDENTITY_ENDPOINT"],
     authorities: "SSL_CERT_FILE",
     keys: "AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN, and this host's clock",
     secrets: &[KEY, SAS_TOKEN],
@@ -22,9 +23,9 @@ pub(crate) static AZURE: Provider = Provider {
     listing: "<EnumerationResults",
     // Azurite does.
     may_ignore_start: true,
-    lifecycle_rule: Some(|prefix| {
+    lifecycle_rule: Some(|container, prefix| {
         format!(
-            r#"{{"name":"ringmain","type":"Lifecycle","definition":{{"filters":{{"blobTypes":["blockBlob"],"prefixMatch":["CONTAINER/{prefix}"]}},"actions":{{"version":{{"delete":{{"daysAfterCreationGreaterThan":7}}}}}}}}}}"#
+            r#"{{"name":"ringmain","type":"Lifecycle","definition":{{"filters":{{"blobTypes":["blockBlob"],"prefixMatch":["{container}/{prefix}"]}},"actions":{{"version":{{"delete":{{"daysAfterCreationGreaterThan":7}}}}}}}}}}"#
         )
     }),
 };

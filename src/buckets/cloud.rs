@@ -203,7 +203,11 @@ impl Bucket for Cloud {
 
     fn lifecycle_rule(&self) -> Option<String> {
         let Client { provider, prefix, is_versioned, .. } = &*self.client;
-        provider.lifecycle_rule.filter(|_| is_versioned.load(Ordering::Relaxed)).map(|rule| rule(prefix))
+        let bucket = self.url.split('/').nth(2)?;
+        provider
+            .lifecycle_rule
+            .filter(|_| is_versioned.load(Ordering::Relaxed))
+            .map(|rule| rule(bucket, prefix))
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
-use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -36,8 +35,6 @@ pub(crate) struct Transport {
     store: Arc<Client>,
     /// The client for other hosts, if they may be asked for credentials.
     credentials: Option<Arc<Client>>,
-    /// Takes the place of all other hosts.
-    pub(crate) metadata_server: Option<Authority>,
 }
 
 impl Transport {
@@ -49,14 +46,11 @@ impl Transport {
         credentials: Credentials,
         roots: RootCertStore,
     ) -> Result<Self, String> {
-        let endpoint = (endpoint.parse::<Uri>().ok().filter(|_| !endpoint.contains(['@', '?', '#'])))
-            .and_then(|uri| Origin::of(&uri))
-            .ok_or_else(|| {
-                format!(
-                    "{} must be http://HOST[:PORT] or https://HOST[:PORT], without a user or query",
-                    provider.endpoint
-                )
-            })?;
+        let endpoint = origin(provider.endpoint, endpoint)?;
+        // `object_store` panics on an invalid URL.
+        for name in provider.credential_endpoints.iter().filter(|_| credentials != Credentials::Keys) {
+            variables.get(name).map(|url| origin(name, &url)).transpose()?;
+        }
         let client = |proxies| {
             let (roots, tls) = (roots.clone(), OnceLock::new());
             let tls = move || Ok(Arc::clone(tls.get_or_init(|| tls_settings(roots.clone()))));
@@ -70,7 +64,7 @@ impl Transport {
             Credentials::WebIdentity => Some(Arc::clone(&store)),
         };
         let secrets = Secrets(provider.secrets.iter().filter_map(|name| variables.get(name)).collect());
-        Ok(Self { provider, endpoint, secrets, store, credentials, metadata_server: None })
+        Ok(Self { provider, endpoint, secrets, store, credentials })
     }
 
     async fn request_store(&self, request: HttpRequest) -> Result<Response<Vec<u8>>, BucketError> {
@@ -103,14 +97,9 @@ impl Transport {
         Err(status::interpret(self.provider, &response, &self.secrets))
     }
 
-    async fn request_credentials(&self, mut request: HttpRequest) -> Result<Response<Vec<u8>>, BucketError> {
+    async fn request_credentials(&self, request: HttpRequest) -> Result<Response<Vec<u8>>, BucketError> {
         let refused = || error(ErrorKind::Rejected, "refused to contact a host other than the endpoint");
         let client = self.credentials.as_ref().ok_or_else(refused)?;
-        if let Some(server) = &self.metadata_server {
-            let mut parts = request.uri().clone().into_parts();
-            parts.authority = Some(server.clone());
-            *request.uri_mut() = Uri::from_parts(parts).map_err(|_| refused())?;
-        }
         let origin = Origin::of(request.uri()).ok_or_else(refused)?;
         let (is_transient, problem) = match exchange(client, request).await {
             Ok(response) if response.status().is_success() => return Ok(response),
@@ -126,6 +115,14 @@ impl Transport {
             format!("no credentials from {origin} ({problem}); check tier.credentials and the role"),
         ))
     }
+}
+
+/// Returns the origin of the URL in the variable `name`.
+fn origin(name: &str, url: &str) -> Result<Origin, String> {
+    let uri = url.parse::<Uri>().ok().filter(|_| !url.contains(['@', '?', '#']));
+    uri.and_then(|uri| Origin::of(&uri)).ok_or_else(|| {
+        format!("{name} must be http://HOST[:PORT] or https://HOST[:PORT], without a user or query")
+    })
 }
 
 async fn exchange(

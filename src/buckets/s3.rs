@@ -13,6 +13,11 @@ use crate::variables::Variables;
 
 pub(crate) static S3: Provider = Provider {
     endpoint: "AWS_ENDPOINT_URL",
+    credential_endpoints: &[
+        "AWS_ENDPOINT_URL_STS",
+        "AWS_EC2_METADATA_SERVICE_ENDPOINT",
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    ],
     authorities: "AWS_CA_BUNDLE",
     keys: "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN",
     secrets: &["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
@@ -20,7 +25,7 @@ pub(crate) static S3: Provider = Provider {
     key_permissions: "allow kms:GenerateDataKey and kms:Decrypt on it",
     listing: "<ListBucketResult",
     may_ignore_start: false,
-    lifecycle_rule: Some(|prefix| {
+    lifecycle_rule: Some(|_, prefix| {
         format!(
             r#"{{"ID":"ringmain","Status":"Enabled","Filter":{{"Prefix":"{prefix}"}},"NoncurrentVersionExpiration":{{"NoncurrentDays":7}},"Expiration":{{"ExpiredObjectDeleteMarker":true}}}}"#
         )

@@ -10,6 +10,8 @@ use crate::{error, no_such_object, too_short};
 pub(crate) struct Provider {
     /// The variable with the store's address.
     pub(crate) endpoint: &'static str,
+    /// The variables with the addresses of providers of credentials.
+    pub(crate) credential_endpoints: &'static [&'static str],
     /// The variable with private certificate authorities.
     pub(crate) authorities: &'static str,
     /// What to check if the credentials are refused.
@@ -24,8 +26,8 @@ pub(crate) struct Provider {
     pub(crate) listing: &'static str,
     /// Whether a listing may begin before the key that was asked for.
     pub(crate) may_ignore_start: bool,
-    /// Returns the rule that removes the old versions below a prefix. `None` if uploads do not show whether there are any.
-    pub(crate) lifecycle_rule: Option<fn(&str) -> String>,
+    /// Returns the rule that removes the old versions below a prefix of a bucket. `None` if uploads do not show whether there are any.
+    pub(crate) lifecycle_rule: Option<fn(&str, &str) -> String>,
 }
 
 /// Values that must not be repeated from a response.
@@ -41,7 +43,7 @@ pub(crate) fn interpret(provider: &Provider, response: &Response<Vec<u8>>, secre
     let code = element(body, "Code")
         .or_else(|| header("x-ms-error-code"))
         .filter(|code| {
-            code.len() < 50 && code.bytes().all(|byte| byte.is_ascii_alphabetic() || b".:".contains(&byte))
+            code.len() < 50 && code.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".:".contains(&byte))
         })
         .unwrap_or_default();
     let region = header("x-amz-bucket-region")
@@ -98,7 +100,7 @@ pub(crate) fn interpret(provider: &Provider, response: &Response<Vec<u8>>, secre
             (Unavailable, "the store failed; try again later")
         }
         // A proxy whose store is down may respond with anything. Its 404 says nothing about the object.
-        (_, "") => (
+        (_, "") if status != 400 => (
             Unavailable,
             &*format!("the response is not from an object store; check the store, and {endpoint}"),
         ),

@@ -59,7 +59,9 @@ pub(crate) async fn send(
         let tls = tls.as_ref().map_or_else(|| HOST_AUTHORITIES.as_ref().map_err(ToString::to_string), Ok)?;
         Ok(tls.rustls().clone())
     };
-    let client = Client::new(tls, Proxies::of_process(), TIMEOUT);
+    // A request without TLS must stay on this host, and a local proxy may pass it on.
+    let proxies = if url.scheme() == "https" { Proxies::of_process() } else { Proxies::default() };
+    let client = Client::new(tls, proxies, TIMEOUT);
     let response = async { client.send(request).await?.read(RESPONSE_BYTES_MAX).await };
     match tokio::time::timeout(TIMEOUT, response).await {
         Ok(Ok(response)) => Ok((response.status(), String::from_utf8_lossy(response.body()).into_owned())),

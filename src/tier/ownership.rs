@@ -126,11 +126,13 @@ pub(crate) async fn watch_store(service: &Service) -> Infallible {
     loop {
         service.node.sleep(RECHECK_INTERVAL).await;
         let Some(tier) = service.tier().ok().filter(|tier| tier.failure().is_some()) else { continue };
-        // The outcome is recorded in the tier. The key is fixed, so that a store that deletes nothing does not fill up.
-        let key = format!("probes/node-{}", service.node.role().await.node);
-        if tier.put(&key, Vec::new()).await.is_ok() {
-            let _ = tier.delete(&key).await;
-        }
+        // The tier records the outcomes. The key is fixed, so that a store that deletes nothing does not fill up.
+        let directory = format!("probes/node-{}/", service.node.role().await.node);
+        let key = format!("{directory}a");
+        let _ = tier.put(&key, vec![Bytes::from_static(b"probe")]).await;
+        let _ = tier.get(&key, None).await;
+        let _ = tier.list_page(&directory, None).await;
+        let _ = tier.delete(&key).await;
     }
 }
 

@@ -12,7 +12,7 @@ use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::bucket::{Bucket, BucketError, ErrorKind, Page, Pending};
 use crate::object::{self, Chain, Chunk, ObjectName};
-use crate::stats::{Metric, Stats};
+use crate::stats::Stats;
 
 /// The longest pause before each retry of a request. The shortest is half of it.
 const RETRY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
@@ -43,20 +43,34 @@ impl fmt::Display for Error {
     }
 }
 
+/// The kinds of requests.
+#[derive(Clone, Copy)]
+enum Verb {
+    List,
+    Get,
+    Put,
+    Delete,
+}
+
 /// A bucket, as the service uses it.
 pub(crate) struct Remote {
     pub(crate) bucket: Arc<dyn Bucket>,
     pub(crate) runtime: Rc<dyn Runtime>,
     pub(crate) stats: Arc<Stats>,
-    /// The error of the last request other than a PUT, and that of the last PUT, if they failed. A full store fails only writes.
-    pub(crate) failures: core::cell::RefCell<[Option<String>; 2]>,
+    /// For each [`Verb`], the error of its last request, if that failed. A full store fails only uploads, and permissions differ by verb.
+    pub(crate) failures: core::cell::RefCell<[Option<String>; 4]>,
 }
 
 impl Remote {
     /// Makes a request, and retries it while the store is unavailable. Once one has failed for good, the next is not retried, which limits
     /// the load on a failing store.
-    async fn request<T>(&self, requests: &Metric, request: impl Fn() -> Pending<T>) -> Result<T> {
-        let class = usize::from(core::ptr::eq(requests, &raw const self.stats.puts));
+    async fn request<T>(&self, verb: Verb, request: impl Fn() -> Pending<T>) -> Result<T> {
+        let requests = match verb {
+            Verb::List => &self.stats.lists,
+            Verb::Get => &self.stats.gets,
+            Verb::Put => &self.stats.puts,
+            Verb::Delete => &self.stats.deletes,
+        };
         let (began, mut retries) = (self.runtime.now().mono, 0);
         let result = loop {
             requests.add(1);
@@ -65,7 +79,7 @@ impl Remote {
                 result.as_ref().err().map(|error| error.kind).filter(|&kind| kind != ErrorKind::Missing);
             self.stats.failed_requests.add(usize::from(kind.is_some()));
             let may_retry = kind == Some(ErrorKind::Unavailable)
-                && self.failures.borrow()[class].is_none()
+                && self.failures.borrow()[verb as usize].is_none()
                 && (retries == 0 || self.runtime.now().mono < began + RETRY_WITHIN);
             let Some(pause_ms) = RETRY_PAUSES_MS.get(retries).filter(|_| may_retry) else { break result };
             self.runtime
@@ -75,7 +89,7 @@ impl Remote {
         };
         let failure = result.as_ref().err().filter(|error| error.kind != ErrorKind::Missing);
         let before = self.failure();
-        self.failures.borrow_mut()[class] = failure.map(ToString::to_string);
+        self.failures.borrow_mut()[verb as usize] = failure.map(ToString::to_string);
         match (before, self.failure()) {
             (None, Some(error)) => {
                 tracing::warn!("requests to {} fail: {error}", self.bucket.url());
@@ -93,11 +107,11 @@ impl Remote {
     }
 
     pub(crate) async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<()> {
-        self.request(&self.stats.puts, || self.bucket.put(key, parts.clone())).await
+        self.request(Verb::Put, || self.bucket.put(key, parts.clone())).await
     }
 
     pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes> {
-        match self.request(&self.stats.gets, || self.bucket.get(key, range.clone())).await {
+        match self.request(Verb::Get, || self.bucket.get(key, range.clone())).await {
             Err(Error::Store(BucketError { kind: ErrorKind::Missing, .. })) => {
                 Err(self.damaged(key, "is missing"))
             }
@@ -106,11 +120,11 @@ impl Remote {
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<()> {
-        self.request(&self.stats.deletes, || self.bucket.delete(key)).await
+        self.request(Verb::Delete, || self.bucket.delete(key)).await
     }
 
     pub(crate) async fn list_page(&self, prefix: &str, after: Option<&str>) -> Result<Page> {
-        self.request(&self.stats.lists, || self.bucket.list(prefix, after)).await
+        self.request(Verb::List, || self.bucket.list(prefix, after)).await
     }
 
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>> {

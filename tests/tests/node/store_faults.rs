@@ -127,3 +127,23 @@ fn an_object_that_cannot_be_deleted_keeps_no_others() {
     wait(|| mock.paths("/bucket/p/topics/"), |paths| *paths == held);
     node.stop().unwrap();
 }
+
+#[test]
+fn a_revoked_permission_stays_reported() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let (node, client) =
+        start(directory.path().join("data"), Settings { tier: Some(bucket), ..Settings::default() });
+    client.back_up().unwrap();
+    mock.set_rule(|request| (request.method == "GET").then(|| Response::error(403, "AccessDenied", "")));
+    client.verify_backup(None, true).unwrap_err();
+    // Each test of the store ends with a DELETE, so the outcome of the first is known once there is a second.
+    drop(mock.take_requests());
+    for _ in 0..2 {
+        wait(
+            || mock.take_requests().iter().any(|request| request.method == "DELETE"),
+            |&has_deleted| has_deleted,
+        );
+    }
+    assert!(problems(&client).concat().contains("denied"));
+    node.stop().unwrap();
+}

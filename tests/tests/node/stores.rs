@@ -40,7 +40,7 @@ fn uploads_have_a_checksum_unless_the_store_refuses_it() {
     {
         mock.set_rule(move |request| {
             (request.headers.contains_key("x-amz-checksum-sha256") != needs_checksum)
-                .then(|| Response::error(400, "InvalidRequest", ""))
+                .then(|| Response::error(400, if needs_checksum { "InvalidRequest" } else { "" }, ""))
         });
         put(&*bucket, "a", "x");
         put(&*bucket, "b", "x");
@@ -66,7 +66,7 @@ fn a_listing_ends_whatever_its_continuation_token_is() {
 #[test]
 fn the_page_of_a_proxy_is_no_empty_listing() {
     let (mock, bucket) = s3();
-    for status in [200, 302, 400, 404] {
+    for status in [200, 302, 404] {
         mock.set_rule(move |_| Some(Response::new(status, "<html><body>Back soon</body></html>")));
         fails(bucket.list("a/", None), Unavailable, "not from an object store");
     }
@@ -195,6 +195,8 @@ fn each_provider_of_credentials_is_asked_once_and_its_refusal_is_named() {
             ["AWS_ROLE_ARN", "AZURE_CLIENT_ID", "AZURE_TENANT_ID"].map(|name| (name, "name".to_owned())),
         );
         let bucket = open_with(url, &variables, credentials).unwrap();
+        variables.push((variable, "no address".to_owned()));
+        assert!(open_with(url, &variables, credentials).unwrap_err().starts_with(variable));
 
         provider.set_rule(|_| Some(Response::new(403, SECRET)));
         fails(bucket.put("a", Vec::new()), Rejected, "no credentials from 127.0.0.1");

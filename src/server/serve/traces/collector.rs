@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use hyper::{Request, StatusCode};
+use ringmain_client::Tls;
 use ringmain_http::{Client, ErrorKind, Proxies};
 use ringmain_traces::otlp;
 use ringmain_wire::batch::Codec;
@@ -42,9 +43,12 @@ pub(super) struct Collector {
 
 impl Collector {
     pub(super) fn new(settings: TraceSettings) -> Self {
-        let tls = settings.tls.as_ref().map(|tls| tls.rustls().clone());
-        let tls =
-            move || tls.clone().ok_or_else(|| "a collector without TLS needs a proxy without TLS".to_owned());
+        let tls = settings.tls.clone();
+        // For a collector without TLS, only a proxy can need it.
+        let tls = move || {
+            let tls = tls.clone().map_or_else(Tls::trusting_host, Ok);
+            tls.map(|tls| tls.rustls().clone()).map_err(|error| error.to_string())
+        };
         Self { client: Client::new(tls, Proxies::of_process(), settings.timeout), settings }
     }
 
