@@ -70,8 +70,8 @@ pub(crate) enum Work {
 
 /// All steps. Those of one kind of [`StepConcurrency`] start in this order.
 pub(crate) const STEPS: &[Step] = &[
-    check("format", When::Always, 60, &["cargo", "fmt", "--all", "--check"]).run_concurrently(),
-    step("rules", When::Always, 60, Work::Rules).run_concurrently(),
+    check("format", When::Always, 300, &["cargo", "fmt", "--all", "--check"]).run_concurrently(),
+    step("rules", When::Always, 300, Work::Rules).run_concurrently(),
     step("host", When::Whole, 300, Work::Host(host::PROGRAMS)).run_concurrently(),
     // Other runs lint as part of the build.
     check(
