@@ -19,7 +19,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::TopicId;
 
 use crate::bucket::ErrorKind;
-use crate::remote::{Error, Remote, Result};
+use crate::remote::{Error, Remote, Result, Verb};
 use crate::service::Service;
 
 const OWNERS: &str = "owners/";
@@ -101,7 +101,13 @@ pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
         probe(service, tier).await
     };
     let checked = match used() {
-        Some(_) => service.node.within(START_TIMEOUT, check).await.unwrap_or(Ok(())),
+        Some(_) => service.node.within(START_TIMEOUT, check).await.unwrap_or_else(|| {
+            tier.record(
+                Verb::List,
+                Some(format!("the store did not respond within {START_TIMEOUT:?} at the start")),
+            );
+            Ok(())
+        }),
         None => check.await,
     };
     if let Some(rule) = tier.bucket.lifecycle_rule() {

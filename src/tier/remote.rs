@@ -16,8 +16,8 @@ use crate::stats::Stats;
 
 /// The longest pause before each retry of a request. The shortest is half of it.
 const RETRY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
-/// Requests that time out are retried only once.
-const RETRY_WITHIN: Duration = Duration::from_secs(10);
+/// A request that has been failing for this long is reported before its next retry, which is then its last.
+const REPORT_AFTER: Duration = Duration::from_secs(10);
 
 /// Why an operation of the service failed.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl fmt::Display for Error {
 
 /// The kinds of requests.
 #[derive(Clone, Copy)]
-enum Verb {
+pub(crate) enum Verb {
     List,
     Get,
     Put,
@@ -72,24 +72,30 @@ impl Remote {
             Verb::Delete => &self.stats.deletes,
         };
         let (began, mut retries) = (self.runtime.now().mono, 0);
-        let result = loop {
+        loop {
             requests.add(1);
             let result = request().await;
             let kind =
                 result.as_ref().err().map(|error| error.kind).filter(|&kind| kind != ErrorKind::Missing);
             self.stats.failed_requests.add(usize::from(kind.is_some()));
-            let may_retry = kind == Some(ErrorKind::Unavailable)
-                && self.failures.borrow()[verb as usize].is_none()
-                && (retries == 0 || self.runtime.now().mono < began + RETRY_WITHIN);
-            let Some(pause_ms) = RETRY_PAUSES_MS.get(retries).filter(|_| may_retry) else { break result };
+            let may_retry =
+                kind == Some(ErrorKind::Unavailable) && self.failures.borrow()[verb as usize].is_none();
+            let pause_ms = RETRY_PAUSES_MS.get(retries).filter(|_| may_retry);
+            if pause_ms.is_none() || self.runtime.now().mono >= began + REPORT_AFTER {
+                self.record(verb, result.as_ref().err().filter(|_| kind.is_some()).map(ToString::to_string));
+            }
+            let Some(pause_ms) = pause_ms else { return result.map_err(Error::Store) };
             self.runtime
                 .sleep(Duration::from_millis(pause_ms - self.runtime.random() % (pause_ms / 2)))
                 .await;
             retries += 1;
-        };
-        let failure = result.as_ref().err().filter(|error| error.kind != ErrorKind::Missing);
+        }
+    }
+
+    /// Records the outcome of a request, for the node's health.
+    pub(crate) fn record(&self, verb: Verb, failure: Option<String>) {
         let before = self.failure();
-        self.failures.borrow_mut()[verb as usize] = failure.map(ToString::to_string);
+        self.failures.borrow_mut()[verb as usize] = failure;
         match (before, self.failure()) {
             (None, Some(error)) => {
                 tracing::warn!("requests to {} fail: {error}", self.bucket.url());
@@ -98,7 +104,6 @@ impl Remote {
             _ => {}
         }
         self.stats.unavailable.set(self.failure().is_some());
-        result.map_err(Error::Store)
     }
 
     /// Returns why the store is considered unavailable, if it is.

@@ -1,9 +1,11 @@
 //! A node whose object store fails single requests, or all of them for a while.
 
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
+use ringmain_tests::tier::minio::open;
 use ringmain_tests::tier::mock::{Mock, Response};
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::ids::TopicId;
@@ -11,7 +13,7 @@ use ringmain_wire::ids::TopicId;
 use super::buckets::put;
 use super::cluster::wait;
 use super::directory;
-use super::stores::s3;
+use super::stores::{s3, variables};
 use super::tier::{create, read, start, write};
 
 fn problems(client: &Client) -> Vec<String> {
@@ -79,6 +81,13 @@ fn a_node_restarts_whatever_its_store_responds() {
         assert!(problems(&client).concat().contains(reported), "{:?}", problems(&client));
         node.stop().unwrap();
     }
+
+    let (silent, mut variables) = (TcpListener::bind("127.0.0.1:0").unwrap(), variables(&mock));
+    variables.push(("AWS_ENDPOINT_URL", format!("http://{}", silent.local_addr().unwrap())));
+    let settings = Settings { tier: Some(open(bucket.url(), &variables).unwrap()), ..Settings::default() };
+    let (node, client) = super::tier::start(directory.path().join("data"), settings);
+    assert!(problems(&client).concat().contains("did not respond"), "{:?}", problems(&client));
+    node.stop().unwrap();
 }
 
 #[test]
