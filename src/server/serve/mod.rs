@@ -375,6 +375,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
             groups: group_settings.clone().unwrap_or_default(),
             transaction_timeout_max: setup.transaction_timeout_max,
             trash: setup.trash,
+            is_upkeep_idle: setup.is_upkeep_idle,
             log: setup.log.clone(),
             first_user: setup.first_user.clone(),
             keyring: Keyring::new(setup.master_keys.clone(), logins::random_bytes()?),

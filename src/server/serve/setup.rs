@@ -32,6 +32,8 @@ pub struct Setup {
     pub(super) groups: Option<GroupSettings>,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    /// Whether segments are indexed, scrubbed and compacted at idle priority.
+    pub(super) is_upkeep_idle: bool,
     pub(super) log: Option<LogControl>,
     /// The user to create if the cluster has none.
     pub(super) first_user: Option<AlterUser>,
@@ -114,6 +116,7 @@ impl Setup {
             groups: None,
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
             trash: ringmain_metadata::trash::KEEP_DEFAULT,
+            is_upkeep_idle: true,
             log: None,
             driver: None,
             tls: None,
@@ -278,6 +281,13 @@ impl Setup {
     #[must_use]
     pub fn with_trash(self, trash: Duration) -> Self {
         Self { trash, ..self }
+    }
+
+    /// Indexes, scrubs and compacts segments at normal priority. By default that work gets only idle CPU time, of which a busy host may
+    /// have none for minutes.
+    #[must_use]
+    pub fn with_upkeep_at_normal_priority(self) -> Self {
+        Self { is_upkeep_idle: false, ..self }
     }
 
     /// Sets the IO driver. By default the node uses io_uring where available, and epoll otherwise.

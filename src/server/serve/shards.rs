@@ -41,6 +41,7 @@ pub(super) struct Shard {
     pub(super) groups: GroupSettings,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    pub(super) is_upkeep_idle: bool,
     pub(super) log: Option<ringmain_node::host::LogControl>,
     pub(super) first_user: Option<AlterUser>,
     pub(super) keyring: Keyring,
@@ -182,6 +183,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         groups,
         transaction_timeout_max,
         trash,
+        is_upkeep_idle: is_idle,
         log,
         first_user,
         keyring,
@@ -211,7 +213,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
     } = shard;
     let name = format!("upkeep-{}", host.identity.shard);
     let on_ring = driver.driver == Driver::Uring;
-    let background = BackgroundConfig { data_directory: data_path, direct_io, is_idle: true, on_ring, name };
+    let background = BackgroundConfig { data_directory: data_path, direct_io, is_idle, on_ring, name };
     let background = Some(Background::new(background, doorbell.clone()));
     let config = RingConfig {
         driver: driver.driver,

@@ -73,6 +73,8 @@ pub enum Upkeep {
     Usual,
     /// Continuously, for brokers that live for less than a second.
     Hurried,
+    /// Continuously and at normal priority, for runs that wait for its results while other programs use all cores.
+    Awaited,
 }
 
 impl BrokerOptions {
@@ -122,6 +124,8 @@ impl BrokerOptions {
             pin_cores: self.upkeep == Upkeep::Usual && has_cores(self.shards),
             ..ServeOptions::small(self.data_dir, self.shards)
         });
+        let setup =
+            if self.upkeep == Upkeep::Awaited { setup.with_upkeep_at_normal_priority() } else { setup };
         let setup = if self.trash { setup } else { setup.with_trash(Duration::ZERO) };
         let setup = match self.kafka {
             Some(address) => setup.with_kafka(address, KafkaSettings::default()),
@@ -185,13 +189,14 @@ impl Upkeep {
         match self {
             Self::Usual => "usual",
             Self::Hurried => "hurried",
+            Self::Awaited => "awaited",
         }
     }
 
     fn config(self) -> UpkeepConfig {
         match self {
             Self::Usual => UpkeepConfig::default(),
-            Self::Hurried => UpkeepConfig {
+            Self::Hurried | Self::Awaited => UpkeepConfig {
                 retention_every: Duration::from_millis(20),
                 seal_bytes_per_second: 1 << 30,
                 scrub_bytes_per_second: 1 << 30,

@@ -2,6 +2,7 @@
 //! reader then reads everything, so that sealed segments get index files.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::files::{FileKind, list};
 use super::reader::Reader;
 use super::served::read_partition;
 use super::workload::{SETTINGS, STARTS, TOPICS, Written, WrittenPartition};
-use crate::broker::{Broker, BrokerOptions};
+use crate::broker::{Broker, BrokerOptions, Upkeep};
 use crate::crash::clock::Stopwatch;
 use crate::crash::directory;
 
@@ -23,8 +24,12 @@ use crate::crash::directory;
 pub(super) const SHARDS: u16 = 2;
 /// Small batches, so that there are many.
 const BATCH_BYTES: usize = 8 * 1024;
-/// Index files are written at idle priority, which can be slow on a busy host.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(60);
+
+/// Returns the options of every broker in a run.
+pub(super) fn broker_options(data_dir: PathBuf, native: SocketAddr) -> BrokerOptions {
+    BrokerOptions { upkeep: Upkeep::Awaited, ..BrokerOptions::hurried(data_dir, native, SHARDS) }
+}
 
 /// Creates the directory and returns what was acknowledged.
 pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, CorruptionError> {
@@ -35,7 +40,7 @@ pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, Cor
     }
     for start in 0..STARTS {
         let native = directory::free_address()?;
-        let options = BrokerOptions::hurried(data_dir.to_owned(), native, SHARDS);
+        let options = broker_options(data_dir.to_owned(), native);
         let sealed = missing_indexes(data_dir)?;
         let broker = Broker::start(&options, log)?;
         produce(&native.to_string(), start, &mut written)

@@ -7,10 +7,10 @@ use ringmain_wire::ids::Offset;
 
 use super::error::CorruptionError;
 use super::evaluation::Outcome;
-use super::make::SHARDS;
+use super::make::broker_options;
 use super::reader::Reader;
 use super::workload::{Written, WrittenPartition};
-use crate::broker::{Broker, BrokerError, BrokerOptions, BrokerProblem};
+use crate::broker::{Broker, BrokerError, BrokerProblem};
 use crate::crash::directory;
 
 /// Number of records between two read start offsets. Every large segment contains at least one such offset.
@@ -51,7 +51,7 @@ pub(super) fn serve_and_read(
     written: &Written,
 ) -> Result<Served, CorruptionError> {
     let native = directory::free_address()?;
-    let options = BrokerOptions::hurried(data_dir.to_owned(), native, SHARDS);
+    let options = broker_options(data_dir.to_owned(), native);
     let broker = match Broker::start(&options, log) {
         Ok(broker) => broker,
         Err(BrokerError::Problem { problem: BrokerProblem::EndedWhileStarting, .. }) if is_named(log)? => {

@@ -10,11 +10,11 @@ use ringmain_wire::batch::HEADER_BYTES;
 use super::error::CorruptionError;
 use super::evaluation::{Evaluator, SegmentBatch};
 use super::files::{FileKind, Flip, copy_directory};
-use super::make::{SHARDS, await_files};
+use super::make::{await_files, broker_options};
 use super::reader::Reader;
 use super::served::{is_named, is_refused, read_partition};
 use super::workload::Written;
-use crate::broker::{Broker, BrokerOptions};
+use crate::broker::Broker;
 use crate::crash::dice::Dice;
 use crate::crash::directory;
 
@@ -102,7 +102,7 @@ impl Sweep<'_> {
         let log = self.directory.join("swept.log");
         fs::write(&log, []).map_err(CorruptionError::io("emptying the broker's log"))?;
         let native = directory::free_address()?;
-        let options = BrokerOptions::hurried(copy.clone(), native, SHARDS);
+        let options = broker_options(copy.clone(), native);
         let broker = Broker::start(&options, &log)?;
         let mut serving = Serving { broker, reader: Reader::connect(native)?, copy, log };
         read(&mut serving)?;
