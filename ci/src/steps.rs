@@ -119,6 +119,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("sim", 900, SIM).at_low_priority(),
     proof("sim-cluster", 900, SIM_CLUSTER).at_low_priority(),
     proof("sim-tier", 900, SIM_TIER).at_low_priority(),
+    proof("sim-loss", 900, SIM_LOSS).at_low_priority(),
     proof("sim-mirror", 900, SIM_MIRROR).at_low_priority(),
     proof("sim-queue", 900, SIM_QUEUE).at_low_priority(),
     proof("failover", 300, FAILOVER).run_concurrently(),
@@ -163,6 +164,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("sim-growths", 1800, SIM_GROWTHS) },
     Step { when: When::Full, ..proof("sim-identity", 900, SIM_IDENTITY) },
     Step { when: When::Full, ..proof("sim-tiers", 1800, SIM_TIERS) },
+    Step { when: When::Full, ..proof("sim-losses", 1800, SIM_LOSSES) },
     Step { when: When::Full, ..proof("sim-mirrors", 1800, SIM_MIRRORS) },
     Step { when: When::Full, ..proof("sim-queues", 1800, SIM_QUEUES) },
     Step { when: When::Full, ..proof("sim-transactions", 1800, SIM_TRANSACTIONS) },
@@ -268,6 +270,10 @@ const SIM_GROWTHS: &[&str] = &["sim", "cluster", "--growth", "--seeds", "0..5000
 const SIM_IDENTITY: &[&str] = &["sim", "cluster", "--identity", "--seeds", "0..500", "--jobs", "2"];
 const SIM_TIER: &[&str] = &["sim", "cluster", "--tier", "--seeds", "0..12", "--jobs", "1"];
 const SIM_TIERS: &[&str] = &["sim", "cluster", "--tier", "--seeds", "12..500", "--jobs", "2"];
+
+/// Lost objects and disks. Each seed restores all its backups.
+const SIM_LOSS: &[&str] = &["sim", "cluster", "--losses", "--seeds", "0..4", "--jobs", "1"];
+const SIM_LOSSES: &[&str] = &["sim", "cluster", "--losses", "--seeds", "4..200", "--jobs", "2"];
 const SIM_MIRROR: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "0..16", "--jobs", "1"];
 const SIM_MIRRORS: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "16..200", "--jobs", "2"];
 const SIM_QUEUE: &[&str] = &["sim", "cluster", "--queues", "--seeds", "0..12", "--jobs", "1"];

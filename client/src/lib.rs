@@ -89,7 +89,7 @@ pub use self::core::{Latencies, Metric, MetricValue, QueueRecord};
 #[doc(inline)]
 pub use self::driver::PartitionLag;
 #[doc(inline)]
-pub use self::driver::{BackupReport, NodeTier, PartitionTier};
+pub use self::driver::{BackupReport, Gap, NodeTier, PartitionTier};
 #[doc(inline)]
 pub use self::driver::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
 #[doc(inline)]

@@ -181,7 +181,12 @@ impl Root {
     /// Appends the keys in `prefix` that sort after `after`, up to one more than a page. Reads only directories that can contribute.
     fn collect_keys(&self, prefix: &str, after: &str, keys: &mut Vec<String>) -> io::Result<()> {
         let mut children = Vec::new();
-        for entry in if_present(fs::read_dir(self.path.join(prefix)))?.into_iter().flatten() {
+        let entries = match fs::read_dir(self.path.join(prefix)) {
+            Err(cause) if cause.kind() == NotFound => return Ok(()),
+            // A file in place of a directory is no proof that there are no objects.
+            entries => entries?,
+        };
+        for entry in entries {
             let entry = entry?;
             let name = entry.file_name();
             let Some(name) = name.to_str().filter(|name| is_key_segment(name)) else { continue };

@@ -10,6 +10,7 @@ mod debug;
 mod demo;
 mod generate;
 mod local_cluster;
+mod prefixes;
 mod serve;
 mod tracing_setup;
 mod tune;
@@ -55,7 +56,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Quota { verb } => quota::run(&verb, output.format),
         Command::Apply(arguments) => apply::apply(&arguments, output.format),
         Command::Export(arguments) => apply::export(&arguments, output.format),
-        Command::Backup { verb } => backup::run(&verb, output.format),
+        Command::Backup { verb } => backup::run(&verb, output.format, &prefixes::ObjectStores),
         Command::Tier { verb } => tier::run(&verb, output.format),
         Command::Mirror { verb } => mirror::run(&verb, output.format),
         Command::Dr { verb } => dr::run(&verb, output.format),

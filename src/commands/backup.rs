@@ -1,9 +1,10 @@
 //! `ringmain backup …`.
 
 use clap::{Args, Subcommand};
-use ringmain_admin::documents::{BackupReportDocument, BackupsDocument};
-use ringmain_client::TimestampMs;
+use ringmain_admin::documents::{BackupReportDocument, BackupsDocument, GapDocument};
+use ringmain_client::{BackupReport, ErrorCode, TimestampMs};
 use ringmain_wire::plural::{counted, size};
+use serde::Serialize;
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -16,19 +17,24 @@ use crate::time::parse_backup_time;
 pub enum BackupVerb {
     /// Back up the cluster to its tier, and wait until the backup is complete.
     #[command(after_help = "\
-Example:
+Examples:
   ringmain backup now
+  ringmain backup now --full
 
-There is no timeout unless --timeout is given.")]
-    Now(BrokerArguments),
+There is no timeout unless --timeout is given. Exit code 1 means that the backup failed, or lacks records.")]
+    Now(NowArguments),
     /// List the times of all backups, oldest first.
-    #[command(after_help = "Example: ringmain backup list")]
-    List(BrokerArguments),
+    #[command(after_help = "\
+Examples:
+  ringmain backup list
+  ringmain backup list --from s3://bucket/orders-cluster")]
+    List(SourceArguments),
     /// Check that the object store has all records of a backup.
     #[command(after_help = "\
 Examples:
   ringmain backup verify
   ringmain backup verify --at 2026-01-31T12:00Z --read
+  ringmain backup verify --from s3://bucket/orders-cluster
 
 There is no timeout unless --timeout is given. Exit code 1 means that records are missing or corrupt, or that the check failed.")]
     Verify(VerifyArguments),
@@ -40,6 +46,66 @@ Examples:
 
 There is no timeout unless --timeout is given. To restore a whole cluster, use `ringmain serve --restore URL`.")]
     Restore(RestoreArguments),
+    /// List the offsets that restores have left out.
+    #[command(after_help = "\
+Examples:
+  ringmain backup gaps
+  ringmain backup gaps --acknowledge")]
+    Gaps(GapsArguments),
+}
+
+/// The arguments of `ringmain backup now`.
+#[derive(Debug, Args)]
+pub struct NowArguments {
+    /// Upload all local records again, instead of only the new and the missing ones.
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// The arguments of `ringmain backup gaps`.
+#[derive(Debug, Args)]
+pub struct GapsArguments {
+    /// Stop reporting these gaps in `cluster health`. `topic describe` still shows them.
+    #[arg(long)]
+    acknowledge: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Where backups are read from.
+#[derive(Debug, Args)]
+pub struct SourceArguments {
+    /// Read this prefix directly, without a broker, as `serve --restore` does.
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    /// Where the store's credentials come from: keys (environment variables), instance, container or web-identity.
+    #[arg(long, value_name = "SOURCE", default_value = "keys", requires = "from")]
+    tier_credentials: String,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Reads a prefix without its cluster. Each method takes the URL and the source of the credentials.
+pub trait Prefixes {
+    /// Returns the times of the cluster's backups, and of those that copies of it may have made.
+    ///
+    /// # Errors
+    /// Fails if the URL is invalid or the store cannot be read.
+    fn list(&self, url: &str, credentials: &str) -> Result<(Vec<TimestampMs>, Vec<TimestampMs>), Failure>;
+
+    /// Like [`Client::verify_backup`](ringmain_client::Client::verify_backup).
+    ///
+    /// # Errors
+    /// As for `list`, and if there is no such backup.
+    fn verify(
+        &self,
+        url: &str,
+        credentials: &str,
+        at: Option<TimestampMs>,
+        reads_objects: bool,
+    ) -> Result<BackupReport, Failure>;
 }
 
 /// The arguments of `ringmain backup verify`.
@@ -50,6 +116,8 @@ pub struct VerifyArguments {
     read: bool,
     #[command(flatten)]
     backup: BackupArguments,
+    #[command(flatten)]
+    source: SourceArguments,
 }
 
 /// The arguments of `ringmain backup restore`.
@@ -60,8 +128,13 @@ pub struct RestoreArguments {
     /// The name of the new topic.
     #[arg(long = "as", value_name = "NAME")]
     name: String,
+    /// Restore the other records if some are missing or corrupt. The gaps are recorded, and the exit code is still 1.
+    #[arg(long)]
+    accept_missing_records: bool,
     #[command(flatten)]
     backup: BackupArguments,
+    #[command(flatten)]
+    broker: BrokerArguments,
 }
 
 /// Selects a backup.
@@ -70,30 +143,58 @@ struct BackupArguments {
     /// Use the last backup at or before this time, as in 2026-01-31T12:00 (UTC), RFC 3339 or -1h [default: the latest].
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_backup_time)]
     at: Option<TimestampMs>,
-    #[command(flatten)]
-    broker: BrokerArguments,
 }
 
 /// Runs a `backup` subcommand.
-pub fn run(verb: &BackupVerb, format: Format) -> Result<(), Failure> {
+pub fn run(verb: &BackupVerb, format: Format, prefixes: &dyn Prefixes) -> Result<(), Failure> {
     match verb {
-        BackupVerb::List(broker) => list(broker, format),
-        BackupVerb::Now(broker) => {
-            let report = with_long_request(broker, format, async |client| client.back_up().await)?;
-            print(&BackupReportDocument::new(report), "made", format)
+        BackupVerb::List(source) => list(source, format, prefixes),
+        BackupVerb::Gaps(arguments) => gaps(arguments, format),
+        BackupVerb::Now(NowArguments { full, broker }) => {
+            let report = with_long_request(broker, format, async |client| {
+                if *full { client.back_up_fully().await } else { client.back_up().await }
+            })?;
+            print(
+                &BackupReportDocument::new(report),
+                "made",
+                format,
+                "`ringmain tier status` reports these until they are resolved",
+            )
         }
-        BackupVerb::Verify(VerifyArguments { read, backup: BackupArguments { at, broker } }) => {
-            let report =
-                with_long_request(broker, format, async |client| client.verify_backup(*at, *read).await)?;
+        BackupVerb::Verify(VerifyArguments { read, backup: BackupArguments { at }, source }) => {
+            let report = match &source.from {
+                Some(url) => prefixes.verify(url, &source.tier_credentials, *at, *read)?,
+                None => with_long_request(&source.broker, format, async |client| {
+                    client.verify_backup(*at, *read).await
+                })?,
+            };
             let action = if *read { "read all objects of" } else { "checked the object list of" };
             print(
                 &BackupReportDocument { bytes: Some(report.bytes), ..BackupReportDocument::new(report) },
                 action,
                 format,
+                "`ringmain backup now` uploads again what the cluster still has, and --at selects another backup",
             )
         }
-        BackupVerb::Restore(RestoreArguments { topic, name, backup: BackupArguments { at, broker } }) => {
+        BackupVerb::Restore(RestoreArguments {
+            topic,
+            name,
+            accept_missing_records,
+            backup: BackupArguments { at },
+            broker,
+        }) => {
             let report = with_long_request(broker, format, async |client| {
+                if !accept_missing_records {
+                    match client.restore_whole_topic(topic, name, *at).await {
+                        // Older nodes restore what there is, and the report names the rest.
+                        Err(error)
+                            if matches!(
+                                error.code(),
+                                ErrorCode::Unsupported | ErrorCode::UnsupportedVersion
+                            ) => {}
+                        result => return result,
+                    }
+                }
                 client.restore_topic(topic, name, *at).await
             })?;
             let part = if report.problems.is_empty() { "" } else { "part of " };
@@ -101,14 +202,47 @@ pub fn run(verb: &BackupVerb, format: Format) -> Result<(), Failure> {
                 &BackupReportDocument::new(report),
                 &format!("restored {part}{topic} as {name} from"),
                 format,
+                "`ringmain backup list` shows other backups, which --at selects",
             )
         }
     }
 }
 
-fn list(broker: &BrokerArguments, format: Format) -> Result<(), Failure> {
-    let times = with_client(broker, async |client| Ok(client.list_backups().await?))?;
-    let document = BackupsDocument::new(&times);
+/// Fields may only be added: programs read them.
+#[derive(Serialize)]
+struct GapsDocument {
+    gaps: Vec<GapDocument>,
+}
+
+fn gaps(GapsArguments { acknowledge, broker }: &GapsArguments, format: Format) -> Result<(), Failure> {
+    let gaps = with_client(broker, async |client| {
+        Ok(if *acknowledge { client.acknowledge_gaps().await } else { client.list_gaps(None).await }?)
+    })?;
+    let gaps: Vec<GapDocument> = gaps.into_iter().map(GapDocument::new).collect();
+    let line = |gap: &GapDocument| gap.line() + if gap.acknowledged { " (acknowledged)\n" } else { "\n" };
+    match format {
+        Format::Json => write_document(&GapsDocument { gaps }),
+        Format::Text if gaps.is_empty() => write_text("no restore has left out records\n"),
+        Format::Text => write_text(&gaps.iter().map(line).collect::<String>()),
+    }
+}
+
+fn list(source: &SourceArguments, format: Format, prefixes: &dyn Prefixes) -> Result<(), Failure> {
+    let (times, others) = match &source.from {
+        Some(url) => prefixes.list(url, &source.tier_credentials)?,
+        None => (with_client(&source.broker, async |client| Ok(client.list_backups().await?))?, Vec::new()),
+    };
+    let document = BackupsDocument::new(&times, &others);
+    for other in document.other_backups.iter().filter(|_| format == Format::Text) {
+        note(
+            format,
+            "other_backup",
+            &format!(
+                "the backup of {} may be from a copy of the cluster; only its exact time selects it",
+                other.at
+            ),
+        );
+    }
     match format {
         Format::Json => write_document(&document),
         Format::Text if times.is_empty() => {
@@ -122,7 +256,7 @@ fn list(broker: &BrokerArguments, format: Format) -> Result<(), Failure> {
 }
 
 /// Prints the report, and fails if it has problems, even if stdout is closed.
-fn print(report: &BackupReportDocument, action: &str, format: Format) -> Result<(), Failure> {
+fn print(report: &BackupReportDocument, action: &str, format: Format, hint: &str) -> Result<(), Failure> {
     let written = match format {
         Format::Json => write_document(report),
         Format::Text => write_text(&text(report, action)),
@@ -131,8 +265,7 @@ fn print(report: &BackupReportDocument, action: &str, format: Format) -> Result<
         return written;
     }
     let message = format!("the backup of {} has {}", report.at, counted(report.problems.len(), "problem"));
-    Err(Failure::failed("backup_damaged", message)
-        .hint("`ringmain backup list` shows other backups, which --at selects"))
+    Err(Failure::failed("backup_damaged", message).hint(hint))
 }
 
 fn text(report: &BackupReportDocument, action: &str) -> String {
@@ -150,8 +283,6 @@ fn text(report: &BackupReportDocument, action: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_client::BackupReport;
-
     use super::*;
 
     #[test]

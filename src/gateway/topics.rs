@@ -121,7 +121,9 @@ pub(super) async fn describe(
                 .with_replicas(&replicas)
                 .with_size(&sizes)
                 .with_tier(client)
-                .await)
+                .await
+                .with_gaps(client)
+                .await?)
         }
     })
     .await

@@ -42,7 +42,7 @@ impl Command {
             Self::Storage(StorageChange::PurgeTrashed { id, .. }) => {
                 format!("topic {} purged from the trash", name_of(*id))
             }
-            Self::Storage(_) => return None,
+            Self::Storage(_) | Self::Restore(_) => return None,
         }))
     }
 }

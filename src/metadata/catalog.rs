@@ -24,6 +24,7 @@ use ringmain_wire::plural::agreeing;
 use super::config::{SettingsInForce, TopicSettings};
 use super::layout::{Layout, LayoutChange, Placements};
 use super::level::Level;
+use super::restores::Restores;
 use super::runtime_settings::Overrides;
 
 /// The default replication factor, if the cluster has that many nodes.
@@ -157,6 +158,7 @@ pub struct Catalog {
     auth: AuthSettings,
     overrides: Overrides,
     pub(super) storage: Storage,
+    pub(super) restores: Restores,
     /// The highest level of all applied changes.
     level: Level,
 }
@@ -293,6 +295,7 @@ impl Catalog {
                 }
             }
             Record::Storage(change) => changes = self.apply_storage(change.clone()),
+            Record::Restore(change) => self.apply_restore(change),
             Record::Auth(auth) => self.auth = auth.clone(),
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),
@@ -301,7 +304,11 @@ impl Catalog {
             }
             Record::AlterTopic { id, configs } => {
                 if let Some(topic) = self.topics.get_mut(id) {
+                    let retention_ms = topic.settings.records.retention_ms;
                     topic.configure(configs);
+                    if topic.settings.records.retention_ms != retention_ms {
+                        self.restores.release_hold(*id);
+                    }
                     if !topic.settings.tier.is_enabled {
                         self.storage.drop_starts(*id);
                     }
@@ -331,6 +338,7 @@ impl Catalog {
                     }
                     self.storage.drop_starts(*id);
                     self.storage.mirrors.topics.remove(id);
+                    self.restores.forget(*id);
                     changes.removed = topic.partition_ids().collect();
                     self.drop_moves(*id);
                     self.deleted.extend(Some(*id).filter(|_| self.level >= Level::TRANSACTIONS));

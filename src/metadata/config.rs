@@ -180,7 +180,7 @@ impl SettingsInForce {
             retention_bytes: retention_bytes.filter(|_| deletes),
             flush: self.records.flush(),
             compaction: self.is_compacted().then_some(self.compaction),
-            pin: None,
+            ..PartitionLimits::default()
         }
     }
 

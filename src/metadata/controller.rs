@@ -37,6 +37,7 @@ use super::layout::{self, LayoutChange};
 use super::level::Level;
 use super::{permissions, quotas, users};
 use crate::offsets_topic::offsets_topic;
+use crate::restores::{self, RestoreChange};
 use crate::runtime_settings::Update;
 
 /// The maximum length of a topic name, as in Kafka.
@@ -82,6 +83,8 @@ pub enum Command {
     Storage(StorageChange),
     /// Override broker settings.
     Settings(Vec<Update>),
+    /// Change a gap, a retention hold or a resuming partition.
+    Restore(RestoreChange),
 }
 
 impl Command {
@@ -94,6 +97,7 @@ impl Command {
             | Self::AlterQuota(_)
             | Self::Layout(_)
             | Self::Storage(_)
+            | Self::Restore(_)
             | Self::Settings(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
@@ -348,6 +352,7 @@ impl Controller {
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Record>), Refusal> {
         match command {
             Command::Settings(updates) => overrides::decide(catalog, &updates, self.level),
+            Command::Restore(change) => restores::decide(catalog, change, self.level),
             Command::Storage(change) => {
                 // A restore copies ciphertext, and so needs no key.
                 if matches!(change, StorageChange::Mirror(_)) && change.creates_encrypted_topic() {

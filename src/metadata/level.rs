@@ -6,8 +6,9 @@
 //! permanently miss changes.
 
 use ringmain_wire::peer::{
-    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUEUES_VERSION, QUOTAS_VERSION, SAFEGUARDS_VERSION,
-    SECURITY_VERSION, SETTINGS_VERSION, STORAGE_VERSION, TRANSACTIONS_VERSION, USERS_VERSION, VERSION_MIN,
+    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUEUES_VERSION, QUOTAS_VERSION, RESTORES_VERSION,
+    SAFEGUARDS_VERSION, SECURITY_VERSION, SETTINGS_VERSION, STORAGE_VERSION, TRANSACTIONS_VERSION,
+    USERS_VERSION, VERSION_MIN,
 };
 
 /// A level of the metadata log.
@@ -15,7 +16,7 @@ use ringmain_wire::peer::{
 pub struct Level(u8);
 
 /// For each level, the first version of the inter-node protocol that reads it.
-const FIRST_PROTOCOL_VERSIONS: [u16; 11] = [
+const FIRST_PROTOCOL_VERSIONS: [u16; 12] = [
     VERSION_MIN,
     METADATA_KINDS_VERSION,
     USERS_VERSION,
@@ -27,6 +28,7 @@ const FIRST_PROTOCOL_VERSIONS: [u16; 11] = [
     SECURITY_VERSION,
     QUEUES_VERSION,
     SETTINGS_VERSION,
+    RESTORES_VERSION,
 ];
 
 impl Level {
@@ -55,8 +57,10 @@ impl Level {
     pub const ASSIGNMENTS: Self = Self(10);
     /// Adds broker settings that change at runtime.
     pub const SETTINGS: Self = Self(10);
+    /// Adds the gaps and the retention holds of restored topics, and partitions that resume from the bucket.
+    pub const RESTORES: Self = Self(11);
     /// The highest level that this release reads.
-    pub const NEWEST: Self = Self::SETTINGS;
+    pub const NEWEST: Self = Self::RESTORES;
 
     /// The error message for transactions while the level is too low.
     #[doc(hidden)]

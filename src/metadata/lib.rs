@@ -23,6 +23,7 @@ pub mod offsets_topic;
 pub mod permissions;
 pub mod quotas;
 pub mod record;
+pub mod restores;
 pub mod runtime_settings;
 pub mod share_settings;
 mod share_values;

@@ -16,6 +16,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
+use crate::storage::ClusterRestore;
 
 /// The client id with which mirrors connect to their sources.
 pub const CLIENT_ID: &str = "ringmain-mirror";
@@ -71,6 +72,8 @@ pub struct Mirror {
     pub scratch: Option<Scratch>,
     /// It copies nothing more.
     pub is_promoted: bool,
+    /// It comes from a backup, and does not contact its source until it is set again.
+    pub is_paused: bool,
     /// The ACLs and quotas that it has copied.
     pub acls: SortedSet<Acl>,
     pub quotas: Quotas,
@@ -144,6 +147,7 @@ impl Catalog {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
                 let mirror = by_name.entry(spec.name.clone()).or_default();
                 (mirror.spec, mirror.cluster, mirror.scratch) = (spec, cluster, scratch);
+                mirror.is_paused = matches!(self.storage.restore, ClusterRestore::Running(_));
                 return self.apply(&Record::ProducerIds { next: producers_from });
             }
             MirrorChange::Follow { mirror, id, source, at, new } => {

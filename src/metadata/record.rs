@@ -20,6 +20,7 @@ use crate::config::{has_empty_policy, has_encryption};
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
 use crate::level::Level;
+use crate::restores::RestoreChange;
 use crate::runtime_settings::Update;
 use crate::storage::StorageChange;
 
@@ -113,6 +114,8 @@ pub enum Record {
     Protocols(Vec<(NodeId, u16)>),
     /// Overrides broker settings. Older releases ignore it, so it does not prevent a downgrade.
     Settings(Vec<Update>),
+    /// Changes a gap, a retention hold or a resuming partition.
+    Restore(RestoreChange),
 }
 
 /// The body of [`MEMBERS`].
@@ -179,6 +182,7 @@ formats! {
     ENCRYPTED = [KINDS, 11, 1], SECURITY;
     /// Older releases would place the partitions elsewhere.
     ASSIGNED = [KINDS, 12, 1], ASSIGNMENTS;
+    RESTORE = [KINDS, 13, 1], RESTORES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -247,6 +251,7 @@ impl Record {
             Self::Unavailable(_) => UNAVAILABLE,
             Self::Storage(change) if change.creates_encrypted_topic() => STORAGE_WITH_ENCRYPTION,
             Self::Storage(_) => STORAGE,
+            Self::Restore(_) => RESTORE,
         }
     }
 
@@ -286,6 +291,7 @@ impl Record {
             Self::AlterQuota(alter) => archive(&alter.request()),
             Self::Layout(change) => archive(&change),
             Self::Storage(change) => archive(&change),
+            Self::Restore(change) => archive(&change),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
                 archive(&MembersChange { cluster, founder, members })
@@ -322,6 +328,7 @@ impl Record {
             }
             LAYOUT => Self::Layout(read(body)?),
             STORAGE | STORAGE_WITH_ENCRYPTION => Self::Storage(read(body)?),
+            RESTORE => Self::Restore(read(body)?),
             _ => read::<TopicRecord>(body)?.into(),
         })
     }

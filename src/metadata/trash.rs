@@ -26,6 +26,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for a purge to show in the free space, which is sampled every 10 s.
 const SAMPLE_DELAY: Duration = Duration::from_secs(12);
 
+/// Precedes the id in the name under which the offsets of a hidden topic are kept while another topic has its name.
+const RESERVED: &str = "/deleted/";
+
+fn reserved_name(id: TopicId) -> String {
+    format!("{RESERVED}{id}")
+}
+
 impl Catalog {
     /// Returns the topics in the trash with the times of their deletion, oldest first.
     pub fn trash(&self) -> Vec<(TimestampMs, &Topic)> {
@@ -40,35 +47,48 @@ impl Catalog {
         Some(*at)
     }
 
-    /// Returns the hidden topic that groups' offsets for `name` belong to: the last to have that name, if no topic has it now.
+    /// Returns the hidden topic that groups' offsets for `name` belong to: the last to have that name, if no topic has it now, or the
+    /// one whose [`offsets_name`](Self::offsets_name) it is.
     pub fn hidden_by_name(&self, name: &str) -> Option<TopicId> {
         if self.by_name(name).is_some() {
             return None;
         }
+        let hidden = self.storage.hidden.keys().copied();
+        if name.starts_with(RESERVED) {
+            return hidden.clone().find(|&id| reserved_name(id) == name);
+        }
         let has_name = |id: &TopicId| self.by_id(*id).is_some_and(|topic| topic.name == name);
-        let hidden = self.storage.hidden.keys().copied().filter(has_name);
-        hidden.max_by_key(|&id| self.trashed_at(id).unwrap_or(TimestampMs(i64::MAX)))
+        hidden.filter(has_name).max_by_key(|&id| self.trashed_at(id).unwrap_or(TimestampMs(i64::MAX)))
     }
 
-    /// Returns the topics whose committed offsets are void once `change` is applied. A hidden topic keeps its offsets until it is purged or
-    /// renamed, or another topic takes its name.
-    pub fn topics_losing_offsets(&self, change: &Record) -> Vec<&Topic> {
-        let has_offsets = |id: &TopicId| {
-            self.visible(*id).is_some()
-                || self.by_id(*id).is_some_and(|topic| self.hidden_by_name(&topic.name) == Some(*id))
+    /// Returns the name to which a topic's committed offsets move when they lose theirs. That of a hidden topic is no valid topic name.
+    pub fn offsets_name(&self, id: TopicId) -> Option<String> {
+        let name = &self.by_id(id)?.name;
+        Some(if self.storage.hidden.contains_key(&id) { reserved_name(id) } else { name.clone() })
+    }
+
+    /// Returns the names under which a topic's committed offsets must not stay once `change` is applied. They move to its
+    /// [`offsets_name`](Self::offsets_name), or are deleted with the topic.
+    pub fn displaced_offsets(&self, change: &Record) -> Vec<(String, TopicId)> {
+        let holder = |name: &str| self.hidden_by_name(name).map(|id| (name.to_owned(), id));
+        let names = |id: TopicId| {
+            let is_hidden = self.storage.hidden.contains_key(&id);
+            let own = self.by_id(id).map(|topic| &topic.name);
+            let own = own.filter(|name| !is_hidden || self.hidden_by_name(name) == Some(id)).cloned();
+            own.into_iter().chain(is_hidden.then(|| reserved_name(id))).map(move |name| (name, id))
         };
-        let ids = match change {
-            Record::DeleteTopic { id } => [Some(*id).filter(has_offsets), None],
-            Record::CreateTopic { name, .. } => [self.hidden_by_name(name), None],
-            Record::Storage(StorageChange::CreateRestored(topic)) => [self.hidden_by_name(&topic.name), None],
-            Record::Storage(StorageChange::Reveal { id, name }) => {
-                let is_renamed = self.by_id(*id).is_some_and(|topic| topic.name != *name);
-                let displaced = self.hidden_by_name(name).filter(|other| other != id);
-                [Some(*id).filter(|id| is_renamed && has_offsets(id)), displaced]
+        match change {
+            Record::DeleteTopic { id } => names(*id).collect(),
+            Record::CreateTopic { name, .. } => holder(name).into_iter().collect(),
+            Record::Storage(StorageChange::CreateRestored(topic)) => {
+                holder(&topic.name).into_iter().collect()
             }
-            _ => [None, None],
-        };
-        ids.into_iter().flatten().filter_map(|id| self.by_id(id)).collect()
+            Record::Storage(StorageChange::Reveal { id, name }) => {
+                let displaced = holder(name).filter(|(_, other)| other != id);
+                displaced.into_iter().chain(names(*id).filter(|(old, _)| old != name)).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     fn trashed(&self) -> impl Iterator<Item = (TimestampMs, &Topic)> {

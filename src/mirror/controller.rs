@@ -103,6 +103,13 @@ pub(crate) fn about((topic, index): &Name, problem: &str) -> String {
     format!("{topic}/{index}: {problem}")
 }
 
+/// Returns the problem of a mirror that comes from a backup.
+pub(crate) fn paused(name: &str) -> String {
+    format!(
+        "it is paused since the cluster was restored, and its topics are read-only; run `ringmain mirror resume {name}`, or `ringmain mirror promote {name} --force`"
+    )
+}
+
 impl Service<'_> {
     pub(crate) fn session(&self, mirror: &Mirror) -> Rc<Session> {
         let new = || {
@@ -136,6 +143,8 @@ impl Service<'_> {
             if mirror.is_promoted {
                 session.report.borrow_mut().problems.clear();
                 session.report.borrow_mut().groups_error = None;
+            } else if mirror.is_paused {
+                session.report.borrow_mut().problems = vec![paused(&mirror.spec.name)];
             } else {
                 let mut copier = session.copier.lock().await;
                 let surveys = self.host.now().mono >= next_survey;

@@ -70,6 +70,8 @@ impl Service<'_> {
             // An earlier attempt has come this far.
         } else if is_forced {
             begin().await?;
+        } else if mirror.is_paused {
+            return Err(crate::controller::paused(name));
         } else if mirroring().any(|(.., is_running)| !is_running) {
             return Err(format!(
                 "a partition is stopped; see `ringmain mirror status {name}`, and delete its topic here to copy it again, or use --force"

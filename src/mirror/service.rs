@@ -67,7 +67,7 @@ impl<'s> Service<'s> {
         request: Box<MirrorRequest>,
     ) -> LocalBoxFuture<'s, Result<StorageResponse, Refusal>> {
         Box::pin(async move {
-            let forwarded = StorageRequest::Mirror(request.clone());
+            let forwarded = Rpc::Admin(StorageRequest::Mirror(request.clone()));
             if let Some(result) = rpc::forward_to_controller(&self.host.node, &forwarded).await {
                 return result;
             }
@@ -126,19 +126,20 @@ impl<'s> Service<'s> {
     /// Returns a mirror, without the ACLs and quotas that it has copied.
     pub(crate) fn mirror(&self, name: &str) -> crate::Result<Mirror> {
         let catalog = self.host.catalog();
-        let Mirror { spec, cluster, scratch, is_promoted, .. } = catalog
+        let &Mirror { ref spec, ref cluster, ref scratch, is_promoted, is_paused, .. } = catalog
             .mirrors()
             .by_name
             .get(name)
             .ok_or_else(|| ringmain_metadata::mirror::unknown_mirror(name))?;
         let (spec, cluster, scratch) = (spec.clone(), cluster.clone(), scratch.clone());
-        Ok(Mirror { spec, cluster, scratch, is_promoted: *is_promoted, ..Mirror::default() })
+        Ok(Mirror { spec, cluster, scratch, is_promoted, is_paused, ..Mirror::default() })
     }
 
     /// Returns whether a mirror still exists as it is.
     pub(crate) fn is_current(&self, mirror: &Mirror) -> bool {
         self.host.catalog().mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| {
-            (&it.spec, &it.cluster, it.is_promoted) == (&mirror.spec, &mirror.cluster, mirror.is_promoted)
+            (&it.spec, &it.cluster, it.is_promoted, it.is_paused)
+                == (&mirror.spec, &mirror.cluster, mirror.is_promoted, mirror.is_paused)
         })
     }
 
@@ -188,6 +189,10 @@ impl<'s> Service<'s> {
                 tasks.extend(deletion(&follower).map(|_| (follower.mirror.clone(), Task::DeleteRecords)));
             }
         }
+        // A promotion needs no source, and must be completed.
+        tasks.retain(|(name, task)| {
+            mirrors.get(name).is_some_and(|mirror| !mirror.is_paused) || *task == Task::Control
+        });
         tasks
     }
 

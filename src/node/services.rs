@@ -1,9 +1,11 @@
 //! Connects a shard to its node's background services ([`ringmain_service`]), and carries out their requests.
 
-use ringmain_metadata::catalog::Record;
+use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::Refusal;
 use ringmain_peer::{Kind, Peer, encode};
-use ringmain_service::port::{CatalogUpdate, Event, LocalRecords, Request, Role, Sender};
+use ringmain_service::port::{
+    AdminRequest, AdminResponse, CatalogUpdate, Event, LocalRecords, Request, Role, Sender,
+};
 use ringmain_service::shard::{self, ShardPort};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -12,7 +14,6 @@ use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame::{self, NativeHeader};
-use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
@@ -69,7 +70,7 @@ impl Services {
     pub fn submit(
         &mut self,
         shard: ShardId,
-        request: StorageRequest,
+        request: AdminRequest,
         pending: (ResponseKey, NativeHeader, PendingChange),
     ) {
         self.admin_requests_sent += 1;
@@ -78,8 +79,11 @@ impl Services {
     }
 
     /// Returns the counters of the services that are in use.
-    pub(crate) fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.tier.port.counters().chain(self.port.counters())
+    pub(crate) fn counters(&self, catalog: &Catalog) -> impl Iterator<Item = (&'static str, u64)> {
+        let restores = catalog.restores();
+        let gaps =
+            (!restores.gaps.is_empty()).then(|| ("restore_gaps", restores.unacknowledged_gaps() as u64));
+        self.tier.port.counters().chain(self.port.counters()).chain(gaps)
     }
 }
 
@@ -115,12 +119,13 @@ pub(crate) fn stopping() -> Refusal {
     Refusal { reason: Reason::ShuttingDown, message }
 }
 
-fn complete_admin_request(host: &mut ShardHost, number: u64, result: Result<StorageResponse, Refusal>) {
+fn complete_admin_request(host: &mut ShardHost, number: u64, result: Result<AdminResponse, Refusal>) {
     let Some(services) = &mut host.state.services else { return };
     let Some((key, header, change)) = services.admin_requests.remove(&number) else { return };
     host.access.audit.finish(change, Outcome::of(result.as_ref().err().map(|refusal| refusal.reason)));
     let frame = match result {
-        Ok(response) => header.encode(&response),
+        Ok(AdminResponse::Storage(response)) => header.encode(&response),
+        Ok(AdminResponse::Backup(response)) => header.encode(&response),
         Err(Refusal { reason, message }) => {
             frame::encode_error(header.api, header.correlation, code_of(reason), &message)
         }
@@ -149,7 +154,12 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
         }
         Request::Status(ids, reply) => {
             services.tier.port.cache.expire(now.mono);
-            respond(reply, ids.into_iter().filter_map(|id| shard::status(store, id, now)).collect());
+            let awaits_resume =
+                |it: &_| ringmain_tier::shard::awaits_resume(Some(&services.tier.port), catalog, it);
+            respond(
+                reply,
+                ids.into_iter().filter_map(|id| shard::status(store, id, now, awaits_resume)).collect(),
+            );
         }
         Request::Epochs(id, epoch, reply) => {
             respond(reply, shard::led(store, id, epoch).map(|led| led.epochs().clone()));

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, select};
 use ringmain_mirror::host::{Connector, Host};
 use ringmain_node::services::Ports;
+use ringmain_service::port::{AdminRequest, AdminResponse};
 use ringmain_service::{Node, NodePort, Notify, Runtime, Wake};
 use ringmain_tier::ServicePort;
 use ringmain_tier::settings::Settings;
@@ -49,7 +50,9 @@ impl Services {
             let state = ringmain_mirror::State::default();
             let mirrors = ringmain_mirror::Service { host: &host, state: &state };
             let admin = async |request| match request {
-                StorageRequest::Mirror(request) => mirrors.handle_admin(request).await,
+                AdminRequest::Storage(StorageRequest::Mirror(request)) => {
+                    mirrors.handle_admin(request).await.map(AdminResponse::Storage)
+                }
                 request => tier.handle_admin(request).await,
             };
             let respond = async |request| match mirrors.respond(request).await {

@@ -15,9 +15,8 @@ use ringmain_metadata::controller::{Command, Decision, Refusal};
 use ringmain_metadata::placement;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
-use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
-use crate::port::{CatalogUpdate, Event, Request, Role, Status};
+use crate::port::{AdminRequest, AdminResponse, CatalogUpdate, Event, Request, Role, Status};
 use crate::rpc::{self, Rpc};
 use crate::runtime::{Notify, Runtime};
 use crate::shard::{Counters, ShardPort};
@@ -92,7 +91,7 @@ impl Node {
     pub async fn serve<T>(
         &self,
         events: Events,
-        admin: impl AsyncFn(StorageRequest) -> Result<StorageResponse, Refusal>,
+        admin: impl AsyncFn(AdminRequest) -> Result<AdminResponse, Refusal>,
         respond: impl AsyncFn(Rpc) -> Option<Vec<u8>>,
     ) -> T {
         let handle = async |event| match event {
@@ -197,8 +196,15 @@ impl Node {
         self.call(ShardId(0), |reply| Request::Submit(command, reply)).await
     }
 
-    /// Returns the state of those of `partitions` that this node leads, after all earlier appends.
+    /// Returns the state of those of `partitions` that this node leads and serves, after all earlier appends.
     pub async fn statuses(&self, partitions: &[PartitionId]) -> Vec<Status> {
+        let mut statuses = self.all_statuses(partitions).await;
+        statuses.retain(|status| !status.awaits_resume);
+        statuses
+    }
+
+    /// Like [`statuses`](Self::statuses), including the partitions that [await their records](Status::awaits_resume).
+    pub async fn all_statuses(&self, partitions: &[PartitionId]) -> Vec<Status> {
         let mut statuses = Vec::new();
         for shard in self.shard_ids() {
             let owned: Vec<PartitionId> =

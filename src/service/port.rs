@@ -13,6 +13,7 @@ use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::partition::transactions::AbortedSet;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::native::backups::{BackupRequest, BackupResponse};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
 use crate::rpc::Rpc;
@@ -46,20 +47,34 @@ pub enum Request {
     /// To shard 0: commits a group's offsets, if this node is its coordinator.
     Commit(CommitOffsets, Sender<GroupReply>),
     /// The response to the [`Event::Admin`] with this number.
-    Respond(u64, Result<StorageResponse, Refusal>),
+    Respond(u64, Result<AdminResponse, Refusal>),
 }
 
 /// A message to the services.
 #[derive(Debug)]
 pub enum Event {
     /// A client's administrative request, which the shard has given this number.
-    Admin(ShardId, u64, StorageRequest),
+    Admin(ShardId, u64, AdminRequest),
     /// A message from the services of another node.
     Peer(NodeId, Bytes),
     /// A request that a service has sent to its own node.
     Local(Rpc, Sender<Vec<u8>>),
     /// Shard 0 has sent a [`CatalogUpdate`].
     CatalogChanged,
+}
+
+/// A client's request, by the APIs that carry it.
+#[derive(Debug)]
+pub enum AdminRequest {
+    Storage(StorageRequest),
+    Backup(BackupRequest),
+}
+
+/// The response to an [`AdminRequest`].
+#[derive(Debug)]
+pub enum AdminResponse {
+    Storage(StorageResponse),
+    Backup(BackupResponse),
 }
 
 /// A change of the catalog, from shard 0.
@@ -100,6 +115,8 @@ pub struct Status {
     pub expired_upto: Offset,
     /// Compaction has not used any record from this offset on.
     pub closed_end: Offset,
+    /// Changes whenever compaction replaces a segment.
+    pub compactions: u64,
     pub stable_end: Offset,
     pub high_watermark: Offset,
     pub end: Offset,
@@ -107,6 +124,8 @@ pub struct Status {
     pub bytes: u64,
     /// The time by which things expire. It lags the wall clock for a while after that has jumped ahead.
     pub trusted_time: TimestampMs,
+    /// The partition may have lost records that the bucket has, and is closed until it has them back.
+    pub awaits_resume: bool,
 }
 
 /// Consecutive batches from a local log. There may be none, if the log changed during the read.

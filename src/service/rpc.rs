@@ -14,8 +14,9 @@ use ringmain_metadata::controller::Refusal;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
+use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::{self, Body};
-use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
+use ringmain_wire::native::storage::StorageRequest;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::Node;
@@ -51,6 +52,16 @@ pub enum Rpc {
     MirrorProgress,
     /// `Vec<(String, Committed)>`, for the groups that the node coordinates.
     Commit(Vec<GroupOffsets>),
+    /// `Result<BackupResponse, String>`, from the controller. Boxed, because the size of the archived enum must not change.
+    AdminBackup(Box<BackupRequest>),
+    /// `Vec<(PartitionId, Offset)>`: how far the tiered partitions that the node leads rely on the bucket.
+    TierEnds,
+    /// `Vec<Repairing>`, for the partitions that the node leads. The request is repeated until its repairs have ended.
+    Repair(Box<Repairs>),
+    /// `Option<String>`: why the node has given up the restore of this topic.
+    RestoreFailure(TopicId),
+    /// `()`. The sender has found records missing from the bucket.
+    Check,
 }
 
 /// A controller's request to upload a partition up to an offset.
@@ -58,6 +69,26 @@ pub enum Rpc {
 pub struct Target {
     pub partition: PartitionId,
     pub end: Offset,
+}
+
+/// A controller's request to upload records again.
+#[derive(Clone, Debug, Archive, Serialize, Deserialize)]
+pub struct Repairs {
+    /// Identifies the request, so that a leader carries it out once.
+    pub number: u64,
+    /// The request is for a full backup, rather than for missing objects.
+    pub is_full: bool,
+    pub partitions: Vec<Repair>,
+}
+
+/// The records of one partition that are to be uploaded again.
+#[derive(Clone, Debug, Archive, Serialize, Deserialize)]
+pub struct Repair {
+    pub partition: PartitionId,
+    /// When the chain that lacks them was begun, if the partition is compacted.
+    pub chain: Option<TimestampMs>,
+    /// The start and the end of each range of offsets.
+    pub ranges: Vec<(Offset, Offset)>,
 }
 
 /// The offsets of a group.
@@ -137,10 +168,10 @@ pub async fn call_all<T: Body>(this: &Node, rpc: &Rpc, timeout: Duration) -> Sor
 }
 
 /// Has the controller carry out a client's request, and waits for as long as that works on it. Returns `None` if this node is the controller.
-pub async fn forward_to_controller(
-    this: &Node,
-    request: &StorageRequest,
-) -> Option<Result<StorageResponse, Refusal>> {
+pub async fn forward_to_controller<T>(this: &Node, request: &Rpc) -> Option<Result<T, Refusal>>
+where
+    Result<T, String>: Body,
+{
     let refuse = |reason, message| Refusal { reason, message };
     let role = this.role().await;
     let Some(node) = role.controller else {
@@ -150,11 +181,11 @@ pub async fn forward_to_controller(
     if role.is_controller() {
         return None;
     }
-    let (number, mut response) = start(this, node, &Rpc::Admin(request.clone()));
+    let (number, mut response) = start(this, node, request);
     let mut is_running = true;
     loop {
         if let Some(Ok(response)) = this.within(Duration::from_secs(1), &mut response).await
-            && let Ok(response) = frame::decode::<Result<StorageResponse, String>>(&response)
+            && let Ok(response) = frame::decode::<Result<T, String>>(&response)
         {
             return Some(response.map_err(|message| refuse(Reason::InvalidRequest, message)));
         }
@@ -208,5 +239,15 @@ pub(crate) async fn handle_local(
     let response = pin!(respond(rpc));
     if let Either::Left((Some(response), _)) = select(response, reply.cancellation()).await {
         let _ = reply.send(response);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_variants_leave_the_released_encoding_as_it_is() {
+        assert_eq!(encode(&Rpc::Status), [[6].as_slice(), &[0; 26]].concat());
     }
 }

@@ -59,7 +59,12 @@ pub fn led(store: &Store, id: PartitionId, epoch: LeaderEpoch) -> Option<&Partit
 }
 
 /// See [`Request::Status`].
-pub fn status(store: &Store, id: PartitionId, now: Now) -> Option<Status> {
+pub fn status(
+    store: &Store,
+    id: PartitionId,
+    now: Now,
+    awaits_resume: impl Fn(&Partition) -> bool,
+) -> Option<Status> {
     let partition = store.partition(id).filter(|partition| partition.is_led_here())?;
     let (segments, flushed_end, end) = (partition.segments(), partition.flushed_end(), partition.end());
     // The tail also caches flushed records.
@@ -77,11 +82,19 @@ pub fn status(store: &Store, id: PartitionId, now: Now) -> Option<Status> {
             .map(|open| open.base)
             .or(segments.extents().last().map(|last| last.end))
             .unwrap_or_default(),
+        compactions: segments.extents().iter().filter(|extent| extent.revision > 0).fold(
+            0,
+            |hash: u64, extent| {
+                (hash ^ extent.bytes ^ extent.end.get().cast_unsigned().rotate_left(32))
+                    .wrapping_mul(0x100_0000_01b3)
+            },
+        ),
         stable_end: partition.stable_end(),
         high_watermark: partition.high_watermark(),
         end,
         bytes: segments.bytes() + unflushed,
         trusted_time: trusted_time(store, now),
+        awaits_resume: awaits_resume(partition),
     })
 }
 

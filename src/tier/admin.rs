@@ -3,31 +3,38 @@
 use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_metadata::mirror::{MirrorChange, unknown_mirror};
+use ringmain_metadata::restores::RestoreChange;
+use ringmain_metadata::storage::StorageChange;
 use ringmain_service::port::Status;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{PartitionId, TimestampMs};
+use ringmain_wire::ids::{PartitionId, ProducerId, TimestampMs};
+use ringmain_wire::native::backups::{BackupRequest, BackupResponse, RestoreGap};
 use ringmain_wire::native::storage::{
     BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse,
 };
 
-use crate::cut::{self, Entry};
-use crate::cut_reader::{self, CutReader, Piece};
 use crate::leader::{self, Led};
+use crate::lineage::Backups;
 use crate::remote::{Error, Result};
 use crate::service::Service;
-use crate::{backup, ownership, restore, upload};
+use crate::verify::{self, CONCURRENT_PARTITIONS};
+use crate::{check, ownership, restore, resume, scrub, upload};
 
-/// The number of partitions that are listed or read at once.
-const CONCURRENT_PARTITIONS: usize = 8;
 /// How long a leader may take to describe a topic.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The number of problems that a report names.
-const PROBLEMS_MAX: usize = 1_000;
 /// Part of the problems that are consequences of others.
-pub(crate) const OVERDUE: &str = "overdue";
-pub(crate) const DAMAGED_READS: &str =
-    "objects were missing or corrupt when consumers read them; the log names them";
+const OVERDUE: &str = "overdue";
+const STUCK: &str = "the leader's replica is damaged, so backups have the partition as it was before; see `ringmain cluster health`";
+const DAMAGED_READS: &str = "objects were missing or corrupt when consumers read them; the log names them";
+
+/// Returns whether a problem in a node's status keeps that node from uploading.
+pub(crate) fn stops_uploads(problem: &str) -> bool {
+    ![OVERDUE, STUCK, DAMAGED_READS, check::INCOMPLETE, resume::RESUMING]
+        .iter()
+        .any(|other| problem.contains(other))
+}
 
 /// Carries out a client's request on this node.
 pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Result<StorageResponse> {
@@ -57,20 +64,62 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
             StorageResponse::Partitions(partitions.into_values().collect())
         }
         StorageRequest::ListBackups => {
-            StorageResponse::Backups(backup::own_cuts(service).await?.iter().map(|cut| cut.at).collect())
+            StorageResponse::Backups(Backups::of_cluster(service).await?.times().0)
         }
         StorageRequest::VerifyBackup { at, reads_objects } => {
             StorageResponse::Report(verify(service, at, reads_objects).await?)
         }
-        StorageRequest::BackUp => StorageResponse::Report(backup::back_up(service).await?),
+        StorageRequest::BackUp => StorageResponse::Report(check::back_up(service, false).await?),
         StorageRequest::RestoreTopic { topic, name, at } => {
-            StorageResponse::Report(restore::restore_topic(service, &topic, &name, at).await?)
+            StorageResponse::Report(restore::restore_topic(service, &topic, &name, at, true).await?)
         }
         StorageRequest::Claim => {
             ownership::take_over(service).await?;
             nodes().await
         }
     })
+}
+
+/// Like [`carry_out`], for the later APIs.
+pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) -> Result<BackupResponse> {
+    Ok(match request {
+        BackupRequest::BackUpFully => BackupResponse::Report(check::back_up(service, true).await?),
+        BackupRequest::RestoreWholeTopic { topic, name, at } => {
+            BackupResponse::Report(restore::restore_topic(service, &topic, &name, at, false).await?)
+        }
+        BackupRequest::ListGaps(topic) => BackupResponse::Gaps(gaps(service, topic.as_deref())),
+        BackupRequest::AcknowledgeGaps => {
+            service.submit_restore(RestoreChange::AcknowledgeGaps).await?;
+            BackupResponse::Gaps(gaps(service, None))
+        }
+        BackupRequest::ResumeMirror(name) => {
+            let mirror = service.node.catalog().mirrors().by_name.get(&name).cloned();
+            let mirror = mirror.ok_or_else(|| Error::Invalid(unknown_mirror(&name)))?;
+            let (spec, cluster, scratch) = (mirror.spec, mirror.cluster, mirror.scratch);
+            let set = MirrorChange::Set { spec, cluster, scratch, producers_from: ProducerId(0) };
+            service.submit(StorageChange::Mirror(Box::new(set))).await?;
+            BackupResponse::Done
+        }
+        BackupRequest::FindRecords(partitions) => {
+            BackupResponse::Found(resume::find_records(service, &partitions).await?)
+        }
+    })
+}
+
+fn gaps(service: &Service, name: Option<&str>) -> Vec<RestoreGap> {
+    let (catalog, mut all) = (service.node.catalog(), Vec::new());
+    for (id, gaps) in &catalog.restores().gaps {
+        let is_wanted = |name| catalog.by_name(name).is_some_and(|topic| topic.id == id.topic);
+        let Some(topic) = catalog.by_id(id.topic).filter(|_| name.is_none_or(is_wanted)) else { continue };
+        all.extend(gaps.iter().map(|gap| RestoreGap {
+            topic: topic.name.clone(),
+            index: id.index,
+            start: gap.offsets.start,
+            end: gap.offsets.end,
+            is_acknowledged: gap.is_acknowledged,
+        }));
+    }
+    all
 }
 
 pub(crate) async fn status(service: &Service) -> NodeTier {
@@ -84,12 +133,21 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
     let problems = [
         service.tier().map_or_else(|error| Some(error.to_string()), |tier| tier.failure()),
         service.ownership.problem(),
+        crate::cut::warning(&service.node.catalog(), &leader::stuck(service), STUCK),
         count(
             overdue,
             format!(
                 "uploads of {overdue} partitions are {OVERDUE}; if the tier works, look for an open transaction with `ringmain txn list`"
             ),
         ),
+        count(stats.resuming_partitions.get(), {
+            let failure = service.resume.failure.borrow();
+            format!(
+                "{}{}",
+                resume::RESUMING,
+                failure.as_ref().map(|failure| format!(": {failure}")).unwrap_or_default()
+            )
+        }),
         count(stats.damaged_reads.get(), DAMAGED_READS.to_owned()),
         count(
             stats.backup_overdue.get(),
@@ -99,7 +157,7 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
     NodeTier {
         node: role.node,
         url: service.tier().map_or("", |tier| tier.bucket.url()).to_owned(),
-        problems: problems.into_iter().flatten().collect(),
+        problems: problems.into_iter().flatten().chain(service.check.problems()).collect(),
         backlog_bytes: stats.backlog_bytes.get(),
         backed_up_at: service.backup.backed_up_at.get(),
     }
@@ -128,34 +186,14 @@ pub(crate) async fn describe(service: &Service, partitions: &[PartitionId]) -> V
 }
 
 async fn verify(service: &Service, at: Option<TimestampMs>, reads_objects: bool) -> Result<BackupReport> {
-    let tier = service.tier()?;
-    let cut = &cut::load(tier, &cut::select(tier, &backup::own_cuts(service).await?, at)?).await?;
-    let check = async |entry: &Entry| {
-        let mut reader = CutReader::open(tier, cut, entry, entry.start).await?;
-        let objects: SortedMap<String, u64> =
-            reader.spans.iter().map(|span| (span.object.key(), span.object.bytes)).collect();
-        let mut problems = Vec::new();
-        while let Some(piece) = if reads_objects {
-            reader.next().await?
-        } else {
-            reader.skip_covered().then(|| reader.skip_gap()).flatten()
-        } {
-            if let Piece::Lost(offsets, problem) = piece {
-                problems.push(cut_reader::describe_loss(
-                    &service.node.catalog().name_of(entry.partition),
-                    &offsets,
-                    &problem,
-                ));
-            }
-        }
-        Ok((objects.values().sum::<u64>(), problems))
-    };
-    let checked = futures_util::stream::iter(&cut.entries).map(check).buffered(CONCURRENT_PARTITIONS);
-    let mut report = cut.report(|_| true);
-    for (bytes, problems) in checked.try_collect::<Vec<_>>().await? {
-        report.bytes += bytes;
-        report.problems.extend(problems);
+    let (tier, backup) = (service.tier()?, Backups::of_cluster(service).await?.select(at).await?);
+    let (report, damaged) =
+        verify::verify(tier, &backup, reads_objects, || service.node.catalog().clone()).await?;
+    if service.ownership.token().is_ok() {
+        scrub::mark(tier, &damaged).await?;
     }
-    report.problems.truncate(PROBLEMS_MAX);
+    if !damaged.is_empty() || !report.problems.is_empty() {
+        check::report_suspicion(service).await;
+    }
     Ok(report)
 }

@@ -5,7 +5,6 @@ use core::convert::Infallible;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use crate::admin::{DAMAGED_READS, OVERDUE};
 use futures_channel::oneshot;
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_service::port::Role;
@@ -18,10 +17,10 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::storage::BackupReport;
 
 use crate::cut::{self, Cut, CutName, Entry};
-use crate::freeze;
-use crate::leader::Uploaded;
+use crate::leader::{self, Uploaded};
 use crate::remote::{Error, Result};
 use crate::service::Service;
+use crate::{admin, freeze, ownership};
 
 /// How often a cut is taken if anything has changed, unless the backup interval is shorter.
 const CUT_INTERVAL: Duration = Duration::from_secs(60);
@@ -34,8 +33,6 @@ const FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(16 * 60);
 /// The number of cuts that may wait for their uploads.
 const PENDING_MAX: usize = 64;
-/// The number of partitions that one warning names.
-const NAMED_MAX: usize = 10;
 
 type Waiter = oneshot::Sender<Result<BackupReport>>;
 
@@ -51,6 +48,10 @@ pub(crate) struct State {
     pub(crate) is_blocked: Cell<bool>,
     /// The start of the last chain that this node began.
     pub(crate) last_chain: Cell<TimestampMs>,
+    /// The time of the last cut that this node has written.
+    pub(crate) written_at: Cell<Option<TimestampMs>>,
+    /// Partitions for which the next cut must not use the objects of the last one.
+    pub(crate) relocated: RefCell<SortedSet<PartitionId>>,
 }
 
 /// A cut that waits for its uploads.
@@ -110,9 +111,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
             if is_awaited && failing_since.is_none() { POLL_INTERVAL } else { Duration::from_secs(1) };
         service.node.within(pause, state.wake.notified()).await;
         if let Some(interval) = service.settings.backup_interval {
-            let age_ms =
-                service.node.runtime.now().wall.get() - state.backed_up_at.get().unwrap_or(started).get();
-            let age = Duration::from_millis(age_ms.try_into().unwrap_or(0));
+            let age = service.age_of(state.backed_up_at.get().unwrap_or(started));
             service.stats.backup_age_seconds.set(age.as_secs());
             service.stats.backup_overdue.set(age > (3 * interval).max(CUT_INTERVAL));
         } else if !is_awaited && state.requests.borrow().is_empty() {
@@ -123,6 +122,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         let role = service.node.role().await;
         if !role.is_controller() {
             backups = None;
+            state.written_at.set(None);
             state.requests.take();
             continue;
         }
@@ -146,13 +146,17 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     }
 }
 
-async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> Result<()> {
-    let is_restoring = match service.node.catalog().storage().restore {
+/// Returns whether the whole cluster is being restored.
+pub(crate) fn is_restoring(service: &Service) -> bool {
+    match service.node.catalog().storage().restore {
         ClusterRestore::None => service.source.is_some(),
         ClusterRestore::Running(_) => true,
         ClusterRestore::Done => false,
-    };
-    if is_restoring || service.backup.is_blocked.get() {
+    }
+}
+
+async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> Result<()> {
+    if is_restoring(service) || service.backup.is_blocked.get() {
         return Ok(());
     }
     service.ownership.token()?;
@@ -195,7 +199,7 @@ async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> 
     }
     if is_due || backups.is_urgent() {
         backups.poll_leaders(service).await;
-        backups.write_complete_cuts(service).await?;
+        backups.write_complete_cuts(service, role).await?;
     }
     backups.check_progress(service).await
 }
@@ -208,25 +212,26 @@ impl Backups {
     async fn take_cut(&mut self, service: &Service, role: &Role, is_requested: bool) -> Result<()> {
         let began = service.node.runtime.now().wall;
         let fingerprints = freeze::fingerprints(service).await;
-        if fingerprints == self.fingerprints && !is_requested {
+        // Compaction erases values without moving a log's start or end.
+        let has_old_chains = self.previous.as_ref().is_some_and(|previous| {
+            self.pending.is_empty()
+                && service.age_of(previous.at) >= service.settings.backup_keep / 2
+                && previous.entries.iter().any(|entry| entry.location.is_some_and(|it| it.chain.is_some()))
+        });
+        if fingerprints == self.fingerprints && !is_requested && !has_old_chains {
             if self.pending.is_empty() {
                 rpc::call_all::<()>(&service.node, &Rpc::BackedUp(began), rpc::TIMEOUT).await;
             }
             return Ok(());
         }
         let nodes: Vec<NodeId> = fingerprints.keys().copied().collect();
-        let (mut cut, unknown) = freeze::take_cut(service, role, &nodes).await?;
+        let (mut cut, mut unknown) = freeze::take_cut(service, role, &nodes).await?;
         self.fingerprints = fingerprints;
         // Cuts must stay in order even if the clock is set back.
         let last = self.pending.back().map(|pending| &pending.cut).or(self.previous.as_ref());
         cut.at = cut.at.max(last.map_or(cut.at, |last| TimestampMs(last.at.get() + 1)));
-        for entry in &mut cut.entries {
-            let before = self.previous.as_ref().and_then(|previous| previous.entry(entry.partition));
-            if let Some(before) =
-                before.filter(|before| (before.end, before.epoch) == (entry.end, entry.epoch))
-            {
-                (entry.start, entry.location) = (entry.start.max(before.start), before.location);
-            }
+        if let Some(previous) = &self.previous {
+            unknown.extend(carry_over(service, previous, &mut cut));
         }
         if self.pending.len() >= PENDING_MAX {
             let dropped = self.pending.pop_back().into_iter().flat_map(|dropped| dropped.waiters);
@@ -300,7 +305,7 @@ impl Backups {
         });
     }
 
-    async fn write_complete_cuts(&mut self, service: &Service) -> Result<()> {
+    async fn write_complete_cuts(&mut self, service: &Service, role: &Role) -> Result<()> {
         while let Some(pending) =
             self.pending.front().filter(|pending| pending.cut.entries.iter().all(Entry::is_uploaded))
         {
@@ -315,24 +320,34 @@ impl Backups {
             let earlier = pending.stale.iter().filter_map(|&id| self.previous.as_ref()?.entry(id));
             cut.entries.extend(earlier.cloned());
             cut.entries.sort_by_key(|entry| entry.partition);
-            cut.tokens = service.node.catalog().storage().tokens.iter().copied().collect();
-            cut.warnings.extend(warning(
-                service,
+            cut.warnings.extend(cut::warning(
+                &service.node.catalog(),
                 &pending.stale,
-                "unavailable or deleted, and backed up as in the previous backup",
+                "unavailable, damaged or deleted, and backed up as in the previous backup",
             ));
-            cut.warnings.extend(warning(
-                service,
+            cut.warnings.extend(cut::warning(
+                &service.node.catalog(),
                 &pending.shortened,
                 "records at the start were deleted before they were uploaded",
             ));
+            // A copy of the cluster may have claimed the prefix, or someone may have emptied it.
+            ownership::check(service, role).await?;
             let key = cut::key(cut.at, service.ownership.token()?);
+            cut.tokens = service.node.catalog().storage().tokens.iter().copied().collect();
             let (cut, stored) = compute(&*service.node.runtime, move || {
                 let stored = cut.encode();
                 (cut, stored)
             })
             .await;
             service.tier()?.put(&key, vec![stored]).await?;
+            service.backup.written_at.set(Some(cut.at));
+            service.check.handle_backed_up();
+            let location = |cut: &Cut, id| cut.entry(id).map(|entry| (entry.start, entry.location));
+            let is_unchanged = |&id: &PartitionId| {
+                location(&cut, id).is_some()
+                    && location(&cut, id) == self.previous.as_ref().and_then(|it| location(it, id))
+            };
+            service.backup.relocated.borrow_mut().retain(is_unchanged);
             cut.warnings
                 .iter()
                 .for_each(|warning| tracing::warn!("backup of {}: {warning}", cut::format_time(cut.at)));
@@ -358,12 +373,7 @@ impl Backups {
         )
         .await;
         let failing = nodes.into_values().find_map(|node| {
-            Some((
-                node.node,
-                node.problems
-                    .into_iter()
-                    .find(|problem| !problem.contains(OVERDUE) && problem != DAMAGED_READS)?,
-            ))
+            Some((node.node, node.problems.into_iter().find(|problem| admin::stops_uploads(problem))?))
         });
         match failing {
             Some((node, problem)) => Err(Error::Retry(format!("node {node}: {problem}"))),
@@ -371,11 +381,48 @@ impl Backups {
             None => {
                 let reason = "uploads do not advance, probably because of an open transaction (see `ringmain txn list`)";
                 Err(Error::Retry(
-                    warning(service, &self.reports.keys().copied().collect(), reason).unwrap_or_default(),
+                    cut::warning(&service.node.catalog(), &self.reports.keys().copied().collect(), reason)
+                        .unwrap_or_default(),
                 ))
             }
         }
     }
+}
+
+/// Gives the unchanged partitions of a cut their locations in the previous one. Removes and returns those that have lost their last records
+/// since, and have no new ones: the previous backup has all that they have, and more.
+fn carry_over(service: &Service, previous: &Cut, cut: &mut Cut) -> Vec<PartitionId> {
+    let (relocated, catalog) = (service.backup.relocated.borrow(), service.node.catalog());
+    let is_truncated = |before: &&Entry| {
+        let (end, epoch) =
+            cut.entry(before.partition).map(|entry| (entry.end, entry.epoch)).unwrap_or_default();
+        end < before.end && epoch <= before.epoch && catalog.topic_of(before.partition).is_some()
+    };
+    let truncated: Vec<PartitionId> =
+        previous.entries.iter().filter(is_truncated).map(|before| before.partition).collect();
+    cut.entries.retain(|entry| truncated.binary_search(&entry.partition).is_err());
+    let mut shorter = SortedSet::new();
+    for entry in &mut cut.entries {
+        let Some(before) = previous.entry(entry.partition) else { continue };
+        shorter.extend((entry.end < before.end).then_some(entry.partition));
+        // The leader decides whether an old chain is replaced.
+        let is_old = before
+            .location
+            .and_then(|it| it.chain)
+            .is_some_and(|it| leader::is_old(service, entry.partition, it));
+        if (before.end, before.epoch) == (entry.end, entry.epoch)
+            && !is_old
+            && !relocated.contains(&entry.partition)
+        {
+            (entry.start, entry.location) = (entry.start.max(before.start), before.location);
+        }
+    }
+    let reason = format!(
+        "the backup of {} has more records; this cluster has lost them, or is an older copy",
+        cut::format_time(previous.at)
+    );
+    cut.warnings.extend(cut::warning(&catalog, &shorter, &reason));
+    truncated
 }
 
 /// Completes an entry if its leader has uploaded it. Returns false if that can never happen.
@@ -392,12 +439,4 @@ fn apply_report(entry: &mut Entry, report: &Uploaded) -> bool {
     entry.start = entry.start.max(from).min(entry.end);
     entry.location = Some(report.location);
     entry.end >= report.horizon
-}
-
-fn warning(service: &Service, partitions: &SortedSet<PartitionId>, reason: &str) -> Option<String> {
-    let names: Vec<String> =
-        partitions.iter().take(NAMED_MAX).map(|&id| service.node.catalog().name_of(id)).collect();
-    let more = partitions.len() - names.len();
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    (!names.is_empty()).then(|| format!("{}{more}: {reason}", names.join(", ")))
 }

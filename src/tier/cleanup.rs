@@ -1,26 +1,32 @@
 //! Deletes expired backups, and the objects that neither the tier nor a backup needs. Runs on the controller.
 
 use core::cell::Cell;
+use core::cmp::Reverse;
 use core::convert::Infallible;
 use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::{PartitionId, TimestampMs};
+use ringmain_metadata::level::Level;
+use ringmain_shard::partition::epochs::recovery_generation;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::bucket::{BucketError, ErrorKind};
 use crate::cut::{self, Cut};
 use crate::leader::{self, BACKUP_LEASE};
-use crate::object::{ObjectName, TOPICS};
-use crate::remote::{Error, Result};
+use crate::lineage::Lineage;
+use crate::object::{Chain, ObjectName, TOPICS};
+use crate::remote::{Error, Partitions, Result};
 use crate::service::Service;
-use crate::{backup, fill, ownership};
+use crate::{backup, fill, ownership, scrub};
 
 /// The bucket is listed at least this often, for objects that arrived after their topic was deleted.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// How far the clocks of two nodes may differ.
 const CLOCK_SKEW_MS: i64 = 60 * 60 * 1_000;
+/// How long after a cut its records may be uploaded.
+const UPLOAD_DELAY_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 /// How soon a cleanup is repeated that an unavailable store or an election has interrupted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const CONCURRENT_DELETES: usize = 8;
@@ -28,7 +34,7 @@ const CONCURRENT_DELETES: usize = 8;
 const ROUND_OBJECTS: usize = 100_000;
 
 pub(crate) async fn run(service: &Service) -> Infallible {
-    // When the bucket was last listed, and the catalog's version and the oldest cut at the time.
+    // When the bucket was last listed, and the catalog's version and the cuts at the time.
     let mut swept = None;
     let mut interval = service.settings.cleanup_interval;
     loop {
@@ -37,16 +43,22 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         if !service.node.role().await.is_controller()
             || service.ownership.token().is_err()
             || !fill::restoring(service).is_empty()
+            || !service.node.catalog().restores().resuming.is_empty()
         {
             continue;
         }
         let cleaned = async {
             let keep_from = keep_from(service).await?;
-            let oldest = expire_cuts(service, keep_from).await?;
+            let kept = expire_cuts(service, keep_from).await?;
             drop(service.node.catalog());
-            let state = (service.node.catalog_version(), oldest.as_ref().map(|cut| cut.at));
+            let state = (
+                service.node.catalog_version(),
+                kept.count,
+                kept.oldest.as_ref().map(|cut| cut.at),
+                kept.last_foreign,
+            );
             if swept.is_none_or(|(at, before)| before != state || service.node.now() >= at + SWEEP_INTERVAL)
-                && sweep(service, oldest.as_ref(), keep_from).await?
+                && sweep(service, &kept, keep_from).await?
             {
                 swept = Some((service.node.now(), state));
             }
@@ -75,16 +87,29 @@ async fn keep_from(service: &Service) -> Result<TimestampMs> {
     Ok(TimestampMs(now.get().saturating_sub(keep_ms)))
 }
 
-/// Deletes the cuts that have expired, and returns the oldest that is left.
-async fn expire_cuts(service: &Service, keep_from: TimestampMs) -> Result<Option<Cut>> {
+/// The cuts that have not expired.
+struct Kept {
+    /// The number of the cluster's own, and the oldest of them.
+    count: usize,
+    oldest: Option<Cut>,
+    /// The time of the last of the others, which are from a copy of the cluster or from before a recovery.
+    last_foreign: Option<TimestampMs>,
+}
+
+/// Deletes the cuts that have expired.
+async fn expire_cuts(service: &Service, keep_from: TimestampMs) -> Result<Kept> {
     let tier = service.tier()?;
     let cuts = cut::list(tier).await?;
-    let (mut own, foreign): (Vec<_>, Vec<_>) =
+    let lineage = Lineage::of(&service.node.catalog());
+    let latest = cuts.iter().rfind(|cut| lineage.has(cut)).map(|cut| cut.at);
+    let (mut own, mut foreign): (Vec<_>, Vec<_>) =
         cuts.into_iter().partition(|cut| service.node.catalog().storage().tokens.contains(&cut.token));
     // The last cut before the limit shows the cluster as it was at the limit.
     let count = own.partition_point(|cut| cut.at <= keep_from).saturating_sub(1);
-    let expired: Vec<_> =
-        own.drain(..count).chain(foreign.into_iter().filter(|cut| cut.at < keep_from)).collect();
+    let expired: Vec<_> = own
+        .drain(..count)
+        .chain(foreign.extract_if(.., |cut| cut.at < keep_from && Some(cut.at) != latest))
+        .collect();
     if !expired.is_empty() {
         ownership::confirm(service).await?;
     }
@@ -92,14 +117,16 @@ async fn expire_cuts(service: &Service, keep_from: TimestampMs) -> Result<Option
     for cut in expired {
         tier.delete(&cut.key).await?;
     }
-    match own.first() {
-        Some(oldest) => cut::load(tier, &oldest.key).await.map(Some),
-        None => Ok(None),
-    }
+    let oldest = match own.first() {
+        Some(oldest) => Some(cut::load(tier, &oldest.key).await?),
+        None => None,
+    };
+    Ok(Kept { count: own.len(), oldest, last_foreign: foreign.last().map(|cut| cut.at) })
 }
 
 /// Deletes the objects that are not needed. Returns false if it has to wait for the first backup.
-async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) -> Result<bool> {
+async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result<bool> {
+    let oldest = kept.oldest.as_ref();
     let tier = service.tier()?;
     // Leaders count on what they have uploaded for a backup until their lease ends.
     let is_active = leader::backs_up(service)
@@ -117,24 +144,37 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
         None => None,
     };
     let is_needed = |object: &ObjectName| {
+        let catalog = service.node.catalog();
         let oldest = oldest.filter(|_| last.as_ref().is_none_or(|last| !is_after_cut(object, last)));
-        is_needed(object, &service.node.catalog(), oldest, keep_from)
+        // A cut with an unknown token may need any object of its time, also of topics that this cluster does not know.
+        let is_unknown = !catalog.storage().tokens.contains(&object.token) || oldest.is_none();
+        is_unknown && kept.last_foreign.is_some_and(|at| object.uploaded.get() < at.get() + UPLOAD_DELAY_MS)
+            || is_needed(object, &catalog, oldest, keep_from)
     };
-    let (mut after, mut unneeded, rejection) = (None, Vec::new(), Cell::new(None));
+    // Older releases, and cuts with unknown tokens, would not accept all objects that replace others.
+    let may_replace = kept.last_foreign.is_none() && service.node.role().await.level >= Level::RESTORES;
+    let (mut partitions, damaged) = (Partitions::new(tier, TOPICS), scrub::marked(tier).await?);
+    let (mut unneeded, mut replaced, rejection) = (Vec::new(), Vec::new(), Cell::new(None));
     loop {
-        let mut page = tier.list_page(TOPICS, after.as_deref()).await?;
-        unneeded.extend(
-            page.keys.iter().filter_map(|key| ObjectName::parse(key)).filter(|object| !is_needed(object)),
-        );
-        after = page.keys.pop().filter(|_| page.is_truncated);
-        if unneeded.len() >= ROUND_OBJECTS || after.is_none() && !unneeded.is_empty() {
+        let partition = partitions.next().await?;
+        let is_last = partition.is_none();
+        if let Some((_, objects)) = partition {
+            let (mut needed, others): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_needed);
+            unneeded.extend(others);
+            needed.retain(|object| {
+                may_replace && service.node.catalog().storage().tokens.contains(&object.token)
+            });
+            replaced.extend(find_replaced(needed, &damaged));
+        }
+        let count = unneeded.len() + replaced.len();
+        if count >= ROUND_OBJECTS || is_last && count > 0 {
             // The catalog may have been older than the listing. After this it is not.
             ownership::confirm(service).await?;
             if !is_active && last_key().await? != last_key_before {
                 return Ok(false);
             }
-            let keys: SortedSet<String> =
-                unneeded.drain(..).filter(|object| !is_needed(object)).map(|object| object.key()).collect();
+            let objects = unneeded.drain(..).filter(|object| !is_needed(object)).chain(replaced.drain(..));
+            let keys: SortedSet<String> = objects.map(|object| object.key()).collect();
             let delete = async |key: &String| {
                 service.ownership.token()?;
                 match tier.delete(key).await {
@@ -152,10 +192,40 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
                 .await?;
             tracing::debug!("deleted {} objects that are no longer needed", keys.len());
         }
-        if after.is_none() {
+        if is_last {
             return rejection.take().map_or(Ok(true), Err);
         }
     }
+}
+
+/// Returns those of a partition's objects whose records are all in later uploads, which every cut [accepts](Cut::accepts) in their place.
+fn find_replaced(mut objects: Vec<ObjectName>, damaged: &SortedSet<String>) -> Vec<ObjectName> {
+    objects.sort_by_key(|object| Reverse(object.precedence()));
+    // For each chain, the objects that stay, by their ends.
+    let mut kept = SortedMap::<(Option<Chain>, Offset), ObjectName>::new();
+    let mut replaced = Vec::new();
+    for object in objects {
+        // A partition reuses offsets only in another recovery generation.
+        let can_replace = |other: &ObjectName| {
+            other.chain == object.chain
+                && other.last_epoch <= object.last_epoch
+                && recovery_generation(other.leader_epoch) == recovery_generation(object.leader_epoch)
+        };
+        let mut next = object.offsets.start;
+        while let Some((_, other)) = kept.range((object.chain, next.plus(1))..).next()
+            && next < object.offsets.end
+            && other.offsets.start <= next
+            && can_replace(other)
+        {
+            next = other.offsets.end;
+        }
+        if next >= object.offsets.end {
+            replaced.push(object);
+        } else if !damaged.contains(&object.key()) {
+            kept.entry((object.chain, object.offsets.end)).or_insert(object);
+        }
+    }
+    replaced
 }
 
 /// Returns whether an object has only records that were written after a cut.
@@ -188,5 +258,43 @@ fn is_needed(object: &ObjectName, catalog: &Catalog, oldest: Option<&Cut>, keep_
         (None, Some(_)) => {
             is_after(CLOCK_SKEW_MS) || topic.is_some_and(|topic| !topic.settings_in_force().is_compacted())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::batch::Codec;
+    use ringmain_wire::ids::LeaderEpoch;
+
+    use super::*;
+
+    /// Takes each object's offsets, last epoch and leader epoch, in the order of their uploads. Returns the positions of the replaced ones.
+    fn replaced(objects: &[(i64, i64, i32, i32)], damaged: Option<usize>) -> Vec<i64> {
+        let name = |(&(base, end, last, leader), position): (&(i64, i64, i32, i32), i64)| ObjectName {
+            last_epoch: LeaderEpoch(last),
+            uploaded: TimestampMs(position),
+            ..crate::object::tests::object(core::slice::from_ref(&(base..end)), leader, Codec::None).0
+        };
+        let objects: Vec<ObjectName> = objects.iter().zip(0..).map(name).collect();
+        let damaged = damaged.iter().map(|&position| objects[position].key()).collect();
+        find_replaced(objects, &damaged).iter().rev().map(|object| object.uploaded.get()).collect()
+    }
+
+    #[test]
+    fn an_object_is_replaced_only_by_intact_later_ones_that_its_cuts_accept() {
+        let merged = [(0, 5, 1, 1), (5, 8, 1, 1), (0, 9, 1, 1), (9, 12, 1, 1)];
+        assert_eq!((replaced(&merged, None), replaced(&merged, Some(2))), (vec![0, 1], vec![]));
+        assert_eq!(replaced(&[(0, 9, 1, 1), (0, 4, 1, 2), (4, 9, 1, 2)], None), [0]);
+        assert_eq!(replaced(&[(0, 9, 1, 1), (0, 4, 1, 2), (5, 9, 1, 2)], None), [0; 0]);
+        assert_eq!(
+            replaced(&[(0, 9, 1, 2), (0, 20, 2, 2)], None),
+            [0; 0],
+            "a cut of epoch 1 accepts only the first"
+        );
+        assert_eq!(
+            replaced(&[(0, 9, 1, 1), (0, 9, 1, 1_000_000)], None),
+            [0; 0],
+            "a recovery may have changed the records"
+        );
     }
 }

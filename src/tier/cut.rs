@@ -8,19 +8,23 @@ use bytes::Bytes;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_service::rpc;
 use ringmain_shard::partition::Partition;
+use ringmain_shard::partition::epochs::recovery_generation;
 use ringmain_wire::batch::Codec;
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::storage::BackupReport;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::listing::{self, Span};
 use crate::object::{Chain, ObjectName};
-use crate::remote::{Error, Remote, Result};
+use crate::remote::{Remote, Result};
 
 /// The directory of cuts.
 pub const CUTS: &str = "cuts/";
 const VERSION: u8 = 1;
+/// The number of partitions that one warning names.
+const NAMED_MAX: usize = 10;
 /// The size limit of a cut after decompression: enough for ten million partitions.
 const BYTES_MAX: usize = 1 << 30;
 
@@ -113,6 +117,17 @@ impl Cut {
             && self.tokens.binary_search(&object.token).is_ok()
     }
 
+    /// Returns whether `object` can stand in for objects that [`selects`](Self::selects) accepts. It must be from the same cluster, which
+    /// has used `later_tokens` since, and have only records that were written before the cut's leader was replaced.
+    pub fn accepts(&self, entry: &Entry, object: &ObjectName, later_tokens: &SortedSet<u64>) -> bool {
+        // After a loss of disks, the same offsets may have other records, or none.
+        let is_same_log =
+            |it: Location| recovery_generation(object.leader_epoch) <= recovery_generation(it.leader_epoch);
+        entry.location.is_some_and(|it| {
+            it.chain == object.chain && object.last_epoch <= it.leader_epoch && is_same_log(it)
+        }) && (self.tokens.binary_search(&object.token).is_ok() || later_tokens.contains(&object.token))
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut body = Vec::new();
         Codec::Zstd.compress(&rpc::encode(self), &mut body);
@@ -143,6 +158,22 @@ impl Cut {
     }
 }
 
+/// A cut whose records are about to be read.
+pub(crate) struct Selected {
+    pub(crate) key: String,
+    pub(crate) cut: Cut,
+    /// See [`Cut::accepts`].
+    pub(crate) later_tokens: SortedSet<u64>,
+}
+
+impl Selected {
+    /// Decides which of a partition's objects hold the records of `entry`.
+    pub(crate) fn spans(&self, entry: &Entry, mut objects: Vec<ObjectName>) -> Vec<Span> {
+        objects.retain(|it| it.offsets.start < entry.end && self.cut.accepts(entry, it, &self.later_tokens));
+        listing::resolve_preferring(objects, |object| self.cut.selects(entry, object))
+    }
+}
+
 /// What the key of a cut says.
 #[derive(Clone, Debug)]
 pub(crate) struct CutName {
@@ -155,29 +186,16 @@ pub(crate) fn key(at: TimestampMs, token: u64) -> String {
     format!("{CUTS}{:015}-{token}", at.get())
 }
 
-/// Lists the cuts, oldest first.
-pub(crate) async fn list(remote: &Remote) -> Result<Vec<CutName>> {
-    let parse = |key: String| {
+impl CutName {
+    pub(crate) fn parse(key: String) -> Option<Self> {
         let (at, token) = key.strip_prefix(CUTS)?.split_once('-')?;
-        Some(CutName { at: TimestampMs(at.parse().ok()?), token: token.parse().ok()?, key })
-    };
-    Ok(remote.list(CUTS).await?.into_iter().filter_map(parse).collect())
+        Some(Self { at: TimestampMs(at.parse().ok()?), token: token.parse().ok()?, key })
+    }
 }
 
-/// Returns the key of the last of `cuts` at or before `at`.
-pub(crate) fn select(remote: &Remote, cuts: &[CutName], at: Option<TimestampMs>) -> Result<String> {
-    let found = cuts.iter().rfind(|cut| at.is_none_or(|at| cut.at <= at)).map(|cut| cut.key.clone());
-    found.ok_or_else(|| {
-        let url = remote.bucket.url();
-        Error::Invalid(match cuts.first() {
-            Some(first) => {
-                format!("the oldest backup in {url} is from {}; choose a later time", format_time(first.at))
-            }
-            None => {
-                format!("there is no backup in {url}; `ringmain backup now` and --backup-interval make them")
-            }
-        })
-    })
+/// Lists the cuts, oldest first.
+pub(crate) async fn list(remote: &Remote) -> Result<Vec<CutName>> {
+    Ok(remote.list(CUTS).await?.into_iter().filter_map(CutName::parse).collect())
 }
 
 pub(crate) async fn load(remote: &Remote, key: &str) -> Result<Cut> {
@@ -200,6 +218,18 @@ pub(crate) fn format_time(time: TimestampMs) -> String {
         utc.second(),
         time.get().rem_euclid(1_000)
     )
+}
+
+/// Returns a warning about some partitions, if there are any.
+pub(crate) fn warning(
+    catalog: &Catalog,
+    partitions: &SortedSet<PartitionId>,
+    reason: &str,
+) -> Option<String> {
+    let names: Vec<String> = partitions.iter().take(NAMED_MAX).map(|&id| catalog.name_of(id)).collect();
+    let more = partitions.len() - names.len();
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    (!names.is_empty()).then(|| format!("{}{more}: {reason}", names.join(", ")))
 }
 
 /// Combines the snapshots of the nodes that responded. Returns the entries, and the partitions whose state is unknown.
@@ -238,7 +268,7 @@ pub(crate) fn combine(
             _ => catalog.replicas(id).iter().all(|node| responded.contains(node)),
         };
         match longest {
-            _ if !has_majority => unknown.push(id),
+            _ if !has_majority || catalog.restores().resuming.contains_key(&id) => unknown.push(id),
             // That replica may not have applied the partition's first start in the tier.
             Some(longest) => entries.push(Entry {
                 start: catalog.storage().start(id, longest.entry.start),

@@ -4,18 +4,22 @@ use core::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use ringmain_metadata::catalog::{Catalog, Record};
+use ringmain_metadata::storage::StorageChange;
 use ringmain_wire::batch::{Batches, Record as BatchRecord, RecordReader};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId};
 
-use crate::cut::{Cut, Entry, Location};
+use crate::cut::{Entry, Selected};
 use crate::listing::{self, Span};
-use crate::object::{self, Chunk, ObjectName};
+use crate::object::{self, CHUNK_BYTES, Chunk, ObjectName};
 use crate::remote::{Error, Remote, Result};
 
 /// Records of the broker's own topics are small and never compressed.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+/// The number of small objects that are read at once. Together they have about the size of a chunk at most.
+const CONCURRENT_OBJECTS: usize = 32;
 
 /// A part of a partition.
 pub(crate) enum Piece {
@@ -27,71 +31,138 @@ pub(crate) enum Piece {
 
 pub(crate) struct CutReader<'a> {
     remote: &'a Remote,
+    backup: &'a Selected,
+    entry: &'a Entry,
     pub(crate) spans: Vec<Span>,
     left: Range<Offset>,
     index: Option<(Rc<ObjectName>, Vec<Chunk>)>,
+    /// The objects that were found missing or corrupt.
+    pub(crate) damaged: Vec<ObjectName>,
 }
 
 impl<'a> CutReader<'a> {
     /// Lists the objects of `entry` from the offset `from` on.
-    pub(crate) async fn open(remote: &'a Remote, cut: &Cut, entry: &Entry, from: Offset) -> Result<Self> {
+    pub(crate) async fn open(
+        remote: &'a Remote,
+        backup: &'a Selected,
+        entry: &'a Entry,
+        from: Offset,
+    ) -> Result<Self> {
         let left = from.max(entry.start)..entry.end;
-        let mut spans = Vec::new();
-        if let Some(Location { chain, .. }) = entry.location.filter(|_| !left.is_empty()) {
-            let (mut objects, _) = remote.objects((entry.partition, chain), left.start, |_| false).await?;
-            objects.retain(|object| object.offsets.start < left.end && cut.selects(entry, object));
-            spans = listing::resolve(objects);
-        }
-        Ok(Self { remote, spans, left, index: None })
+        let mut reader =
+            Self { remote, backup, entry, spans: Vec::new(), left, index: None, damaged: Vec::new() };
+        reader.spans = backup.spans(entry, reader.list().await?);
+        Ok(reader)
     }
 
-    /// Returns the offsets from the current one on that no object has, if there are any.
-    pub(crate) fn skip_gap(&mut self) -> Option<Piece> {
-        let next = self.spans.get(self.spans.partition_point(|span| span.offsets.end <= self.left.start));
-        let gap = self.left.start..next.map_or(self.left.end, |span| span.offsets.start.min(self.left.end));
-        self.left.start = self.left.start.max(gap.end);
-        (!gap.is_empty())
-            .then(|| Piece::Lost(gap, format!("no object in {} has them", self.remote.bucket.url())))
+    async fn list(&self) -> Result<Vec<ObjectName>> {
+        let Some(location) = self.entry.location.filter(|_| !self.left.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        Ok(self.remote.objects((self.entry.partition, location.chain), self.left.start, |_| false).await?.0)
     }
 
-    /// Skips the offsets that objects have. Returns whether any are left.
-    pub(crate) fn skip_covered(&mut self) -> bool {
-        self.left.start = listing::covered_upto(&self.spans, self.left.start, |_| true);
-        !self.left.is_empty()
+    /// Returns the offsets that no object has.
+    pub(crate) fn gaps(&self) -> Vec<Range<Offset>> {
+        listing::gaps(&self.spans, self.left.clone())
     }
 
     pub(crate) async fn next(&mut self) -> Result<Option<Piece>> {
-        if let Some(gap) = self.skip_gap() {
-            return Ok(Some(gap));
-        }
-        let Some(span) =
-            listing::find(&self.spans, self.left.start).filter(|_| !self.left.is_empty()).cloned()
-        else {
-            return Ok(None);
-        };
-        let mut offsets = self.left.start..span.offsets.end.min(self.left.end);
-        let read = async {
-            let index = match self.index.take().filter(|(object, _)| *object == span.object) {
-                Some((_, index)) => index,
-                None => self.remote.index(&span.object).await?,
+        while !self.left.is_empty() {
+            let position = self.spans.partition_point(|span| span.offsets.end <= self.left.start);
+            let next = self.spans.get(position).map_or(self.left.end, |span| span.offsets.start);
+            let mut offsets = self.left.start..next.min(self.left.end);
+            let piece = if offsets.is_empty() {
+                offsets.end = self.spans[position].offsets.end.min(self.left.end);
+                match self.read(position, &mut offsets).await {
+                    Ok(batches) => Piece::Batches(batches),
+                    Err(Error::Damaged(_)) if self.replace(position).await? => continue,
+                    Err(Error::Damaged(problem)) => Piece::Lost(offsets.clone(), problem),
+                    Err(error) => return Err(error),
+                }
+            } else {
+                Piece::Lost(offsets.clone(), no_object(self.remote))
             };
-            let chunk = index[index.partition_point(|chunk| chunk.offsets.end <= offsets.start)].clone();
-            self.index = Some((Rc::clone(&span.object), index));
-            offsets.end = offsets.end.min(chunk.offsets.end);
-            match self.remote.chunk(&span.object, &chunk).await {
-                // The corruption may have happened on the way.
-                Err(Error::Damaged(_)) => self.remote.chunk(&span.object, &chunk).await,
-                read => read,
-            }
-        };
-        let piece = match read.await {
-            Ok(batches) => Piece::Batches(object::slice(&batches, offsets.clone())),
-            Err(Error::Damaged(problem)) => Piece::Lost(offsets.clone(), problem),
-            Err(error) => return Err(error),
-        };
-        self.left.start = offsets.end;
-        Ok(Some(piece))
+            self.left.start = offsets.end;
+            return Ok(Some(piece));
+        }
+        Ok(None)
     }
+
+    /// Reads a chunk, or several small objects, from the span at `position` on. Moves the end of `offsets` to that of the result.
+    async fn read(&mut self, position: usize, offsets: &mut Range<Offset>) -> Result<Bytes> {
+        let object = Rc::clone(&self.spans[position].object);
+        if object.is_small() {
+            return self.read_small(position, offsets).await;
+        }
+        let index = match self.index.take().filter(|(indexed, _)| *indexed == object) {
+            Some((_, index)) => index,
+            None => self.remote.index(&object).await?,
+        };
+        let chunk = index[index.partition_point(|chunk| chunk.offsets.end <= offsets.start)].clone();
+        self.index = Some((Rc::clone(&object), index));
+        offsets.end = offsets.end.min(chunk.offsets.end);
+        Ok(object::slice(&self.remote.chunk(&object, &chunk).await?, offsets.clone()))
+    }
+
+    async fn read_small(&self, position: usize, offsets: &mut Range<Offset>) -> Result<Bytes> {
+        let (mut bytes, mut next) = (0, offsets.start);
+        let is_wanted = |span: &&Span| {
+            bytes += span.object.record_bytes;
+            let follows = span.offsets.start <= next && next < self.left.end;
+            next = span.offsets.end;
+            follows && bytes <= CHUNK_BYTES as u64
+        };
+        let spans: Vec<&Span> =
+            self.spans[position..].iter().take(CONCURRENT_OBJECTS).take_while(is_wanted).collect();
+        let results = join_all(spans.iter().map(|span| self.remote.batches(&span.object))).await;
+        let (mut batches, mut from) = (Vec::new(), offsets.start);
+        for (span, result) in spans.into_iter().zip(results) {
+            match result {
+                Ok(read) => {
+                    offsets.end = span.offsets.end.min(self.left.end);
+                    batches.extend_from_slice(&object::slice(&read, from..offsets.end));
+                    from = offsets.end;
+                }
+                Err(error) if from == offsets.start => return Err(error),
+                Err(_) => break,
+            }
+        }
+        Ok(batches.into())
+    }
+
+    /// Looks for other objects with the records of the span at `position`, whose object is missing or corrupt: it may have been merged or
+    /// uploaded again. Returns whether the next offset is in one.
+    async fn replace(&mut self, position: usize) -> Result<bool> {
+        let Span { offsets, object } = self.spans[position].clone();
+        if !self.damaged.contains(&object) {
+            self.damaged.push(ObjectName::clone(&object));
+        }
+        let mut objects = self.list().await?;
+        // An earlier leader's objects may have records that the partition has lost since.
+        objects.retain(|other| other.leader_epoch >= object.leader_epoch && !self.damaged.contains(other));
+        let others = self.backup.spans(self.entry, objects);
+        let end = listing::covered_upto(&others, self.left.start, |_| true);
+        if end == self.left.start {
+            return Ok(false);
+        }
+        let clip = |span: Span, within: Range<Offset>| {
+            let offsets = span.offsets.start.max(within.start)..span.offsets.end.min(within.end);
+            (!offsets.is_empty()).then_some(Span { offsets, ..span })
+        };
+        // A merged object also replaces its neighbours, which are gone too.
+        let end = end
+            .min(listing::find(&others, Offset(offsets.end.get() - 1)).map_or(end, |last| last.offsets.end));
+        let others = others.into_iter().filter_map(|span| clip(span, self.left.start..end));
+        let rest = self.spans.drain(position..).filter_map(|span| clip(span, end..self.left.end));
+        self.spans = others.chain(rest).collect();
+        Ok(true)
+    }
+}
+
+/// Returns the problem of offsets that are in no object.
+pub(crate) fn no_object(remote: &Remote) -> String {
+    format!("no object in {} has them", remote.bucket.url())
 }
 
 /// Describes lost offsets of the partition `name`.
@@ -102,14 +173,14 @@ pub(crate) fn describe_loss(name: &str, offsets: &Range<Offset>, problem: &str) 
 /// Visits all records of one of the broker's own partitions, without which nothing can be restored.
 async fn visit(
     remote: &Remote,
-    cut: &Cut,
+    backup: &Selected,
     id: PartitionId,
     mut visit: impl FnMut(BatchRecord<'_>) -> Result<()>,
 ) -> Result<()> {
-    let Some(entry) = cut.entry(id) else { return Ok(()) };
+    let Some(entry) = backup.cut.entry(id) else { return Ok(()) };
     let unusable =
         |problem| Error::Damaged(format!("the backup cannot be used; choose another with --at: {problem}"));
-    let mut reader = CutReader::open(remote, cut, entry, entry.start).await?;
+    let mut reader = CutReader::open(remote, backup, entry, entry.start).await?;
     while let Some(piece) = reader.next().await? {
         let batches = match piece {
             Piece::Batches(batches) => batches,
@@ -128,33 +199,34 @@ async fn visit(
     Ok(())
 }
 
-/// Replays the metadata log of a cut. Also returns its changes to users, ACLs and quotas.
-pub(crate) async fn read_metadata(remote: &Remote, cut: &Cut) -> Result<(Catalog, Vec<Record>)> {
-    let (mut catalog, mut access) = (Catalog::default(), Vec::new());
-    visit(remote, cut, PartitionId::METADATA, |record| {
+/// Replays the metadata log of a cut. Also returns its changes to users, ACLs, quotas and mirrors.
+pub(crate) async fn read_metadata(remote: &Remote, backup: &Selected) -> Result<(Catalog, Vec<Record>)> {
+    let (mut catalog, mut changes) = (Catalog::default(), Vec::new());
+    visit(remote, backup, PartitionId::METADATA, |record| {
         let change = Record::decode(record.value.unwrap_or_default());
         let change = change.map_err(|error| Error::Invalid(format!("the backup holds {error}")))?;
         catalog.apply(&change);
-        access.extend(
-            matches!(change, Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterQuota(_))
-                .then_some(change),
+        let is_access =
+            matches!(change, Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterQuota(_));
+        changes.extend(
+            (is_access || matches!(change, Record::Storage(StorageChange::Mirror(_)))).then_some(change),
         );
         Ok(())
     })
     .await?;
-    Ok((catalog, access))
+    Ok((catalog, changes))
 }
 
 /// Returns the producers whose transactions were committed at the cut, but may still have lacked markers.
 pub(crate) async fn read_commits(
     remote: &Remote,
-    cut: &Cut,
+    backup: &Selected,
     catalog: &Catalog,
 ) -> Result<SortedSet<ProducerId>> {
     let mut commits = ringmain_coordinators::transactions::PendingCommits::default();
     let topic = catalog.by_name(ringmain_coordinators::transactions::TRANSACTIONS_TOPIC);
     for id in topic.into_iter().flat_map(|topic| topic.partition_ids()) {
-        visit(remote, cut, id, |record| {
+        visit(remote, backup, id, |record| {
             commits.apply(record);
             Ok(())
         })

@@ -1,51 +1,109 @@
 //! Fills the partitions of topics that are being restored, on their leaders. A new leader continues at the end of its log.
-//!
-//! Records keep their offsets. Transactions are resolved on the way: committed records become plain ones, and all else empty batches. The
-//! restored partitions therefore know no producers, and no survivor of the old cluster can continue a transaction that lacks records.
 
 use core::cell::RefCell;
 use core::convert::Infallible;
+use core::ops::Range;
 use core::time::Duration;
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use futures_util::StreamExt;
 use futures_util::future::join;
-use ringmain_coordinators::groups::{OFFSETS_TOPIC, record};
+use futures_util::{StreamExt, TryStreamExt};
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, StorageChange};
 use ringmain_service::compute;
 use ringmain_service::port::{Request, Status};
 use ringmain_shard::reason::Reason;
-use ringmain_wire::batch::{Batches, Marker, blanks, check, stamp, strip_producer};
+use ringmain_wire::batch::blanks;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TimestampMs};
+use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TopicId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cut::{self, Cut, Entry};
+use crate::convert::{Conversion, with_final_marker};
+use crate::cut::{Entry, Selected, format_time};
 use crate::cut_reader::{self, CutReader, Piece};
+use crate::lineage::Backups;
+use crate::listing::Span;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::starts;
+use crate::{leader, starts};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of partitions that a node fills at once.
 const PARTITIONS_MAX: usize = 8;
+/// The number of failed restores whose reasons a node remembers.
+const FAILURES_MAX: usize = 16;
+/// A tiered partition is filled this many objects ahead of its uploads.
+const LOCAL_OBJECTS_MAX: usize = 2;
 
 #[derive(Default)]
 pub(crate) struct State {
     backups: RefCell<SortedMap<String, Rc<Backup>>>,
-    /// The records that this node could not restore.
-    losses: RefCell<SortedMap<PartitionId, Vec<String>>>,
+    /// Why this node has deleted topics that were being restored.
+    failures: RefCell<VecDeque<(TopicId, String)>>,
 }
 
 /// A cut, and what its metadata and transaction logs say.
 pub(crate) struct Backup {
-    pub(crate) cut: Cut,
+    pub(crate) selected: Selected,
     pub(crate) catalog: Catalog,
     /// The producers whose open transactions count as committed.
     commits: SortedSet<ProducerId>,
+}
+
+/// Where a partition's records come from.
+pub(crate) struct Source<'a> {
+    remote: &'a Remote,
+    backup: &'a Selected,
+    entry: &'a Entry,
+    /// The partition's name there.
+    name: String,
+    conversion: Arc<Conversion>,
+    accepts_gaps: bool,
+}
+
+impl<'a> Source<'a> {
+    /// Returns the source of a partition that resumes. It has no other, so it accepts gaps.
+    pub(crate) fn resumed(service: &'a Service, backup: &'a Selected, entry: &'a Entry) -> Result<Self> {
+        let catalog = service.node.catalog();
+        // The local log may end within a transaction.
+        let conversion = Arc::new(Conversion { keeps_markers: true, ..Conversion::default() });
+        Ok(Self {
+            remote: service.tier()?,
+            backup,
+            entry,
+            name: catalog.name_of(entry.partition),
+            conversion,
+            accepts_gaps: true,
+        })
+    }
+
+    fn restored(service: &'a Service, backup: &'a Backup, entry: &'a Entry, topic: TopicId) -> Result<Self> {
+        let Backup { selected, catalog, commits } = backup;
+        let is_offsets = catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
+        let conversion = Arc::new(Conversion {
+            aborted: entry.open.iter().copied().filter(|(producer, _)| !commits.contains(producer)).collect(),
+            offsets_cut: is_offsets.then(|| selected.cut.clone()),
+            keeps_markers: catalog.mirrors().unpromoted(entry.partition.topic).is_some(),
+        });
+        let accepts_gaps = match &service.settings.restore {
+            Some(settings) if is_whole_cluster(service) => settings.accepts_gaps,
+            _ => service.node.catalog().restores().accepts_gaps.contains(&topic),
+        };
+        Ok(Self {
+            remote: source(service)?,
+            backup: selected,
+            entry,
+            name: catalog.name_of(entry.partition),
+            conversion,
+            accepts_gaps,
+        })
+    }
 }
 
 /// A leader's report on a partition that is being restored.
@@ -54,12 +112,17 @@ pub(crate) struct Filled {
     pub(crate) partition: PartitionId,
     pub(crate) start: Offset,
     pub(crate) high_watermark: Offset,
+    /// What release 0.3.0 has left out. Later ones record gaps in the metadata.
     pub(crate) losses: Vec<String>,
 }
 
+pub(crate) fn is_whole_cluster(service: &Service) -> bool {
+    matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_))
+}
+
 /// Returns the prefix that topics are restored from.
-pub(crate) fn source(service: &Service) -> Result<&Remote> {
-    if !matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_)) {
+fn source(service: &Service) -> Result<&Remote> {
+    if !is_whole_cluster(service) {
         return service.tier();
     }
     service.source.as_ref().ok_or_else(|| {
@@ -67,18 +130,29 @@ pub(crate) fn source(service: &Service) -> Result<&Remote> {
     })
 }
 
+async fn load(service: &Service, key: &str) -> Result<Selected> {
+    let backups = if is_whole_cluster(service) {
+        Backups::of_prefix(source(service)?).await
+    } else {
+        Backups::of_cluster(service).await
+    };
+    backups?.load(key).await
+}
+
 /// Returns the backup with this key.
 pub(crate) async fn backup(service: &Service, key: &str) -> Result<Rc<Backup>> {
     if let Some(backup) = service.fill.backups.borrow().get(key) {
         return Ok(Rc::clone(backup));
     }
-    let remote = source(service)?;
-    let cut = cut::load(remote, key).await?;
-    let (catalog, _) = cut_reader::read_metadata(remote, &cut).await?;
-    let has_open = cut.entries.iter().any(|entry| !entry.open.is_empty());
-    let commits =
-        if has_open { cut_reader::read_commits(remote, &cut, &catalog).await? } else { SortedSet::new() };
-    let backup = Rc::new(Backup { cut, catalog, commits });
+    let (remote, selected) = (source(service)?, load(service, key).await?);
+    let (catalog, _) = cut_reader::read_metadata(remote, &selected).await?;
+    let has_open = selected.cut.entries.iter().any(|entry| !entry.open.is_empty());
+    let commits = if has_open {
+        cut_reader::read_commits(remote, &selected, &catalog).await?
+    } else {
+        SortedSet::new()
+    };
+    let backup = Rc::new(Backup { selected, catalog, commits });
     service.fill.backups.borrow_mut().insert(key.to_owned(), Rc::clone(&backup));
     Ok(backup)
 }
@@ -96,7 +170,7 @@ pub(crate) fn restoring(service: &Service) -> SortedMap<PartitionId, RestoreSour
 impl Backup {
     /// Returns the entry from which the partition `id` is filled, if it had any records.
     pub(crate) fn entry(&self, source: &RestoreSource, id: PartitionId) -> Option<&Entry> {
-        self.cut.entry(PartitionId::new(source.topic, id.index))
+        self.selected.cut.entry(PartitionId::new(source.topic, id.index))
     }
 }
 
@@ -106,86 +180,111 @@ pub(crate) async fn progress(service: &Service) -> Vec<Filled> {
         partition,
         start: service.node.catalog().storage().start(partition, log_start),
         high_watermark,
-        losses: service.fill.losses.borrow().get(&partition).cloned().unwrap_or_default(),
+        losses: Vec::new(),
     };
     statuses.into_iter().map(filled).collect()
 }
 
-pub(crate) async fn run(service: &Service) -> Infallible {
+/// Returns why this node has given up the restore of a topic, if it has.
+pub(crate) fn failure(service: &Service, topic: TopicId) -> Option<String> {
+    service.fill.failures.borrow().iter().find(|(id, _)| *id == topic).map(|(_, reason)| reason.clone())
+}
+
+/// Fills the partitions that this node leads. Returns only if the restore of the cluster needs an operator's decision.
+pub(crate) async fn run(service: &Service) -> Result<Infallible> {
     let logged = RefCell::default();
     loop {
         let sources = restoring(service);
         service.node.sleep(if sources.is_empty() { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
         service.fill.backups.borrow_mut().retain(|key, _| sources.values().any(|source| source.cut == *key));
-        service.fill.losses.borrow_mut().retain(|id, _| sources.contains_key(id));
         let mut jobs = Vec::new();
         for status in service.node.statuses(&sources.keys().copied().collect::<Vec<_>>()).await {
             let source = &sources[&status.partition];
             match backup(service, &source.cut).await {
                 Ok(backup) => jobs.push((status, source, backup)),
                 Err(error) => {
-                    handle_failure(service, status.partition, error, &logged).await;
+                    handle_failure(service, status.partition, error, &logged).await?;
                     break;
                 }
             }
         }
         let job = async |(status, source, backup): (Status, &RestoreSource, Rc<Backup>)| {
-            if let Some(entry) = backup.entry(source, status.partition)
-                && let Err(error) = fill(service, &backup, entry, status).await
-            {
-                handle_failure(service, status.partition, error, &logged).await;
+            let Some(entry) = backup.entry(source, status.partition) else { return Ok(()) };
+            let copied = async {
+                copy(service, &Source::restored(service, &backup, entry, status.partition.topic)?, status)
+                    .await
+            };
+            match copied.await {
+                Ok(()) => Ok(()),
+                Err(error) => handle_failure(service, status.partition, error, &logged).await,
             }
         };
-        futures_util::stream::iter(jobs).for_each_concurrent(PARTITIONS_MAX, job).await;
+        futures_util::stream::iter(jobs).map(Ok).try_for_each_concurrent(PARTITIONS_MAX, job).await?;
     }
 }
 
-/// Logs why a partition was not filled. If a retry cannot help, a single topic is deleted again; a cluster waits for its operator.
-async fn handle_failure(service: &Service, id: PartitionId, error: Error, logged: &RefCell<String>) {
+/// Handles a partition that was not filled. If a retry cannot help, a single topic is deleted again. A cluster stops if its backup is
+/// damaged, and otherwise waits for its operator.
+async fn handle_failure(
+    service: &Service,
+    id: PartitionId,
+    error: Error,
+    logged: &RefCell<String>,
+) -> Result<()> {
     let is_restoring =
         matches!(service.node.catalog().storage().hidden.get(&id.topic), Some(Hidden::Restoring(_)));
     if !is_restoring || !matches!(error, Error::Invalid(_) | Error::Damaged(_)) {
-        return tracing::debug!("a restore is retried: {error}");
+        tracing::debug!("a restore is retried: {error}");
+        return Ok(());
+    }
+    if is_whole_cluster(service) && matches!(error, Error::Damaged(_)) {
+        return Err(Error::Invalid(format!("the restore has stopped: {error}")));
     }
     if logged.replace(error.to_string()) != error.to_string() {
         tracing::error!("a restore cannot continue: {error}");
     }
-    let is_single = !matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_));
-    if is_single && let Err(error) = service.submit(StorageChange::Purge(id.topic)).await {
-        tracing::debug!("the topic of a failed restore is deleted later: {error}");
+    if !is_whole_cluster(service) {
+        service.fill.failures.borrow_mut().truncate(FAILURES_MAX - 1);
+        service.fill.failures.borrow_mut().push_front((id.topic, error.to_string()));
+        if let Err(error) = service.submit(StorageChange::Purge(id.topic)).await {
+            tracing::debug!("the topic of a failed restore is deleted later: {error}");
+        }
     }
+    Ok(())
 }
 
-async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status) -> Result<()> {
-    let (id, mut end) = (status.partition, status.end);
-    let is_offsets =
-        backup.catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
-    let offsets_cut = is_offsets.then(|| Arc::new(backup.cut.clone()));
-    let aborted: SortedMap<_, _> =
-        entry.open.iter().copied().filter(|(producer, _)| !backup.commits.contains(producer)).collect();
-    let mut reader = CutReader::open(source(service)?, &backup.cut, entry, end).await?;
-    let finish = |batches| Bytes::from(with_final_marker(batches, entry.end, backup.cut.at));
+/// Appends the source's records from the end of a partition's log on.
+pub(crate) async fn copy(service: &Service, source: &Source<'_>, status: Status) -> Result<()> {
+    let (id, entry, mut end) = (status.partition, source.entry, status.end);
+    let mut reader = CutReader::open(source.remote, source.backup, entry, end).await?;
+    let (local_start, mut local_bytes) = (local_start(service, status, &reader.spans)?, 0);
+    let finish = |batches| Bytes::from(with_final_marker(batches, entry.end, source.backup.cut.at));
     let mut next = reader.next().await?;
     while let Some(piece) = next {
-        let batches;
-        (batches, end) = match piece {
-            Piece::Batches(batches) => {
-                let (aborted, offsets_cut) = (aborted.clone(), offsets_cut.clone());
-                compute(&*service.node.runtime, move || {
-                    resolve(&batches, end, &aborted, offsets_cut.as_deref())
-                })
-                .await
-            }
-            Piece::Lost(offsets, problem) => {
-                let loss =
-                    cut_reader::describe_loss(&backup.catalog.name_of(entry.partition), &offsets, &problem);
-                tracing::error!("restoring {loss}");
-                service.fill.losses.borrow_mut().entry(id).or_default().push(loss);
-                (blanks(end..offsets.end), offsets.end)
-            }
-        };
+        let (batches, losses, from);
+        (from, (batches, end, losses)) = (
+            end,
+            match piece {
+                Piece::Batches(batches) => {
+                    let conversion = Arc::clone(&source.conversion);
+                    compute(&*service.node.runtime, move || conversion.convert(&batches, end)).await
+                }
+                Piece::Lost(offsets, problem) => {
+                    (blanks(end..offsets.end), offsets.end, vec![(offsets, problem)])
+                }
+            },
+        );
+        for (offsets, problem) in losses {
+            record_gap(service, source, id, offsets, &problem).await?;
+        }
+        local_bytes += batches.len();
         let (appended, following) = join(append(service, status, finish(batches), end), reader.next()).await;
         next = appended.and(following)?;
+        let is_full = local_bytes >= LOCAL_OBJECTS_MAX * service.settings.object_bytes;
+        if from < local_start && (is_full || end >= local_start.min(entry.end)) {
+            move_to_tier(service, status, end.min(local_start)).await?;
+            local_bytes = 0;
+        }
     }
     append(service, status, finish(blanks(end..entry.end)), entry.end).await?;
     if service.node.catalog().storage().start(id, status.log_start) < entry.start {
@@ -195,20 +294,100 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
     Ok(())
 }
 
+/// Records in the metadata that a partition lacks some offsets, or fails if nobody has accepted that.
+async fn record_gap(
+    service: &Service,
+    source: &Source<'_>,
+    partition: PartitionId,
+    offsets: Range<Offset>,
+    problem: &str,
+) -> Result<()> {
+    let (loss, Selected { key, cut, later_tokens }) =
+        (cut_reader::describe_loss(&source.name, &offsets, problem), source.backup);
+    if !key.is_empty() {
+        let current = match load(service, key).await {
+            Err(Error::Damaged(_)) => {
+                return Err(Error::Damaged(format!(
+                    "the backup of {} has expired during the restore; raise backup.keep of its cluster, or stop that, and restore a later backup from the start",
+                    format_time(cut.at)
+                )));
+            }
+            current => current?,
+        };
+        if current.later_tokens != *later_tokens {
+            service.fill.backups.borrow_mut().remove(key);
+            return Err(Error::Retry("the backup's cluster may have uploaded the records again".to_owned()));
+        }
+    }
+    if service.node.role().await.level < Level::RESTORES {
+        return Err(Error::Damaged(format!(
+            "{loss}; missing records can be accepted once all nodes run this release"
+        )));
+    }
+    if !source.accepts_gaps {
+        return Err(Error::Damaged(format!(
+            "{loss}; put the objects back, choose another backup with --at, or restore the rest with --accept-missing-records"
+        )));
+    }
+    service
+        .submit_restore(RestoreChange::AddGap { partition, start: offsets.start, end: offsets.end })
+        .await?;
+    tracing::error!("restoring {loss}");
+    Ok(())
+}
+
+/// Returns the offset below which a partition keeps its restored records only in the tier, as its local retention would.
+fn local_start(service: &Service, status: Status, spans: &[Span]) -> Result<Offset> {
+    let catalog = service.node.catalog();
+    let settings = catalog.topic_of(status.partition).map(|topic| topic.settings_in_force());
+    let is_uploaded = service.tier().is_ok() && !status.awaits_resume && waits_for_tier(service);
+    let Some(settings) = settings
+        .filter(|it| is_uploaded && it.tier.is_enabled && !it.tier.is_copy_disabled && !it.is_compacted())
+    else {
+        return Ok(Offset::ZERO);
+    };
+    service.ownership.token()?;
+    let (limits, mut bytes) = (settings.tier.local_limits(settings.limits()), 0);
+    let is_beyond = |span: &&Span| {
+        let is_old = limits
+            .retention_ms
+            .is_some_and(|ms| service.age_of(span.object.aged_from()) > Duration::from_millis(ms));
+        bytes += span.object.record_bytes;
+        is_old || limits.retention_bytes.is_some_and(|limit| bytes > limit)
+    };
+    Ok(spans.iter().rev().find(is_beyond).map_or(Offset::ZERO, |span| span.offsets.end))
+}
+
+/// Waits until the committed records below `offset` are in the cluster's own tier, and deletes them locally.
+async fn move_to_tier(service: &Service, status: Status, offset: Offset) -> Result<()> {
+    let id = status.partition;
+    while waits_for_tier(service) {
+        if let Some(led) = leader::refresh(service, &[id]).await.pop() {
+            if led.uploaded_end() >= Some(offset) && service.node.catalog().storage().starts.contains_key(&id)
+            {
+                service.node.send(service.node.owner(id), Request::MoveLogStart(id, offset));
+                return Ok(());
+            }
+            leader::upload_now(service, &led, offset);
+        }
+        service.node.sleep(POLL_INTERVAL / 10).await;
+        poll_status(service, status).await?;
+    }
+    Ok(())
+}
+
+/// Returns whether a restore waits for its uploads. A single topic's does not while the cluster may not upload, as after a recovery.
+fn waits_for_tier(service: &Service) -> bool {
+    is_whole_cluster(service) || service.ownership.token().is_ok()
+}
+
 /// Appends batches that end at `end`, and waits until they are committed, so that a restore leaves capacity for producers.
-async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offset) -> Result<()> {
+pub(crate) async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offset) -> Result<()> {
     let (partition, mut committed) = (status.partition, status.high_watermark);
     while committed < end {
         if !batches.is_empty() {
-            match service
-                .node
-                .call(service.node.owner(partition), |reply| Request::Append {
-                    partition,
-                    batches: batches.clone(),
-                    reply,
-                })
-                .await
-            {
+            let request = |reply| Request::Append { partition, batches: batches.clone(), reply };
+            match service.node.call(service.node.owner(partition), request).await {
                 Ok(taken) => batches.advance(taken),
                 Err(Reason::OverBudget) => {}
                 Err(reason @ (Reason::MessageTooLarge | Reason::DiskFull)) => {
@@ -220,115 +399,14 @@ async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offs
                 Err(reason) => return Err(Error::Retry(reason.to_string())),
             }
         }
-        service.node.sleep(Duration::from_millis(2)).await;
-        let current =
-            service.node.statuses(&[partition]).await.pop().filter(|current| current.epoch == status.epoch);
-        committed =
-            current.ok_or_else(|| Error::Retry("the partition has a new leader".to_owned()))?.high_watermark;
+        committed = poll_status(service, status).await?.high_watermark;
     }
     Ok(())
 }
 
-/// If `batches` end at `log_end` with an empty batch, turns the last offset into a marker of no transaction. Empty batches are hidden from
-/// consumers, whose position would otherwise never reach the end of the partition.
-fn with_final_marker(mut batches: Vec<u8>, log_end: Offset, time: TimestampMs) -> Vec<u8> {
-    let last = Batches::new(&batches).map_while(Result::ok).last().map(|(header, _)| header);
-    let Some(last) = last.filter(|last| last.records == 0 && last.next_offset() == log_end) else {
-        return batches;
-    };
-    let (mut marker, offset) = (Marker::OF_NO_TRANSACTION.encode(time).to_vec(), Offset(log_end.get() - 1));
-    stamp(&mut marker, offset, LeaderEpoch(0));
-    batches.truncate(batches.len() - last.length as usize);
-    [batches, blanks(last.base_offset..offset), marker].concat()
-}
-
-/// Converts batches for a log that ends at `end`, and returns them with the new end. `aborted` has the first offsets of the open
-/// transactions that were not committed. `offsets_cut` is set if the batches are of the offsets topic.
-fn resolve(
-    batches: &[u8],
-    mut end: Offset,
-    aborted: &SortedMap<ProducerId, Offset>,
-    offsets_cut: Option<&Cut>,
-) -> (Vec<u8>, Offset) {
-    let (mut out, mut next) = (Vec::with_capacity(batches.len()), end);
-    for (header, batch) in Batches::new(batches).map_while(Result::ok) {
-        next = next.max(header.next_offset());
-        let is_aborted = header.is_transactional()
-            && aborted.get(&header.producer).is_some_and(|&first| header.base_offset >= first);
-        if header.records == 0 || header.is_control() || is_aborted || header.base_offset < end {
-            continue;
-        }
-        // The log relies on the checksum of every batch that is appended.
-        if let Err(error) = check(batch) {
-            tracing::error!("a restore skips the batch at offset {}: {error}", header.base_offset);
-            continue;
-        }
-        out.extend(blanks(end..header.base_offset));
-        let position = out.len();
-        let end_in = |cut: &Cut, id| cut.entry(id).map_or(Offset::ZERO, |entry| entry.end);
-        match offsets_cut.and_then(|cut| record::for_restored_cluster(batch, |id| end_in(cut, id))) {
-            Some(rewritten) => out.extend(rewritten),
-            None => out.extend_from_slice(batch),
-        }
-        if header.is_idempotent() {
-            strip_producer(&mut out[position..]);
-        }
-        end = header.next_offset();
-    }
-    out.extend(blanks(end..next));
-    (out, next)
-}
-
-#[cfg(test)]
-mod tests {
-    use ringmain_wire::batch::{BatchBuilder, Codec};
-    use ringmain_wire::ids::{ProducerEpoch, ProducerSequence};
-
-    use super::*;
-
-    fn transactional(producer: i64, offset: i64) -> Vec<u8> {
-        let mut builder = BatchBuilder::new(Codec::None);
-        builder.set_producer(ProducerId(producer), ProducerEpoch(0), ProducerSequence(0));
-        builder.set_transactional();
-        builder.append(TimestampMs(1), None, Some(b"x"), &[]);
-        let mut batch = builder.finish().unwrap().to_vec();
-        stamp(&mut batch, Offset(offset), LeaderEpoch(3));
-        batch
-    }
-
-    #[test]
-    fn committed_records_become_plain_and_the_rest_leaves_no_gap() {
-        let batches = [transactional(1, 5), transactional(2, 6), transactional(1, 7)].concat();
-        let (out, end) = resolve(&batches, Offset(0), &[(ProducerId(1), Offset(7))].into(), None);
-        let row = |(_, batch)| {
-            let header = check(batch).unwrap();
-            assert!(!header.is_transactional() && !header.is_idempotent());
-            (header.base_offset.get(), header.next_offset().get(), header.records)
-        };
-        let rows: Vec<_> = Batches::new(&out).map(Result::unwrap).map(row).collect();
-        assert_eq!((rows, end), (vec![(0, 5, 0), (5, 6, 1), (6, 7, 1), (7, 8, 0)], Offset(8)));
-    }
-
-    #[test]
-    fn a_log_that_would_end_with_an_empty_batch_ends_with_a_marker() {
-        let rows = |batches, log_end| -> Vec<_> {
-            let batches = with_final_marker(batches, Offset(log_end), TimestampMs(1));
-            let headers = Batches::new(&batches).map(|batch| check(batch.unwrap().1).unwrap());
-            headers
-                .map(|header| (header.base_offset.get(), header.next_offset().get(), header.is_control()))
-                .collect()
-        };
-        assert_eq!(rows(blanks(Offset(5)..Offset(8)), 8), [(5, 7, false), (7, 8, true)]);
-        assert_eq!(rows(blanks(Offset(7)..Offset(8)), 8), [(7, 8, true)]);
-        assert_eq!(rows(blanks(Offset(5)..Offset(8)), 9), [(5, 8, false)]);
-        assert_eq!(rows(transactional(1, 7), 8), [(7, 8, false)]);
-    }
-
-    #[test]
-    fn a_start_beyond_the_reach_of_one_batch_takes_several() {
-        let ends: Vec<_> = Batches::new(&blanks(Offset(0)..Offset(5_000_000_000)))
-            .map(|batch| batch.unwrap().0.next_offset())
-            .collect();
-        assert_eq!((ends.len(), ends.last()), (3, Some(&Offset(5_000_000_000))));
-    }
+/// Returns a partition's status after a moment. Fails if its leader has changed.
+pub(crate) async fn poll_status(service: &Service, before: Status) -> Result<Status> {
+    service.node.sleep(Duration::from_millis(2)).await;
+    let current = service.node.all_statuses(&[before.partition]).await.pop();
+    current.filter(|current| current.epoch == before.epoch).ok_or_else(crate::upload::deposed)
 }

@@ -2,6 +2,7 @@
 
 use core::cell::{Cell, RefCell};
 use core::convert::Infallible;
+use core::ops::Range;
 use core::pin::pin;
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -12,17 +13,19 @@ use futures_util::future::{pending, select};
 use futures_util::stream::FuturesUnordered;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_service::Notify;
-use ringmain_service::port::{Request, Status};
+use ringmain_service::port::Status;
 use ringmain_service::rpc::Target;
 use ringmain_shard::store::Pin;
 use ringmain_shard::time::Mono;
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cut::Location;
+use crate::merge::Recent;
 use crate::object::Chain;
 use crate::port::{self, Progress};
+use crate::repair::Repairs;
 use crate::service::Service;
 use crate::{starts, upload};
 
@@ -70,7 +73,7 @@ pub(crate) enum Mode {
 pub(crate) struct Led {
     pub(crate) mode: Mode,
     pub(crate) status: Cell<Status>,
-    /// The offsets that are in the bucket without a gap. `None` until it has been listed, or a chain has begun.
+    /// The offsets that are in the bucket, apart from the `unreadable` ones. `None` until it has been listed, or a chain has begun.
     pub(crate) uploaded: Cell<Option<(Offset, Offset)>>,
     /// The current chain, and the first offset at which it can show the partition.
     pub(crate) chain: Cell<Option<(Chain, Offset)>>,
@@ -90,6 +93,17 @@ pub(crate) struct Led {
     had_start: Cell<bool>,
     /// See [`upload_token`](crate::ownership::upload_token).
     pub(crate) claims_before: u64,
+    /// The last small objects, which later uploads merge.
+    pub(crate) recent: RefCell<Vec<Recent>>,
+    pub(crate) repairs: RefCell<Repairs>,
+    /// The only replica cannot read these records, so the uploads have skipped them.
+    pub(crate) unreadable: RefCell<Vec<Range<Offset>>>,
+    /// The uploads wait for records that this replica cannot read, and another may have.
+    pub(crate) is_stuck: Cell<bool>,
+    /// [`Status::compactions`] when the chain was begun.
+    pub(crate) compactions_before: Cell<u64>,
+    /// Whether a backup has used the chain.
+    is_chain_used: Cell<bool>,
 }
 
 /// A leader's report of what it has uploaded.
@@ -117,7 +131,7 @@ impl Led {
     }
 
     /// Estimates the bytes that have not been uploaded.
-    fn backlog_bytes(&self) -> u64 {
+    pub(crate) fn backlog_bytes(&self) -> u64 {
         let Status { log_start, stable_end, end, bytes, .. } = self.status.get();
         let from = self.uploaded_end().unwrap_or(self.first_end).max(log_start);
         let offsets = |from: Offset, upto: Offset| u128::try_from(upto.get() - from.get()).unwrap_or(0);
@@ -159,7 +173,8 @@ impl Led {
             Mode::ReadOnlyTier => None,
             // Clients find the uploaded records only through the start in the metadata.
             Mode::Tiered if !catalog.storage().starts.contains_key(&status.partition) => Some(Offset::ZERO),
-            Mode::Tiered => Some(end),
+            // They may become readable again, as when a missing file is put back.
+            Mode::Tiered => Some(self.unreadable.borrow().iter().map(|it| it.start).fold(end, Offset::min)),
             Mode::Compacted if self.chain.get().is_none() => None,
             Mode::Plain | Mode::Compacted => {
                 Some(if has_waited { end.max(status.expired_upto) } else { end })
@@ -169,10 +184,57 @@ impl Led {
     }
 
     /// Ends the current chain. The next target begins another.
-    fn drop_chain(&self) {
+    pub(crate) fn drop_chain(&self) {
         self.chain.set(None);
         self.uploaded.set(None);
+        self.recent.take();
+        self.unreadable.take();
+        self.is_chain_used.set(false);
     }
+
+    /// Returns whether the chain is due to be replaced, because it may have values that compaction has erased.
+    fn has_outdated_chain(&self, service: &Service) -> bool {
+        let Status { partition, compactions, .. } = self.status.get();
+        self.is_chain_used.get()
+            && compactions != self.compactions_before.get()
+            && self.chain.get().is_some_and(|(chain, _)| is_old(service, partition, chain))
+    }
+}
+
+/// Returns whether a chain is old enough to be replaced if its partition has been compacted since.
+pub(crate) fn is_old(service: &Service, id: PartitionId, chain: Chain) -> bool {
+    let compaction =
+        service.node.catalog().topic_of(id).and_then(|it| it.settings_in_force().limits().compaction);
+    let lag = compaction.map_or(Duration::MAX, |limits| Duration::from_millis(limits.lag_max_ms));
+    service.age_of(chain.started) >= lag.min(service.settings.backup_keep / 2)
+}
+
+/// Has a partition uploaded up to `offset` without delay.
+pub(crate) fn upload_now(service: &Service, led: &Led, offset: Offset) {
+    let (needed, urgent) = led.target.get();
+    if urgent < offset {
+        led.target.set((needed.max(offset), offset));
+        service.leaders.wake.notify();
+    }
+}
+
+/// Returns the partitions whose uploads wait for records that this node cannot read.
+pub(crate) fn stuck(service: &Service) -> SortedSet<PartitionId> {
+    service.leaders.led.borrow().iter().filter(|(_, led)| led.is_stuck.get()).map(|(&id, _)| id).collect()
+}
+
+/// Makes this node keep track of all partitions for a while.
+pub(crate) fn extend_lease(service: &Service) {
+    service.leaders.backs_up_until.set(service.node.now() + BACKUP_LEASE);
+}
+
+/// Returns, for each tiered partition that this node leads, the offset below which it relies on the bucket.
+pub(crate) fn tier_ends(service: &Service) -> Vec<(PartitionId, Offset)> {
+    let end = |(&id, led): (&PartitionId, &Rc<Led>)| {
+        let removed = (led.mode == Mode::Tiered).then(|| led.status.get().log_start);
+        Some((id, led.uploaded_end().max(removed).filter(|_| led.mode.has_tier())?))
+    };
+    service.leaders.led.borrow().iter().filter_map(end).collect()
 }
 
 pub(crate) fn backs_up(service: &Service) -> bool {
@@ -223,6 +285,12 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
             is_busy: Cell::new(false),
             had_start: Cell::new(has_start),
             claims_before: service.ownership.claims.get(),
+            recent: RefCell::default(),
+            repairs: RefCell::default(),
+            unreadable: RefCell::default(),
+            is_stuck: Cell::new(false),
+            compactions_before: Cell::new(0),
+            is_chain_used: Cell::new(false),
         });
         all.insert(id, Rc::clone(&led));
         Some(led)
@@ -276,6 +344,7 @@ async fn scan(service: &Service) -> Vec<Rc<Led>> {
     known.iter().for_each(|id| drop(service.leaders.led.borrow_mut().remove(id)));
     for led in &all {
         led.waiting_since.set(led.is_awaited().then(|| led.waiting_since.get().unwrap_or(now)));
+        led.unreadable.borrow_mut().retain(|offsets| offsets.end > led.status.get().log_start);
         if led.uploaded_end() >= Some(led.status.get().stable_end) {
             led.uploaded_at.set(now);
         } else if led.chain.get().is_some()
@@ -296,7 +365,7 @@ async fn scan(service: &Service) -> Vec<Rc<Led>> {
 fn needs_work(service: &Service, led: &Led) -> bool {
     !led.is_busy.get()
         && service.ownership.token().is_ok()
-        && (led.needs_upload(service) || starts::is_due(service, led))
+        && (led.needs_upload(service) || starts::is_due(service, led) || led.repairs.borrow().is_due())
 }
 
 /// Scans the partitions, and runs a bounded number of jobs on those that need work, in turn.
@@ -360,18 +429,23 @@ pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urge
     if service.tier().is_err() {
         return Vec::new();
     }
-    service.leaders.backs_up_until.set(service.node.now() + BACKUP_LEASE);
+    extend_lease(service);
     let ends: SortedMap<PartitionId, Offset> =
         targets.iter().map(|target| (target.partition, target.end)).collect();
     let report = async |led: Rc<Led>| {
         let Status { partition, epoch, end: log_end, bytes, .. } = led.status.get();
-        let (chain, offsets) = (led.chain.get(), led.uploaded.get());
         let (needed, urgent) = led.target.get();
         let end = ends[&partition].min(log_end);
+        let is_outdated = led.has_outdated_chain(service);
+        if is_outdated && led.uploaded_end() >= Some(end) && !led.is_busy.get() {
+            led.drop_chain();
+        }
+        let (chain, offsets) = (led.chain.get(), led.uploaded.get());
+        led.is_chain_used.update(|is_used| is_used || led.uploaded_end() >= Some(end));
         // Only when the chain has all that earlier cuts need, which this report tells the controller.
         let is_long = led.remote_bytes.get() > Some(2 * bytes + CHAIN_SLACK_BYTES);
         if chain.is_some()
-            && is_long
+            && (is_long || is_outdated)
             && end > needed
             && led.uploaded_end() >= Some(needed)
             && !led.is_busy.get()
@@ -382,10 +456,8 @@ pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urge
         if needs_work(service, &led) {
             service.leaders.wake.notify();
         }
-        let epochs = service
-            .node
-            .call(service.node.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
-            .await?;
+        // The controller backs a partition without a report up as it was before.
+        let epochs = service.epochs(partition, epoch).await.ok().filter(|_| !led.is_stuck.get())?;
         Some(Uploaded {
             partition,
             location: Location { chain: chain.map(|(chain, _)| chain), leader_epoch: epoch },

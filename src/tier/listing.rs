@@ -17,9 +17,17 @@ pub(crate) struct Span {
 }
 
 /// Returns disjoint spans in offset order. Where objects overlap, the latest leader's counts: if a partition has lost records, that leader
-/// has uploaded what took their place.
-pub(crate) fn resolve(mut objects: Vec<ObjectName>) -> Vec<Span> {
-    objects.sort_by_key(|object| Reverse((object.leader_epoch, object.offsets.end)));
+/// has uploaded what took their place. Of one leader's objects the latest counts, which is the larger or the repaired one.
+pub(crate) fn resolve(objects: Vec<ObjectName>) -> Vec<Span> {
+    resolve_preferring(objects, |_| true)
+}
+
+/// Like [`resolve`], but uses the objects that are not preferred only where the others leave gaps.
+pub(crate) fn resolve_preferring(
+    mut objects: Vec<ObjectName>,
+    is_preferred: impl Fn(&ObjectName) -> bool,
+) -> Vec<Span> {
+    objects.sort_by_cached_key(|it| Reverse((is_preferred(it), it.precedence())));
     let mut by_end: SortedMap<Offset, Span> = SortedMap::new();
     for object in objects.into_iter().map(Rc::new) {
         let Range { start: mut from, end } = object.offsets;
@@ -51,6 +59,18 @@ pub(crate) fn covered_upto(spans: &[Span], mut from: Offset, counts: impl Fn(&Ob
     from
 }
 
+/// Returns the parts of `offsets` that are in no span.
+pub(crate) fn gaps(spans: &[Span], offsets: Range<Offset>) -> Vec<Range<Offset>> {
+    let (mut gaps, mut from) = (Vec::new(), offsets.start);
+    let within = spans[spans.partition_point(|span| span.offsets.end <= from)..].iter();
+    for span in within.take_while(|span| span.offsets.start < offsets.end) {
+        gaps.extend(Some(from..span.offsets.start).filter(|gap| !gap.is_empty()));
+        from = span.offsets.end;
+    }
+    gaps.extend(Some(from..offsets.end).filter(|gap| !gap.is_empty()));
+    gaps
+}
+
 #[cfg(test)]
 mod tests {
     use ringmain_wire::batch::Codec;
@@ -80,5 +100,8 @@ mod tests {
         assert_eq!(covered_upto(&spans, Offset(5), |_| true), Offset(20));
         assert_eq!(covered_upto(&spans, Offset(5), |object| object.leader_epoch.get() == 1), Offset(10));
         assert_eq!(covered_upto(&spans, Offset(22), |_| true), Offset(22));
+        let gaps = |from, upto| gaps(&spans, Offset(from)..Offset(upto));
+        assert_eq!(gaps(5, 40), [Offset(20)..Offset(25), Offset(30)..Offset(40)]);
+        assert_eq!((gaps(3, 20), gaps(26, 26)), (Vec::new(), Vec::new()));
     }
 }

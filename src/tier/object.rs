@@ -146,6 +146,16 @@ impl ObjectName {
         if self.newest.get() < 0 { self.uploaded } else { self.newest.min(self.uploaded) }
     }
 
+    /// Of objects that overlap, the greater counts.
+    pub(crate) fn precedence(&self) -> (LeaderEpoch, TimestampMs, Offset) {
+        (self.leader_epoch, self.uploaded, self.offsets.end)
+    }
+
+    /// Returns whether the object is read whole, rather than chunk by chunk.
+    pub(crate) fn is_small(&self) -> bool {
+        self.record_bytes <= CHUNK_BYTES as u64
+    }
+
     /// Returns the position of the footer.
     pub(crate) fn footer(&self) -> Range<u64> {
         self.bytes - footer_bytes(self.chunks)..self.bytes
@@ -275,6 +285,14 @@ pub(crate) fn decode_footer(name: &ObjectName, footer: &[u8]) -> Option<Vec<Chun
     (base == name.offsets.end && position == name.footer().start).then_some(index)
 }
 
+/// Verifies and decompresses a whole object. Returns `None` if it is corrupt.
+pub(crate) fn decode(name: &ObjectName, stored: &Bytes) -> Option<Bytes> {
+    let footer = stored.get(name.footer().start as usize..name.footer().end as usize)?;
+    let chunk =
+        |chunk: &Chunk| chunk.decode(stored.slice(chunk.bytes.start as usize..chunk.bytes.end as usize));
+    Some(decode_footer(name, footer)?.iter().map(chunk).collect::<Option<Vec<_>>>()?.concat().into())
+}
+
 /// Returns the batches of `batches` that have offsets within `offsets`.
 pub(crate) fn slice(batches: &Bytes, offsets: Range<Offset>) -> Bytes {
     let (mut from, mut upto) = (0, 0);
@@ -322,10 +340,7 @@ pub(crate) mod tests {
     }
 
     fn read(name: &ObjectName, stored: &Bytes) -> Option<Vec<u8>> {
-        let index = decode_footer(name, &stored[name.footer().start as usize..])?;
-        let chunk =
-            |chunk: &Chunk| chunk.decode(stored.slice(chunk.bytes.start as usize..chunk.bytes.end as usize));
-        Some(index.iter().map(chunk).collect::<Option<Vec<_>>>()?.concat())
+        decode(name, stored).map(Vec::from)
     }
 
     #[test]

@@ -19,10 +19,11 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::TopicId;
 
 use crate::bucket::ErrorKind;
+use crate::lineage::Lineage;
 use crate::remote::{Error, Remote, Result, Verb};
 use crate::service::Service;
 
-const OWNERS: &str = "owners/";
+pub(crate) const OWNERS: &str = "owners/";
 /// How long the store may delay the start of a node that has used it.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often an owner confirms that it still is one.
@@ -81,12 +82,14 @@ fn key_prefix(cluster: [u8; 16]) -> String {
     format!("{OWNERS}{}-", TopicId(cluster))
 }
 
+/// Returns the token in the key of an owner.
+pub(crate) fn token_of(key: &str) -> Option<u64> {
+    key.rsplit('-').next()?.parse().ok()
+}
+
 async fn owners(tier: &Remote, cluster: [u8; 16]) -> Result<Vec<Owner>> {
-    let owner = |key: String| Owner {
-        is_ours: key.starts_with(&key_prefix(cluster)),
-        token: key.rsplit('-').next().and_then(|token| token.parse().ok()),
-        key,
-    };
+    let owner =
+        |key: String| Owner { is_ours: key.starts_with(&key_prefix(cluster)), token: token_of(&key), key };
     Ok(tier.list(OWNERS).await?.into_iter().map(owner).collect())
 }
 
@@ -208,8 +211,11 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
     let is_elsewhere = owners.is_empty() && !service.node.catalog().storage().starts.is_empty();
     let may_claim = role.is_controller() && role.level >= Level::STORAGE;
+    let is_same_url = latest.as_ref().is_some_and(|(_, url)| url == tier.bucket.url());
     let problem = if is_foreign {
         "the prefix belongs to another cluster; give this one a prefix of its own".to_owned()
+    } else if is_elsewhere && is_same_url {
+        "it has been emptied, and had records that are on no disk; put its objects back, or accept the loss with `ringmain tier claim`".to_owned()
     } else if is_elsewhere {
         let url = latest.as_ref().map_or("", |(_, url)| url);
         format!(
@@ -220,8 +226,20 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
             // The other cluster may know all our tokens so far. A new one stops it too.
             claim(service, cluster, &[]).await?;
         }
-        "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other".to_owned()
+        if service.node.catalog().layout().recoveries().is_empty() {
+            "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other"
+        } else {
+            "the cluster has lost its claim to the prefix in a recovery, or a copy of it uses the prefix; if no copy runs, run `ringmain tier claim`"
+        }
+        .to_owned()
     } else if may_claim && state.claimed_at.get().is_none_or(|at| service.node.now() >= at + TOKEN_LIFETIME) {
+        if owners.is_empty() && is_same_url {
+            tracing::warn!(
+                "{} has no owner, and may have been emptied; what it lacks is uploaded again",
+                tier.bucket.url()
+            );
+            service.check.request();
+        }
         return claim(service, cluster, &owners).await;
     } else if let Some((token, _)) =
         latest.filter(|(token, _)| owners.iter().any(|owner| owner.token == Some(*token)))
@@ -230,11 +248,13 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
         return Ok(());
     } else if role.level < Level::STORAGE {
         "the tier is used once all nodes run a release that supports it".to_owned()
+    } else if owners.is_empty() && state.claimed_at.take().is_some() {
+        return Box::pin(check(service, role)).await;
     } else {
         state.claimed_at.set(None);
         "the controller's token is not in the prefix; start all nodes with the same --tier".to_owned()
     };
-    if (is_foreign || is_elsewhere) && !state.has_passed.get() {
+    if (is_foreign || is_elsewhere && !is_same_url) && !state.has_passed.get() {
         return Err(Error::Invalid(problem));
     }
     state.has_passed.set(true);
@@ -266,7 +286,8 @@ async fn claim(service: &Service, cluster: [u8; 16], replaced: &[Owner]) -> Resu
     service.ownership.claims.set(number);
     service.submit(StorageChange::Claim { token, url: tier.bucket.url().to_owned() }).await?;
     service.ownership.claimed_at.set(None);
-    tier.put(&format!("{}{token}", key_prefix(cluster)), Vec::new()).await?;
+    let lineage = Lineage::of(&service.node.catalog()).encode();
+    tier.put(&format!("{}{token}", key_prefix(cluster)), vec![lineage]).await?;
     for owner in replaced {
         tier.delete(&owner.key).await?;
     }
@@ -294,6 +315,15 @@ pub(crate) async fn upload_token(service: &Service, claims_before: u64) -> Resul
     Ok(state.own.get().1)
 }
 
+/// Fails unless the prefix is the one that the cluster has used. An empty one may be mistyped, or not mounted.
+pub(crate) async fn check_is_used(service: &Service) -> Result<()> {
+    let (tier, cluster) = (service.tier()?, cluster_id(service).await?);
+    let is_used = owners(tier, cluster).await?.iter().any(|owner| owner.is_ours || owner.is_known(service));
+    is_used
+        .then_some(())
+        .ok_or_else(|| Error::Retry(format!("{} is not claimed by this cluster", tier.bucket.url())))
+}
+
 async fn cluster_id(service: &Service) -> Result<[u8; 16]> {
     service.node.role().await.cluster.ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))
 }
@@ -315,5 +345,7 @@ pub(crate) async fn confirm(service: &Service) -> Result<()> {
 /// Takes the prefix from copies of this cluster. Their objects are ignored, and expire like backups.
 pub(crate) async fn take_over(service: &Service) -> Result<()> {
     let cluster = cluster_id(service).await?;
-    claim(service, cluster, &owners(service.tier()?, cluster).await?).await
+    claim(service, cluster, &owners(service.tier()?, cluster).await?).await?;
+    service.check.request();
+    Ok(())
 }

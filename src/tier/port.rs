@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_channel::oneshot::Sender;
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::store::Pin;
-use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use crate::cut::Snapshot;
 
@@ -23,6 +23,12 @@ pub enum Request {
     Freeze(u64, Sender<()>),
     /// Resumes writing. The response is the snapshot, unless the shard has resumed on its own.
     Thaw(u64, Sender<Option<Vec<Snapshot>>>),
+    /// Asks for the partitions that the shard leads and that [await their records](crate::shard::awaits_resume).
+    AwaitingResume(Sender<Vec<PartitionId>>),
+    /// Reports that the bucket has no further records for a partition that the shard leads in this epoch.
+    Resumed(PartitionId, LeaderEpoch),
+    /// Has the leader of a replicated partition stand again, in an epoch after this one.
+    StandAfter(PartitionId, LeaderEpoch),
     /// The response to the [`Call`] with this number.
     Respond(u64, Result<Response, Refusal>),
 }

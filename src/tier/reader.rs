@@ -82,8 +82,11 @@ async fn span(service: &Service, partition: PartitionId, offset: Offset, log_sta
             object,
         })
     });
-    let missing = || Error::Damaged(format!("no object in the tier has offset {offset}"));
-    found.ok_or_else(missing)
+    found.ok_or_else(|| no_object(offset))
+}
+
+fn no_object(offset: Offset) -> Error {
+    Error::Damaged(format!("no object in the tier has offset {offset}"))
 }
 
 async fn index(service: &Service, object: &Rc<ObjectName>) -> Result<Index> {
@@ -170,17 +173,27 @@ pub(crate) async fn find_time(
         let is_enough = |objects: &[ObjectName]| {
             objects.iter().filter(|object| Some(object.newest) >= time).count() > WINDOW_OBJECTS
         };
-        let (mut objects, _) =
+        let (mut objects, is_whole) =
             tier.objects((partition, None), start, |objects| time.is_some() && is_enough(objects)).await?;
         objects.retain(|object| {
             object.offsets.start < log_start
                 && service.node.catalog().storage().tokens.contains(&object.token)
         });
         let spans = listing::resolve(objects);
+        let listed =
+            spans.last().filter(|_| !is_whole).map_or(log_start, |last| last.offsets.end.min(log_start));
+        // The record may be among those that are missing.
+        let gap = listing::gaps(&spans, start..listed).first().map(|gap| gap.start);
+        let unless_after_gap = |found: Option<(Offset, TimestampMs)>| match gap {
+            Some(gap) if time.is_none() || found.is_none_or(|(offset, _)| offset > gap) => {
+                Err(no_object(gap))
+            }
+            _ => Ok(found),
+        };
         let Some(time) =
             time.or(spans.iter().map(|span| span.object.newest).max()).filter(|time| time.get() >= 0)
         else {
-            return Ok(None);
+            return unless_after_gap(None);
         };
         for span in spans.iter().filter(|span| span.object.newest >= time) {
             let offsets = span.offsets.start.max(start)..span.offsets.end.min(log_start);
@@ -194,11 +207,11 @@ pub(crate) async fn find_time(
                     compute(&*service.node.runtime, move || first_at(&keyring, &batches, &offsets, time))
                         .await;
                 if let Some(found) = found.map_err(|error| Error::Retry(error.to_string()))? {
-                    return Ok(Some(found));
+                    return unless_after_gap(Some(found));
                 }
             }
         }
-        Ok(None)
+        unless_after_gap(None)
     })
     .await
 }

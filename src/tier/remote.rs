@@ -3,6 +3,7 @@
 use core::fmt;
 use core::ops::Range;
 use core::time::Duration;
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -58,10 +59,14 @@ pub(crate) struct Remote {
     pub(crate) runtime: Rc<dyn Runtime>,
     pub(crate) stats: Arc<Stats>,
     /// For each [`Verb`], the error of its last request, if that failed. A full store fails only uploads, and permissions differ by verb.
-    pub(crate) failures: core::cell::RefCell<[Option<String>; 4]>,
+    failures: core::cell::RefCell<[Option<String>; 4]>,
 }
 
 impl Remote {
+    pub(crate) fn new(bucket: Arc<dyn Bucket>, runtime: Rc<dyn Runtime>, stats: Arc<Stats>) -> Self {
+        Self { bucket, runtime, stats, failures: core::cell::RefCell::default() }
+    }
+
     /// Makes a request, and retries it while the store is unavailable. Once one has failed for good, the next is not retried, which limits
     /// the load on a failing store.
     async fn request<T>(&self, verb: Verb, request: impl Fn() -> Pending<T>) -> Result<T> {
@@ -124,6 +129,14 @@ impl Remote {
         }
     }
 
+    /// Returns whether an object exists.
+    pub(crate) async fn has(&self, key: &str) -> Result<bool> {
+        match self.get(key, None).await {
+            Err(Error::Damaged(_)) => Ok(false),
+            read => read.map(|_| true),
+        }
+    }
+
     pub(crate) async fn delete(&self, key: &str) -> Result<()> {
         self.request(Verb::Delete, || self.bucket.delete(key)).await
     }
@@ -175,15 +188,81 @@ impl Remote {
         Err(self.damaged(&name.key(), "has a corrupt footer"))
     }
 
-    /// Reads the batches of a chunk.
+    /// Reads the batches of a chunk. A corrupt one is read again too.
     pub(crate) async fn chunk(&self, name: &ObjectName, chunk: &Chunk) -> Result<Bytes> {
-        let (stored, chunk) = (self.get(&name.key(), Some(chunk.bytes.clone())).await?, chunk.clone());
-        compute(&*self.runtime, move || chunk.decode(stored))
-            .await
-            .ok_or_else(|| self.damaged(&name.key(), "is corrupt"))
+        for _ in 0..2 {
+            let (stored, chunk) = (self.get(&name.key(), Some(chunk.bytes.clone())).await?, chunk.clone());
+            if let Some(batches) = compute(&*self.runtime, move || chunk.decode(stored)).await {
+                return Ok(batches);
+            }
+        }
+        Err(self.damaged(&name.key(), "is corrupt"))
+    }
+
+    /// Reads all batches of a [small](ObjectName::is_small) object with one request.
+    pub(crate) async fn batches(&self, name: &ObjectName) -> Result<Bytes> {
+        for _ in 0..2 {
+            let (stored, name) = (self.get(&name.key(), None).await?, name.clone());
+            if let Some(batches) = compute(&*self.runtime, move || object::decode(&name, &stored)).await {
+                return Ok(batches);
+            }
+        }
+        Err(self.damaged(&name.key(), "is corrupt"))
+    }
+
+    /// Reads a whole object. Returns whether it exists and its checksums match.
+    pub(crate) async fn is_intact(&self, name: &ObjectName) -> Result<bool> {
+        let read = async {
+            if name.is_small() {
+                return self.batches(name).await.map(drop);
+            }
+            for chunk in self.index(name).await? {
+                self.chunk(name, &chunk).await?;
+            }
+            Ok(())
+        };
+        match read.await {
+            Err(Error::Damaged(_)) => Ok(false),
+            read => read.map(|()| true),
+        }
     }
 
     pub(crate) fn damaged(&self, key: &str, problem: &str) -> Error {
         Error::Damaged(format!("object {key} in {} {problem}", self.bucket.url()))
+    }
+}
+
+/// Lists the objects below a directory, one partition at a time.
+pub(crate) struct Partitions<'a> {
+    remote: &'a Remote,
+    directory: String,
+    listed: VecDeque<ObjectName>,
+    /// The last key of the last page.
+    after: Option<String>,
+    is_truncated: bool,
+}
+
+impl<'a> Partitions<'a> {
+    pub(crate) fn new(remote: &'a Remote, directory: &str) -> Self {
+        Self {
+            remote,
+            directory: directory.to_owned(),
+            listed: VecDeque::new(),
+            after: None,
+            is_truncated: true,
+        }
+    }
+
+    /// Returns the next partition, with the objects of all its chains.
+    pub(crate) async fn next(&mut self) -> Result<Option<(PartitionId, Vec<ObjectName>)>> {
+        let partition_of = |object: Option<&ObjectName>| object.map(|object| object.partition);
+        while self.is_truncated && partition_of(self.listed.front()) == partition_of(self.listed.back()) {
+            let mut page = self.remote.list_page(&self.directory, self.after.as_deref()).await?;
+            self.listed.extend(page.keys.iter().filter_map(|key| ObjectName::parse(key)));
+            (self.after, self.is_truncated) = (page.keys.pop(), page.is_truncated);
+        }
+        let Some(id) = partition_of(self.listed.front()) else { return Ok(None) };
+        let count = self.listed.iter().take_while(|object| object.partition == id).count();
+        Ok(Some((id, self.listed.drain(..count).collect())))
     }
 }

@@ -8,8 +8,11 @@ use core::time::Duration;
 
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
-use ringmain_metadata::catalog::{Record, Topic};
+use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, Topic};
 use ringmain_metadata::level::Level;
+use ringmain_metadata::mirror::MirrorChange;
+use ringmain_metadata::restores::RestoreChange;
+use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::SortedMap;
@@ -17,18 +20,25 @@ use ringmain_wire::ids::{PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::storage::BackupReport;
 
+use crate::cut::Selected;
 use crate::fill::{self, Filled, POLL_INTERVAL};
+use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::{backup, cut, cut_reader};
+use crate::{cut, cut_reader};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A restored cluster allocates producer ids from this far above those in the backup, because survivors have later ones.
 const PRODUCER_ID_GAP: i64 = 1 << 40;
+/// Restored records are not deleted for their age for as long as their `retention.ms`, within these bounds. New records wait behind them, so
+/// a longer time could fill the disks.
+const HOLD_MS: (u64, u64) = (60 * 60 * 1_000, 24 * 60 * 60 * 1_000);
+/// Holds per record of the metadata log.
+const HOLDS_MAX: usize = 4_096;
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// What the leaders could not restore, by topic, until it is reported.
+    /// What leaders that run release 0.3.0 could not restore, by topic, until it is reported.
     losses: RefCell<SortedMap<TopicId, Vec<String>>>,
 }
 
@@ -37,7 +47,12 @@ fn restored_topic(topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageC
         id,
         name: name.to_owned(),
         partitions: topic.partitions,
-        replication_factor: topic.replication_factor,
+        // The controller lowers it to the number of nodes.
+        replication_factor: if topic.wants_replicas {
+            REPLICATION_FACTOR_DEFAULT
+        } else {
+            topic.replication_factor
+        },
         configs: topic
             .configs
             .iter()
@@ -61,9 +76,8 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
                 "this node has topics; use empty data directories, or remove --restore".to_owned(),
             )));
         }
-        selected = cut::list(source)
+        selected = async { Backups::of_prefix(source).await?.select(settings.at).await }
             .await
-            .and_then(|cuts| cut::select(source, &cuts, settings.at))
             .map(Some)
             .map_err(failed);
         if let Err(error) = &selected {
@@ -77,9 +91,9 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
             Err(error) if role.controller.is_some() && state() == ClusterRestore::None => {
                 return Err(error.clone());
             }
-            selected => selected.as_ref().ok().and_then(Option::as_deref),
+            selected => selected.as_ref().ok().and_then(Option::as_ref),
         };
-        if role.is_controller() && role.level >= Level::STORAGE {
+        if role.is_controller() && role.level >= Level::RESTORES {
             match drive_cluster_restore(service, source, selected).await {
                 Err(error @ (Error::Invalid(_) | Error::Damaged(_))) => return Err(failed(error)),
                 Err(error) => tracing::debug!("the restore is retried: {error}"),
@@ -93,43 +107,73 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
     Ok(())
 }
 
-async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Option<&str>) -> Result<()> {
-    if let Some(key) = selected.filter(|_| service.node.catalog().storage().restore == ClusterRestore::None) {
+async fn drive_cluster_restore(
+    service: &Service,
+    source: &Remote,
+    selected: Option<&Selected>,
+) -> Result<()> {
+    if let Some(backup) =
+        selected.filter(|_| service.node.catalog().storage().restore == ClusterRestore::None)
+    {
         // A damaged backup must fail before the cluster is bound to it.
-        let cut = cut::load(source, key).await?;
-        cut_reader::read_commits(source, &cut, &cut_reader::read_metadata(source, &cut).await?.0).await?;
-        service.submit(StorageChange::BeginRestore(key.to_owned())).await?;
+        cut_reader::read_commits(source, backup, &cut_reader::read_metadata(source, backup).await?.0).await?;
+        service.submit(StorageChange::BeginRestore(backup.key.clone())).await?;
     }
     let ClusterRestore::Running(key) = service.node.catalog().storage().restore.clone() else {
         return Ok(());
     };
-    let cut = cut::load(source, &key).await?;
-    let (catalog, access) = cut_reader::read_metadata(source, &cut).await?;
+    let backup = fill::backup(service, &key).await?;
+    // It may have a warning about its selection.
+    let cut = &selected.filter(|selected| selected.key == key).unwrap_or(&backup.selected).cut;
+    let (catalog, mut changes) = cut_reader::read_metadata(source, &backup.selected).await?;
     // Transactions are resolved while the partitions are filled, and all transactional ids are forgotten.
     let mut topics: Vec<&Topic> = catalog.topics().filter(|topic| topic.name != TRANSACTIONS_TOPIC).collect();
     // Coordinators drop the offsets of topics that they do not know, so theirs comes last.
     topics.sort_by_key(|topic| topic.name == OFFSETS_TOPIC);
     let time = cut::format_time(cut.at);
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
-    let producers = Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) };
-    for change in access.iter().chain([&producers]) {
-        service.submit(StorageChange::Replay(change.encode())).await?;
-    }
+    cut.warnings.iter().for_each(|warning| tracing::warn!("the backup of {time} has a limit: {warning}"));
     for topic in &topics {
         service.submit(restored_topic(topic, topic.id, &topic.name, &key)).await?;
+        inherit_gaps(service, &backup, topic.id, topic.id).await?;
+    }
+    changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
+    changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
+    // The nodes are others, so only the overrides for all of them apply.
+    let overrides = catalog.overrides().list().into_iter().filter(|it| it.node.is_none());
+    let overrides: Vec<Update> =
+        overrides.filter_map(|it| Update::new(None, &it.key, it.value.as_deref()).ok()).collect();
+    changes.extend((!overrides.is_empty()).then_some(Record::Settings(overrides)));
+    for change in &changes {
+        service.submit(StorageChange::Replay(change.encode())).await?;
     }
     let mut logged_at = service.node.now();
     while !poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
         service.node.sleep(POLL_INTERVAL).await;
     }
+    hold_retention(service, &topics.iter().map(|topic| topic.id).collect::<Vec<_>>()).await?;
     for topic in &topics {
         service.submit(StorageChange::Reveal { id: topic.id, name: topic.name.clone() }).await?;
     }
     service.submit(StorageChange::EndRestore).await?;
     let report = cut.report(|id| topics.iter().any(|topic| topic.id == id.topic));
-    let losses: Vec<String> = service.restore.losses.take().into_values().flatten().collect();
+    let losses: Vec<String> = topics.iter().flat_map(|topic| take_losses(service, topic.id)).collect();
     losses.iter().for_each(|loss| tracing::error!("the restore is incomplete: {loss}"));
-    report.warnings.iter().for_each(|warning| tracing::warn!("the restored backup has a limit: {warning}"));
+    for topic in &topics {
+        differences(&service.node.catalog(), topic, topic.id)
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
+    }
+    for name in
+        catalog.mirrors().by_name.iter().filter(|(_, mirror)| !mirror.is_promoted).map(|(name, _)| name)
+    {
+        tracing::warn!(
+            "mirror {name:?} is paused, and its topics are read-only; see `ringmain mirror status {name}`"
+        );
+    }
+    if let trashed @ 1.. = catalog.trash().len() {
+        tracing::warn!(trashed, "the topics in the trash are not restored");
+    }
     if catalog.auth().demand() > service.node.catalog().auth().demand() {
         let demand = catalog.auth().demand().name();
         tracing::warn!(
@@ -148,6 +192,72 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
         );
     }
     Ok(())
+}
+
+/// Prepares a change of the backup's mirrors for a cluster that has all topics already. Returns false if it is not needed.
+fn adapt_mirror_change(catalog: &Catalog, change: &mut Record) -> bool {
+    let Record::Storage(StorageChange::Mirror(change)) = change else { return true };
+    match &mut **change {
+        MirrorChange::Follow { id, at, new, .. } => {
+            let Some(topic) = catalog.mirrors().topics.get(id) else { return false };
+            (*at, *new) = (topic.current_at, None);
+            true
+        }
+        MirrorChange::SetCurrent(..) => false,
+        _ => true,
+    }
+}
+
+/// Gives the topic `id` the gaps that the backup's topic `source` had from an earlier restore.
+async fn inherit_gaps(service: &Service, backup: &fill::Backup, source: TopicId, id: TopicId) -> Result<()> {
+    for (&of, gaps) in backup.catalog.restores().gaps.iter().filter(|(of, _)| of.topic == source) {
+        let Some(entry) = backup.selected.cut.entry(of) else { continue };
+        for gap in gaps.iter().filter(|gap| gap.offsets.end > entry.start && gap.offsets.start < entry.end) {
+            let (partition, start, end) =
+                (PartitionId::new(id, of.index), gap.offsets.start, gap.offsets.end);
+            service.submit_restore(RestoreChange::AddGap { partition, start, end }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Keeps retention from deleting the records of these topics as soon as they are restored.
+async fn hold_retention(service: &Service, topics: &[TopicId]) -> Result<()> {
+    let now = service.node.runtime.now().wall;
+    let hold = |&id: &TopicId| {
+        let retention_ms = service.node.catalog().by_id(id)?.settings_in_force().limits().retention_ms?;
+        Some((id, TimestampMs(now.get() + retention_ms.clamp(HOLD_MS.0, HOLD_MS.1).cast_signed())))
+    };
+    for holds in topics.iter().filter_map(hold).collect::<Vec<_>>().chunks(HOLDS_MAX) {
+        service.submit_restore(RestoreChange::HoldRetention(holds.to_vec())).await?;
+    }
+    Ok(())
+}
+
+/// Returns what the restored topic `id` lacks.
+fn take_losses(service: &Service, id: TopicId) -> Vec<String> {
+    let catalog = service.node.catalog();
+    let gaps = catalog.restores().gaps.iter().filter(|(partition, _)| partition.topic == id);
+    let gaps = gaps.flat_map(|(&partition, gaps)| gaps.iter().map(move |gap| (partition, &gap.offsets)));
+    let problem = "their objects are missing or corrupt";
+    let gaps = gaps
+        .map(|(partition, offsets)| cut_reader::describe_loss(&catalog.name_of(partition), offsets, problem));
+    gaps.chain(service.restore.losses.borrow_mut().remove(&id).unwrap_or_default()).collect()
+}
+
+/// Returns what an operator has to know about the topic `id`, which has been restored from `source`.
+fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
+    let Some(topic @ Topic { name, replication_factor, .. }) = catalog.by_id(id) else { return Vec::new() };
+    let retention = topic.settings_in_force().limits().retention_ms.map(|ms| {
+        let from = catalog.restores().hold(id).map_or_else(|| "now".to_owned(), cut::format_time);
+        format!(
+            "topic {name:?} has retention.ms={ms}, which deletes restored records from {from} on; to keep them, raise it with `ringmain topic alter`"
+        )
+    });
+    let replicas = (*replication_factor < source.replication_factor).then(|| {
+        format!("the replication factor of topic {name:?} is {replication_factor} instead of {}, for lack of nodes", source.replication_factor)
+    });
+    [retention, replicas, topic.in_sync_problem()].into_iter().flatten().collect()
 }
 
 /// Asks the leaders how far they are. Returns for each topic that is being restored whether it is complete.
@@ -198,8 +308,7 @@ async fn poll_progress(
 pub(crate) async fn run(service: &Service) -> Infallible {
     let mut logged_at = service.node.now();
     loop {
-        let is_idle = fill::restoring(service).is_empty()
-            || matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_));
+        let is_idle = fill::restoring(service).is_empty() || fill::is_whole_cluster(service);
         if is_idle {
             logged_at = service.node.now();
         } else if let Ok(topics) = poll_progress(service, &mut logged_at).await {
@@ -214,7 +323,13 @@ pub(crate) async fn run(service: &Service) -> Infallible {
                     );
                     name = free;
                 }
-                if let Err(error) = service.submit(StorageChange::Reveal { id, name }).await {
+                let revealed = async {
+                    if service.node.role().await.level >= Level::RESTORES {
+                        hold_retention(service, &[id]).await?;
+                    }
+                    service.submit(StorageChange::Reveal { id, name }).await
+                };
+                if let Err(error) = revealed.await {
                     tracing::debug!("a restored topic gets its name later: {error}");
                 }
             }
@@ -229,11 +344,12 @@ pub(crate) async fn restore_topic(
     topic: &str,
     name: &str,
     at: Option<TimestampMs>,
+    accepts_gaps: bool,
 ) -> Result<BackupReport> {
-    let key = cut::select(service.tier()?, &backup::own_cuts(service).await?, at)?;
+    let Selected { key, cut, .. } = Backups::of_cluster(service).await?.select(at).await?;
     let backup = fill::backup(service, &key).await?;
     let source = backup.catalog.by_name(topic).ok_or_else(|| {
-        let time = cut::format_time(backup.cut.at);
+        let time = cut::format_time(cut.at);
         Error::Invalid(format!("the backup of {time} has no topic {topic:?}; choose another with --at, see `ringmain backup list`"))
     })?;
     // Internal topics are protected by their names.
@@ -243,22 +359,29 @@ pub(crate) async fn restore_topic(
         )));
     }
     let id = TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]);
+    if accepts_gaps && service.node.role().await.level >= Level::RESTORES {
+        service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
+    }
     service.submit(restored_topic(source, id, name, &key)).await?;
+    inherit_gaps(service, &backup, source.id, id).await?;
     while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
         service.node.sleep(POLL_INTERVAL / 5).await;
     }
-    let mut report = backup.cut.report(|partition| partition.topic == source.id);
-    report.problems = service.restore.losses.borrow_mut().remove(&id).unwrap_or_default();
-    match service.node.catalog().by_id(id) {
-        Some(restored) if restored.name != name => {
-            report.problems.push(format!("{name:?} was taken; the topic is {:?}", restored.name));
-        }
-        Some(_) => {}
-        None => {
-            return Err(Error::Invalid(
-                "the restore has failed; the log of the new topic's leader says why".to_owned(),
-            ));
-        }
-    }
+    let Some(restored) = service.node.catalog().by_id(id).map(|restored| restored.name.clone()) else {
+        let nodes =
+            rpc::call_all::<Option<String>>(&service.node, &Rpc::RestoreFailure(id), rpc::TIMEOUT).await;
+        let reason = nodes.into_values().flatten().next();
+        let reason = reason.as_deref().unwrap_or("the log of the new topic's leader says why");
+        return Err(Error::Invalid(format!(
+            "the restore from the backup of {} has failed: {reason}",
+            cut::format_time(cut.at)
+        )));
+    };
+    let mut report = cut.report(|partition| partition.topic == source.id);
+    report.warnings.extend(differences(&service.node.catalog(), source, id));
+    report.problems = take_losses(service, id);
+    report
+        .problems
+        .extend((restored != name).then(|| format!("{name:?} was taken; the topic is {restored:?}")));
     Ok(report)
 }

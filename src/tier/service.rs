@@ -1,6 +1,5 @@
 //! A node's tier service: its shared state, its connections to the shards, and the tasks that run on them.
 
-use core::cell::RefCell;
 use core::convert::Infallible;
 use core::pin::pin;
 use core::time::Duration;
@@ -12,13 +11,18 @@ use futures_channel::oneshot;
 use futures_util::future::{LocalBoxFuture, pending, select, select_all};
 use futures_util::{FutureExt, StreamExt};
 use ringmain_metadata::controller::{Command, Decided, Refusal};
+use ringmain_metadata::level::Level;
+use ringmain_metadata::restores::{self, RestoreChange};
 use ringmain_metadata::storage::StorageChange;
 use ringmain_service::Node;
+use ringmain_service::port::{self, AdminRequest, AdminResponse};
 use ringmain_service::rpc::{self, Rpc, encode};
+use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, ShardId};
-use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::native::backups::BackupRequest;
+use ringmain_wire::native::frame::Body;
 
 use crate::bucket::Bucket;
 use crate::port::{Call, Request, Response};
@@ -26,7 +30,10 @@ use crate::remote::{Error, Remote, Result};
 use crate::settings::Settings;
 use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
-use crate::{NO_TIER, admin, backup, cleanup, fill, freeze, leader, ownership, reader, restore, starts};
+use crate::{
+    NO_TIER, admin, backup, check, cleanup, fill, freeze, leader, ownership, reader, repair, restore, resume,
+    scrub, starts, upload,
+};
 
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -56,6 +63,7 @@ impl ServicePort {
                 restores: settings.restore.is_some(),
                 has_tier: settings.tier.is_some(),
                 progress: SortedMap::new(),
+                resumed: SortedMap::new(),
                 frozen: None,
                 cache: Cache::new(cache_bytes),
             };
@@ -82,17 +90,17 @@ pub struct Service {
     pub(crate) backup: backup::State,
     pub(crate) fill: fill::State,
     pub(crate) restore: restore::State,
+    pub(crate) resume: resume::State,
+    pub(crate) check: check::State,
+    pub(crate) scrub: scrub::State,
 }
 
 impl Service {
     /// Creates the service on its thread.
     pub fn new(port: ServicePort, node: Rc<Node>) -> (Self, Calls) {
         let ServicePort { settings, shards, calls, stats } = port;
-        let remote = |bucket: &Arc<dyn Bucket>| Remote {
-            bucket: Arc::clone(bucket),
-            runtime: Rc::clone(&node.runtime),
-            stats: Arc::clone(&stats),
-            failures: RefCell::default(),
+        let remote = |bucket: &Arc<dyn Bucket>| {
+            Remote::new(Arc::clone(bucket), Rc::clone(&node.runtime), Arc::clone(&stats))
         };
         let service = Self {
             tier: settings.tier.as_ref().map(remote),
@@ -108,6 +116,9 @@ impl Service {
             backup: backup::State::default(),
             fill: fill::State::default(),
             restore: restore::State::default(),
+            resume: resume::State::default(),
+            check: check::State::default(),
+            scrub: scrub::State::default(),
         };
         (service, calls)
     }
@@ -138,12 +149,13 @@ impl Service {
             };
             let mut tasks = vec![restored.boxed_local()];
             if has_bucket {
-                tasks.extend([never(fill::run(self)), never(restore::run(self))]);
+                tasks.extend([fill::run(self).boxed_local(), never(restore::run(self))]);
             }
             if self.tier.is_some() {
                 tasks.extend([ownership::run(self).boxed_local(), never(ownership::watch_store(self))]);
                 tasks.extend([never(leader::run(self)), never(starts::run(self))]);
                 tasks.extend([never(backup::run(self)), never(cleanup::run(self))]);
+                tasks.extend([never(check::run(self)), never(resume::run(self))]);
             }
             select_all(tasks).await.0
         };
@@ -165,20 +177,48 @@ impl Service {
     ///
     /// # Errors
     /// Returns why it failed, or that its outcome is unknown.
-    pub fn handle_admin(
-        &self,
-        request: StorageRequest,
-    ) -> LocalBoxFuture<'_, Result<StorageResponse, Refusal>> {
+    pub fn handle_admin(&self, request: AdminRequest) -> LocalBoxFuture<'_, Result<AdminResponse, Refusal>> {
         Box::pin(async {
-            self.tier()?;
-            if request.alters()
-                && let Some(result) = rpc::forward_to_controller(&self.node, &request).await
-            {
-                let is_without_tier = |refusal: &Refusal| refusal.message == NO_TIER;
-                return result
-                    .map_err(|it| if is_without_tier(&it) { Error::Invalid(it.message).into() } else { it });
+            match request {
+                AdminRequest::Storage(request) => {
+                    self.tier()?;
+                    let forwarded = if request.alters() {
+                        self.forward(&Rpc::Admin(request.clone())).await?
+                    } else {
+                        None
+                    };
+                    Ok(AdminResponse::Storage(match forwarded {
+                        Some(response) => response,
+                        None => admin::carry_out(self, request).await?,
+                    }))
+                }
+                AdminRequest::Backup(request) => {
+                    let mut forwarded = None;
+                    if matches!(request, BackupRequest::BackUpFully | BackupRequest::RestoreWholeTopic { .. })
+                    {
+                        self.tier()?;
+                        if self.node.role().await.level < Level::RESTORES {
+                            return Err(restores::too_early());
+                        }
+                        forwarded = self.forward(&Rpc::AdminBackup(Box::new(request.clone()))).await?;
+                    }
+                    Ok(AdminResponse::Backup(match forwarded {
+                        Some(response) => response,
+                        None => admin::carry_out_backup(self, request).await?,
+                    }))
+                }
             }
-            Ok(admin::carry_out(self, request).await?)
+        })
+    }
+
+    /// Has the controller carry out a request. Returns `None` if this node is the controller.
+    async fn forward<T>(&self, request: &Rpc) -> Result<Option<T>, Refusal>
+    where
+        Result<T, String>: Body,
+    {
+        let result = rpc::forward_to_controller(&self.node, request).await.transpose();
+        result.map_err(|refusal| {
+            if refusal.message == NO_TIER { Error::Invalid(refusal.message).into() } else { refusal }
         })
     }
 
@@ -214,6 +254,16 @@ impl Service {
                 Rpc::Admin(request) => {
                     encode(&admin::carry_out(self, request).await.map_err(|error| error.to_string()))
                 }
+                Rpc::AdminBackup(request) => {
+                    encode(&admin::carry_out_backup(self, *request).await.map_err(|error| error.to_string()))
+                }
+                Rpc::Check => {
+                    self.check.handle_suspicion();
+                    encode(&())
+                }
+                Rpc::TierEnds => encode(&leader::tier_ends(self)),
+                Rpc::Repair(request) => encode(&repair::handle_request(self, *request).await),
+                Rpc::RestoreFailure(topic) => encode(&fill::failure(self, topic)),
                 Rpc::MirrorProgress | Rpc::Commit(_) | Rpc::IsRunning(_) => return None,
             })
         })
@@ -250,7 +300,20 @@ impl Service {
         self.tier.as_ref().ok_or_else(|| Error::Invalid(NO_TIER.to_owned()))
     }
 
-    fn send(&self, shard: ShardId, request: Request) {
+    /// Returns how long ago a time was, by the wall clock.
+    pub(crate) fn age_of(&self, time: TimestampMs) -> Duration {
+        Duration::from_millis(
+            self.node.runtime.now().wall.get().saturating_sub(time.get()).try_into().unwrap_or(0),
+        )
+    }
+
+    /// Returns the leader epochs of a partition that this node leads in `epoch`.
+    pub(crate) async fn epochs(&self, id: PartitionId, epoch: LeaderEpoch) -> Result<EpochTable> {
+        let epochs = self.node.call(self.node.owner(id), |reply| port::Request::Epochs(id, epoch, reply));
+        epochs.await.ok_or_else(upload::deposed)
+    }
+
+    pub(crate) fn send(&self, shard: ShardId, request: Request) {
         if self.shards[usize::from(shard.get())].send(request).is_ok() {
             self.node.wake(shard);
         }
@@ -267,7 +330,19 @@ impl Service {
 
     /// Has the controller decide on a change. When this returns, the catalog has it.
     pub(crate) async fn submit(&self, change: StorageChange) -> Result<Decided> {
-        self.node.submit(Command::Storage(change)).await.map_err(|Refusal { reason, message }| match reason {
+        self.submit_command(Command::Storage(change)).await
+    }
+
+    /// Like [`submit`](Self::submit), for a change that older controllers do not know.
+    pub(crate) async fn submit_restore(&self, change: RestoreChange) -> Result<()> {
+        if self.node.role().await.level < Level::RESTORES {
+            return Err(Error::Retry(restores::too_early().message));
+        }
+        self.submit_command(Command::Restore(change)).await.map(drop)
+    }
+
+    async fn submit_command(&self, command: Command) -> Result<Decided> {
+        self.node.submit(command).await.map_err(|Refusal { reason, message }| match reason {
             Reason::TopicExists | Reason::InvalidTopicName | Reason::InvalidRequest => {
                 Error::Invalid(message)
             }

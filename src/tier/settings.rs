@@ -18,7 +18,7 @@ pub struct Settings {
     pub backup_interval: Option<Duration>,
     /// How long backups are kept (`backup.keep`). The latest is always kept.
     pub backup_keep: Duration,
-    /// How often objects that are no longer needed are deleted (`tier.cleanup_interval`).
+    /// How often the bucket is checked, and objects that are no longer needed are deleted (`tier.cleanup_interval`).
     pub cleanup_interval: Duration,
     /// The size at which records are uploaded as an object, before compression.
     pub object_bytes: usize,
@@ -31,6 +31,15 @@ pub struct Restore {
     pub source: Arc<dyn Bucket>,
     /// Selects the last backup at or before this time (`--at`); `None` selects the latest.
     pub at: Option<TimestampMs>,
+    /// Continues past records that are missing or corrupt (`--accept-missing-records`).
+    pub accepts_gaps: bool,
+}
+
+impl Restore {
+    /// Restores the latest backup in `source`, and stops if that lacks records.
+    pub fn latest(source: Arc<dyn Bucket>) -> Self {
+        Self { source, at: None, accepts_gaps: false }
+    }
 }
 
 impl Default for Settings {

@@ -108,7 +108,8 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
         _ => {}
     }
     let limits = service.node.catalog().topic_of(status.partition)?.settings_in_force().limits();
-    let age_ms = limits.retention_ms;
+    let is_held = status.trusted_time < service.node.catalog().retention_from(status.partition.topic);
+    let age_ms = limits.retention_ms.filter(|_| !is_held);
     let has_rested = |ms: u64| {
         led.trimmed_at
             .get()
@@ -163,11 +164,7 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
 /// Returns whether the records below `start` are those that were there when it was set, rather than later ones at the same offsets.
 async fn has_same_records(service: &Service, status: Status, start: TierStart) -> Result<bool> {
     let Status { partition, epoch, end, .. } = status;
-    let epochs = service
-        .node
-        .call(service.node.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
-        .await;
-    let epochs = epochs.ok_or_else(|| Error::Retry("this node no longer leads the partition".to_owned()))?;
+    let epochs = service.epochs(partition, epoch).await?;
     Ok(start.offset <= end
         && epochs.at(Offset(start.offset.get() - 1)).is_some_and(|last| last <= start.epoch))
 }
@@ -228,10 +225,8 @@ pub(crate) async fn prepare_deletion(service: &Service, id: PartitionId, offset:
     let status = led.status.get();
     if leader::backs_up(service) && offset > status.log_start {
         // Earlier cuts need these records. Programs such as Kafka Streams delete theirs long before the next upload.
-        let (needed, urgent) = led.target.get();
         let upto = offset.min(status.stable_end);
-        led.target.set((needed.max(upto), urgent.max(upto)));
-        service.leaders.wake.notify();
+        leader::upload_now(service, &led, upto);
         let until = service.node.now() + RETENTION_WAIT;
         while led.uploaded_end() < Some(upto)
             && service.node.now() < until

@@ -54,11 +54,15 @@ pub struct Stats {
     pub backup_age_seconds: Metric,
     /// A gauge: 1 if that is more than three backup intervals ago, and more than a minute.
     pub backup_overdue: Metric,
+    /// A gauge, on the controller: the ranges of records that the latest backup or the tier needs, and the bucket lacks.
+    pub missing_ranges: Metric,
+    /// A gauge: partitions led here that are closed until they have their records back from the bucket.
+    pub resuming_partitions: Metric,
 }
 
 impl Stats {
     /// Returns each value with its name among the counters of shard 0.
-    pub fn values(&self) -> [(&'static str, u64); 15] {
+    pub fn values(&self) -> [(&'static str, u64); 17] {
         [
             ("tier_puts", self.puts.get()),
             ("tier_gets", self.gets.get()),
@@ -75,6 +79,8 @@ impl Stats {
             ("tier_not_owner", self.not_owner.get()),
             ("tier_backup_age_seconds", self.backup_age_seconds.get()),
             ("tier_backup_overdue", self.backup_overdue.get()),
+            ("tier_missing_ranges", self.missing_ranges.get()),
+            ("tier_resuming_partitions", self.resuming_partitions.get()),
         ]
     }
 }

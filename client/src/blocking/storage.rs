@@ -1,7 +1,7 @@
 //! Blocking methods for tiered storage and backups.
 
 use super::Client;
-use crate::{BackupReport, ClientError, NodeTier, PartitionTier, TimestampMs};
+use crate::{BackupReport, ClientError, Gap, NodeTier, PartitionTier, TimestampMs};
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 
 impl Client {
@@ -68,6 +68,51 @@ impl Client {
         at: Option<TimestampMs>,
     ) -> Result<BackupReport, ClientError> {
         self.io_thread.wait(self.client.restore_topic(topic, name, at))
+    }
+
+    /// See [`driver::Client::back_up_fully`](crate::Client::back_up_fully).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn back_up_fully(&self) -> Result<BackupReport, ClientError> {
+        self.io_thread.wait(self.client.back_up_fully())
+    }
+
+    /// See [`driver::Client::restore_whole_topic`](crate::Client::restore_whole_topic).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn restore_whole_topic(
+        &self,
+        topic: &str,
+        name: &str,
+        at: Option<TimestampMs>,
+    ) -> Result<BackupReport, ClientError> {
+        self.io_thread.wait(self.client.restore_whole_topic(topic, name, at))
+    }
+
+    /// See [`driver::Client::list_gaps`](crate::Client::list_gaps).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn list_gaps(&self, topic: Option<&str>) -> Result<Vec<Gap>, ClientError> {
+        self.io_thread.wait(self.client.list_gaps(topic))
+    }
+
+    /// See [`driver::Client::acknowledge_gaps`](crate::Client::acknowledge_gaps).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn acknowledge_gaps(&self) -> Result<Vec<Gap>, ClientError> {
+        self.io_thread.wait(self.client.acknowledge_gaps())
+    }
+
+    /// See [`driver::Client::resume_mirror`](crate::Client::resume_mirror).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn resume_mirror(&self, name: &str) -> Result<(), ClientError> {
+        self.io_thread.wait(self.client.resume_mirror(name))
     }
 
     /// Sends a request about mirrors. May change with any release.

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_wire::collections::SortedMap;
+use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::{Api, Body};
 use ringmain_wire::native::layout::{DecommissionRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::storage::StorageRequest;
@@ -61,6 +62,13 @@ impl AdminRequest {
             is_long || matches!(request, StorageRequest::ListBackups | StorageRequest::Mirror(_));
         let api = if changes { Api::AlterStorage } else { Api::DescribeStorage };
         Self { changes, is_dedicated, is_long, ..Self::query(api, request) }
+    }
+
+    /// Creates a request about full backups, gaps or lost partitions.
+    pub(crate) fn backup(request: BackupRequest) -> Self {
+        let (changes, is_long) = (request.alters(), !matches!(request, BackupRequest::ListGaps(_)));
+        let api = if changes { Api::AlterBackups } else { Api::DescribeBackups };
+        Self { changes, is_dedicated: is_long, is_long, ..Self::query(api, request) }
     }
 }
 

@@ -58,7 +58,7 @@ pub use self::producer::Producer;
 pub use self::queue::{QueueConfig, QueueJob, QueueWorker, ReceivedJobs};
 pub use self::receipt::{Delivered, PendingDelivery};
 pub use self::records::Records;
-pub use self::storage::{BackupReport, NodeTier, PartitionTier};
+pub use self::storage::{BackupReport, Gap, NodeTier, PartitionTier};
 pub use self::transactions::{Transaction, TransactionalProducer};
 
 use self::clock::WallClock;

@@ -1,6 +1,9 @@
 //! Requests about tiered storage and backups.
 
+use core::ops::Range;
+
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
+use ringmain_wire::native::backups::{BackupRequest, BackupResponse, FoundRecords};
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
 
@@ -62,6 +65,27 @@ pub struct BackupReport {
     pub problems: Vec<String>,
 }
 
+impl From<wire::BackupReport> for BackupReport {
+    fn from(report: wire::BackupReport) -> Self {
+        let wire::BackupReport { at, partitions, offsets, bytes, pause_us, warnings, problems } = report;
+        Self { at, partitions, offsets, bytes, pause_us, warnings, problems }
+    }
+}
+
+/// Offsets whose records were missing when a partition was restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gap {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub index: PartitionIndex,
+    /// The offsets.
+    pub offsets: Range<Offset>,
+    /// The cluster's health no longer reports it.
+    pub is_acknowledged: bool,
+}
+
 /// A call that waits for the object store uses its own connection, so it delays no other. A cluster without a tier rejects all with
 /// [`ErrorCode::Unsupported`](crate::ErrorCode::Unsupported), and a broker that predates tiers with
 /// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
@@ -119,7 +143,7 @@ impl Client {
     /// Makes a backup, and returns when it is complete. Long-running.
     ///
     /// # Errors
-    /// As above.
+    /// As above. Records that neither the bucket nor the cluster has are not an error: see [`BackupReport::problems`].
     pub async fn back_up(&self) -> Result<BackupReport, ClientError> {
         self.storage_report(StorageRequest::BackUp).await
     }
@@ -155,6 +179,72 @@ impl Client {
         .await
     }
 
+    /// Like [`back_up`](Self::back_up), and uploads all local records again. Long-running.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn back_up_fully(&self) -> Result<BackupReport, ClientError> {
+        self.backup_report(BackupRequest::BackUpFully).await
+    }
+
+    /// Like [`restore_topic`](Self::restore_topic), but creates no topic if the backup lacks records. Long-running.
+    ///
+    /// # Errors
+    /// As above, and if records are missing or corrupt.
+    pub async fn restore_whole_topic(
+        &self,
+        topic: &str,
+        name: &str,
+        at: Option<TimestampMs>,
+    ) -> Result<BackupReport, ClientError> {
+        self.backup_report(BackupRequest::RestoreWholeTopic {
+            topic: topic.to_owned(),
+            name: name.to_owned(),
+            at,
+        })
+        .await
+    }
+
+    /// Returns what restores have left out of a topic, or of all topics. Needs no tier.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn list_gaps(&self, topic: Option<&str>) -> Result<Vec<Gap>, ClientError> {
+        self.gaps(BackupRequest::ListGaps(topic.map(str::to_owned))).await
+    }
+
+    /// Stops reporting the existing gaps as a problem of the cluster's health, and returns them. Needs no tier. Long-running.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn acknowledge_gaps(&self) -> Result<Vec<Gap>, ClientError> {
+        self.gaps(BackupRequest::AcknowledgeGaps).await
+    }
+
+    /// Resumes a mirror that a restore has paused. Needs no tier. Long-running.
+    ///
+    /// # Errors
+    /// As above, and if the mirror does not exist or is promoted.
+    pub async fn resume_mirror(&self, name: &str) -> Result<(), ClientError> {
+        let request = AdminRequest::backup(BackupRequest::ResumeMirror(name.to_owned()));
+        self.send_admin::<BackupResponse>(request).await.map(drop)
+    }
+
+    /// Finds out what the bucket has of partitions that have lost their replicas, for the command line. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn find_records(
+        &self,
+        partitions: Vec<(String, PartitionIndex)>,
+    ) -> Result<FoundRecords, ClientError> {
+        match self.send_admin(AdminRequest::backup(BackupRequest::FindRecords(partitions))).await? {
+            BackupResponse::Found(found) => Ok(found),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
     /// Sends a request about mirrors, for the command line. May change with any release.
     ///
     /// # Errors
@@ -185,7 +275,26 @@ impl Client {
         let StorageResponse::Report(report) = self.send_admin(AdminRequest::storage(request)).await? else {
             return Err(UNEXPECTED);
         };
-        let wire::BackupReport { at, partitions, offsets, bytes, pause_us, warnings, problems } = report;
-        Ok(BackupReport { at, partitions, offsets, bytes, pause_us, warnings, problems })
+        Ok(report.into())
+    }
+
+    async fn backup_report(&self, request: BackupRequest) -> Result<BackupReport, ClientError> {
+        match self.send_admin(AdminRequest::backup(request)).await? {
+            BackupResponse::Report(report) => Ok(report.into()),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
+    async fn gaps(&self, request: BackupRequest) -> Result<Vec<Gap>, ClientError> {
+        let BackupResponse::Gaps(gaps) = self.send_admin(AdminRequest::backup(request)).await? else {
+            return Err(UNEXPECTED);
+        };
+        let gaps = gaps.into_iter().map(|gap| Gap {
+            topic: gap.topic,
+            index: gap.index,
+            offsets: gap.start..gap.end,
+            is_acknowledged: gap.is_acknowledged,
+        });
+        Ok(gaps.collect())
     }
 }

@@ -151,6 +151,13 @@ impl Partition {
         self.leader_epoch
     }
 
+    /// Makes later appends of an unreplicated partition use at least this epoch.
+    pub(crate) fn raise_leader_epoch(&mut self, epoch: LeaderEpoch) {
+        if !self.is_replicated() {
+            self.leader_epoch = self.leader_epoch.max(epoch);
+        }
+    }
+
     /// Returns the first offset that is still stored.
     pub fn log_start(&self) -> Offset {
         self.log_start

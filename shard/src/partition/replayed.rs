@@ -136,11 +136,13 @@ impl Partition {
         self.segments.note_strays(strays);
     }
 
-    /// Ends replay. Later appends use `leader_epoch`. A replicated partition starts as a follower, because its replicas elect the leader.
-    pub(crate) fn lead(&mut self, leader_epoch: LeaderEpoch) {
+    /// Ends replay. Later appends use the node's epoch, in the recovery generation of the last record. A replicated partition starts as a follower, because its replicas elect the leader.
+    pub(crate) fn lead(&mut self, node_epoch: LeaderEpoch) {
         if self.is_replicated() {
             return self.follow();
         }
+        let leader_epoch =
+            super::epochs::unreplicated_epoch(node_epoch, self.epochs.last().unwrap_or_default());
         assert!(
             self.epochs.last().is_none_or(|last| last < leader_epoch),
             "leader epoch must rise with every start"

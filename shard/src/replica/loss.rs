@@ -11,6 +11,7 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 use tracing::warn;
 
 use crate::partition::Partition;
+use crate::partition::epochs::{next_generation, recovery_generation};
 use crate::store::Store;
 use crate::time::Mono;
 
@@ -19,15 +20,8 @@ use super::position::Position;
 use super::refill::is_refill_vote;
 use super::replica_state::Role;
 
-/// The number of epochs in a recovery generation. A replica that continues without most voters uses the first epoch of the next one. Lost
-/// replicas may have begun epochs among themselves, and if one reappears, its records must not be mistaken for those written since.
-const EPOCHS_PER_RECOVERY: i32 = 1_000_000;
 /// A log within this many epochs of the end of its recovery generation has used it up through elections, and continues in the next.
 const RECOVERY_EPOCH_MARGIN: i32 = 1_000;
-
-const fn recovery_generation(epoch: LeaderEpoch) -> i32 {
-    epoch.get() / EPOCHS_PER_RECOVERY
-}
 
 /// Returns whether the log's newest epoch starts a recovery generation and is not durable yet. After a crash, replicas that had heard of it
 /// would be ahead of the one that has all the data.
@@ -91,6 +85,16 @@ impl Replicas {
         replica.pre_votes_started = 0;
         self.arm_for_retry(now, id);
         true
+    }
+
+    /// Has the leader stand again in an epoch after `used`, which replicas that are lost have reached.
+    pub fn stand_after(&mut self, now: Mono, id: PartitionId, used: LeaderEpoch, store: &mut Store) {
+        if self.is_leader(id)
+            && let Some(replica) = self.local_replicas.get_mut(&id).filter(|replica| replica.epoch <= used)
+        {
+            replica.epoch = used;
+            self.start_election(now, id, None, store);
+        }
     }
 
     /// Notes the log end in another replica's vote request. A survivor that has more than the local replica will not vote for it.
@@ -162,14 +166,10 @@ impl Replicas {
     /// Returns the epoch after which this replica stands.
     pub(super) fn epoch_before(&self, id: PartitionId, store: &Store) -> LeaderEpoch {
         let known = self.epoch(id).unwrap_or_default();
-        if self.has_lost_voters(id, store) {
-            return LeaderEpoch((recovery_generation(known) + 1).saturating_mul(EPOCHS_PER_RECOVERY) - 1);
+        if self.configured_voters(id, store) != self.voters(id, store) {
+            return LeaderEpoch(next_generation(known).get() - 1);
         }
         known
-    }
-
-    fn has_lost_voters(&self, id: PartitionId, store: &Store) -> bool {
-        self.configured_voters(id, store) != self.voters(id, store)
     }
 
     /// Returns whether a replica may stand after the newest epoch that it knows. It may not if it has only heard of a recovery generation:
@@ -179,7 +179,7 @@ impl Replicas {
         let last = partition.shape().end_position().epoch;
         recovery_generation(known)
             <= recovery_generation(LeaderEpoch(last.get().saturating_add(RECOVERY_EPOCH_MARGIN)))
-            || self.has_lost_voters(id, store)
+            || self.configured_voters(id, store) != self.voters(id, store)
     }
 }
 

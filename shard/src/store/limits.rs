@@ -2,7 +2,7 @@
 
 use crate::partition::Partition;
 use ringmain_wal::commit::FlushBound;
-use ringmain_wire::ids::{LeaderEpoch, Offset};
+use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 
 /// Limits of one partition, as its topic sets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,10 @@ pub struct PartitionLimits {
     pub compaction: Option<CompactionLimits>,
     /// If set, retention and compaction leave the records alone that have not been uploaded.
     pub pin: Option<Pin>,
+    /// Until this time no record is deleted for its age.
+    pub retention_from: TimestampMs,
+    /// An unreplicated partition is led in the node's epoch plus this, so that it does not reuse the epochs of a lost disk.
+    pub epoch_base: LeaderEpoch,
 }
 
 /// Keeps a partition's records from `offset` on. In any leader epoch but `epoch` it keeps all, because the log may have changed.
@@ -91,6 +95,8 @@ impl Default for PartitionLimits {
             flush: None,
             compaction: None,
             pin: None,
+            retention_from: TimestampMs(i64::MIN),
+            epoch_base: LeaderEpoch(0),
         }
     }
 }

@@ -53,6 +53,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use crate::effect::{Effect, Effects, FileId, FileOperation, StopReason};
 use crate::partition::Partition;
+use crate::partition::epochs::unreplicated_epoch;
 use crate::partition::tail::LogPosition;
 use crate::time::{Mono, Now};
 
@@ -384,8 +385,11 @@ impl Store {
     /// Sets the segment, retention and compaction limits of a partition.
     pub fn set_limits(&mut self, id: PartitionId, limits: PartitionLimits) {
         if let Some(&slot) = self.slots.get(&id) {
-            resident(&mut self.partition_entries, slot).limits = limits;
-            self.compaction.want(resident(&mut self.partition_entries, slot).may_be_compacted());
+            let here = resident(&mut self.partition_entries, slot);
+            here.limits = limits;
+            here.partition
+                .raise_leader_epoch(unreplicated_epoch(self.config.leader_epoch, limits.epoch_base));
+            self.compaction.want(here.may_be_compacted());
         }
     }
 

@@ -112,7 +112,9 @@ fn retention_log_start(here: &PartitionEntry, began: TimestampMs, now: Timestamp
     let PartitionEntry { partition, limits: PartitionLimits { retention_ms, retention_bytes, .. }, .. } =
         here;
     let ages = Ages::of(here, began, now);
-    let by_age = retention_ms.and_then(|age_ms| first_younger(partition, age_ms, ages));
+    let by_age = retention_ms
+        .filter(|_| now >= here.limits.retention_from)
+        .and_then(|age_ms| first_younger(partition, age_ms, ages));
     let by_size = retention_bytes.and_then(|bytes| first_within(partition, bytes));
     by_age.max(by_size).filter(|&start| start > partition.log_start_logged())
 }

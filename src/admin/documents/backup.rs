@@ -9,6 +9,9 @@ responses! {
     /// Backups, oldest first.
     struct BackupsDocument {
         backups: Vec<BackupDocument>,
+        /// With `--from`, those that copies of the cluster may have made. Omitted if there are none.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        other_backups: Vec<BackupDocument>,
     }
 
     /// The instant that a backup shows.
@@ -42,12 +45,11 @@ responses! {
 
 impl BackupsDocument {
     /// Lists the backups of these times.
-    pub fn new(times: &[TimestampMs]) -> Self {
+    pub fn new(times: &[TimestampMs], others: &[TimestampMs]) -> Self {
+        let describe = |&at: &TimestampMs| BackupDocument { at: format_exact_time(at), at_ms: at.get() };
         Self {
-            backups: times
-                .iter()
-                .map(|&at| BackupDocument { at: format_exact_time(at), at_ms: at.get() })
-                .collect(),
+            backups: times.iter().map(describe).collect(),
+            other_backups: others.iter().map(describe).collect(),
         }
     }
 }

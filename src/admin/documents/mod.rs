@@ -35,6 +35,7 @@ pub use self::queue::{GroupSettingsDocument, JobDocument, RedriveDocument, Skipp
 pub use self::quota::{DEFAULT as QUOTA_DEFAULT, QuotaDocument, QuotasDocument};
 pub use self::record::RecordDocument;
 pub use self::schema::{Field, Schema, requests, responses, schema_of};
+pub use self::tier::GapDocument;
 pub use self::tier::TierDocument;
 pub use self::topic::{
     DeletedDocument, Ends, PartitionDocument, ReplicaDocument, TopicDocument, TopicsDocument, TrashDocument,

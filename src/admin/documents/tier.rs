@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmain_client::{Client, ClientError, ErrorCode, NodeTier, PartitionTier};
+use ringmain_client::{Client, ClientError, ErrorCode, Gap, NodeTier, PartitionTier};
 use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::native::messages::StatsResponse;
 use ringmain_wire::plural::counted;
@@ -11,6 +11,8 @@ use super::{HealthDocument, TopicDocument, responses};
 
 /// How long to wait for the other nodes. The rest of a document is useful without them.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of gaps that the health names.
+const GAPS_MAX: usize = 10;
 const NO_TIER: &str = "no effect: the cluster has no tier (`serve --tier`), and records stay on the local disks as retention.ms and \
                        retention.bytes say";
 
@@ -26,6 +28,41 @@ responses! {
         /// The high watermark.
         end_offset: i64,
     }
+
+    /// Offsets whose records were missing when a partition was restored.
+    struct GapDocument {
+        topic: String,
+        partition: u32,
+        start_offset: i64,
+        /// The offset after the last missing one.
+        end_offset: i64,
+        /// Whether the cluster's health has stopped reporting it.
+        acknowledged: bool,
+    }
+}
+
+impl GapDocument {
+    /// Describes a gap.
+    pub fn new(Gap { topic, index, offsets, is_acknowledged, .. }: Gap) -> Self {
+        Self {
+            topic,
+            partition: index.get(),
+            start_offset: offsets.start.get(),
+            end_offset: offsets.end.get(),
+            acknowledged: is_acknowledged,
+        }
+    }
+
+    /// Returns the gap as a line of text.
+    pub fn line(&self) -> String {
+        let Self { topic, partition, start_offset, end_offset, .. } = self;
+        format!("{topic}/{partition} was restored without offsets {start_offset} to {}", end_offset - 1)
+    }
+}
+
+/// Returns whether the broker lacks the feature, or the client the permission.
+fn is_unavailable(error: &ClientError) -> bool {
+    error.is_not_permitted() || matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion)
 }
 
 async fn with_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
@@ -41,6 +78,24 @@ impl TopicDocument {
         }
         let response = with_timeout(client.describe_topic_tier(&self.name)).await;
         self.with_tier_response(response)
+    }
+
+    /// Adds the offsets that a restore has left out, unless their neighbours have been deleted since.
+    ///
+    /// # Errors
+    /// Fails if a broker that can say so does not respond.
+    pub async fn with_gaps(mut self, client: &Client) -> Result<Self, ClientError> {
+        let gaps = match client.list_gaps(Some(&self.name)).await {
+            Err(error) if is_unavailable(&error) => Vec::new(),
+            gaps => gaps?,
+        };
+        let is_current = |gap: &GapDocument| {
+            self.partitions
+                .get(gap.partition as usize)
+                .is_some_and(|it| it.start_offset < Some(gap.end_offset))
+        };
+        self.gaps = gaps.into_iter().map(GapDocument::new).filter(is_current).collect();
+        Ok(self)
     }
 
     /// Adds the response of [`Client::describe_topic_tier`].
@@ -70,8 +125,14 @@ impl TopicDocument {
 }
 
 impl HealthDocument {
-    /// Adds the problems that the other nodes have with the tier, if the responding node's `stats` show that there is one.
-    pub async fn with_tier(self, client: &Client, stats: &StatsResponse) -> Self {
+    /// Adds the problems that the other nodes have with the tier, if the responding node's `stats` show that there is one, and names the
+    /// gaps that they count.
+    pub async fn with_tier(mut self, client: &Client, stats: &StatsResponse) -> Self {
+        if counter(stats, "restore_gaps") > Some(0) {
+            let gaps = with_timeout(client.list_gaps(None)).await.unwrap_or_default();
+            let gaps = gaps.into_iter().filter(|gap| !gap.is_acknowledged).take(GAPS_MAX);
+            self.problems.extend(gaps.map(|gap| GapDocument::new(gap).line()));
+        }
         if self.nodes.len() < 2 || counter(stats, "tier_unavailable").is_none() {
             return self;
         }
@@ -90,7 +151,8 @@ impl HealthDocument {
                     );
                 }
             }
-            Err(error) if error.is_not_permitted() => {}
+            // A cluster that was restored without a tier has these counters too.
+            Err(error) if is_unavailable(&error) => {}
             Err(error) => {
                 self.problems.push(format!("tier: its state on the other nodes is unknown: {error}"));
             }
@@ -131,6 +193,15 @@ pub(super) fn tier_problems(stats: &StatsResponse) -> impl Iterator<Item = Strin
             format!("{} found an object missing or corrupt since this node started; the broker's log says which", counted(damaged, "read")),
         ),
         (
+            count("tier_missing_ranges"),
+            "the bucket lacks records of the latest backup or of tiered topics; `ringmain tier status` says which".to_owned(),
+        ),
+        (
+            count("tier_resuming_partitions"),
+            "partitions that have lost their replicas are closed until they have their records back from the bucket; see `ringmain tier status`"
+                .to_owned(),
+        ),
+        (
             count("tier_backup_overdue"),
             format!(
                 "the backup is overdue: the latest was current {} s ago; see `ringmain tier status`",
@@ -138,7 +209,13 @@ pub(super) fn tier_problems(stats: &StatsResponse) -> impl Iterator<Item = Strin
             ),
         ),
     ];
-    all.into_iter().filter(|(count, _)| *count > 0).map(|(_, message)| format!("tier: {message}"))
+    let gaps = Some(count("restore_gaps")).filter(|&gaps| gaps > 0).map(|gaps| {
+        format!(
+            "restored topics lack records in {}; `ringmain backup gaps` lists them, and its --acknowledge ends this report",
+            counted(gaps, "place")
+        )
+    });
+    all.into_iter().filter(|(count, _)| *count > 0).map(|(_, message)| format!("tier: {message}")).chain(gaps)
 }
 
 #[cfg(test)]
@@ -170,7 +247,15 @@ mod tests {
             let shards = vec![ShardStats { counters, ..ShardStats::default() }];
             HealthDocument::new(&StatsResponse { shards, ..StatsResponse::default() }, None).problems.len()
         };
-        for name in ["unavailable", "not_owner", "overdue_partitions", "damaged_reads", "backup_overdue"] {
+        for name in [
+            "unavailable",
+            "not_owner",
+            "overdue_partitions",
+            "damaged_reads",
+            "backup_overdue",
+            "missing_ranges",
+            "resuming_partitions",
+        ] {
             assert_eq!((problems(name, 0), problems(name, 1)), (0, 1), "{name}");
         }
         assert_eq!(problems("failed_requests", 9), 0);
@@ -184,6 +269,8 @@ mod tests {
             node
         });
         let stats = StatsResponse { node: NodeId(1), ..StatsResponse::default() };
+        let no_tier = ClientError::Refused { code: ErrorCode::Unsupported, message: "no tier".to_owned() };
+        assert!(HealthDocument::new(&stats, None).with_tier_status(Err(no_tier)).healthy);
         let health = HealthDocument::new(&stats, None).with_tier_status(Ok(nodes.into()));
         assert_eq!((health.healthy, health.problems), (false, vec!["tier on node 2: down".to_owned()]));
     }

@@ -9,7 +9,7 @@ use ringmain_wire::native::cluster::{NO_NODE, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, TopicSize, TopicSummary};
 use ringmain_wire::native::trash::DeletedTopic;
 
-use super::{TierDocument, responses};
+use super::{GapDocument, TierDocument, responses};
 
 /// The first and next offset of each queried partition, or why they are unknown.
 pub type Ends = BTreeMap<PartitionIndex, Result<(Offset, Offset), ClientError>>;
@@ -51,6 +51,9 @@ responses! {
         /// Why the partitions of a topic with `remote.storage.enable` lack `tier`. Omitted unless the request for it failed.
         #[serde(skip_serializing_if = "Option::is_none")]
         tier_error: Option<String>,
+        /// The offsets that a restore has left out. Omitted if there are none, or the caller may not describe the cluster.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        gaps: Vec<GapDocument>,
         /// The topic's size on the disks of the responding node, without records that are only in the tier; null if not requested.
         bytes_on_disk: Option<u64>,
     }
@@ -208,6 +211,7 @@ impl TopicDocument {
             values: settings(topic).values().map(|(key, value)| (key.to_owned(), value)).collect(),
             differences: differences(topic),
             tier_error: None,
+            gaps: Vec::new(),
             bytes_on_disk: None,
         }
     }

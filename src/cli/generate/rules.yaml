@@ -216,6 +216,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found missing or corrupt objects in the tier"
           description: "Consumers that reach these records get errors. The broker's log names the objects, and `ringmain backup verify --read` checks the latest backup. Make sure that no lifecycle rule or other program changes the prefix, and restore the objects if the bucket keeps versions."
+      - alert: RingmainBucketIncomplete
+        expr: max by (instance) (ringmain_tier_missing_ranges) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} finds records missing from the bucket"
+          description: "The latest backup cannot be restored whole, or consumers of a tiered topic get errors. `ringmain tier status` names the records, and says whether they are being uploaded again."
+      - alert: RingmainPartitionsResuming
+        expr: sum by (instance) (ringmain_tier_resuming_partitions) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions on {{ $labels.instance }} have lost their replicas, and wait for their records from the bucket"
+          description: "They accept no producers or consumers until then. `ringmain tier status` shows any error of the object store."
       - alert: RingmainBackupOverdue
         expr: max by (instance) (ringmain_tier_backup_overdue) > 0
         for: 5m

@@ -21,7 +21,7 @@ pub(super) struct TierArguments {
     /// Where the store's credentials come from: keys (environment variables), instance, container or web-identity [default: keys].
     #[arg(long, value_name = "SOURCE")]
     tier_credentials: Option<String>,
-    /// How often objects that are no longer needed are deleted [default: 1h].
+    /// How often the bucket is checked, and objects that are no longer needed are deleted [default: 1h].
     #[arg(long, value_name = "TIME", value_parser = checked(CLEANUP_INTERVAL.name))]
     tier_cleanup_interval: Option<String>,
     /// How often the cluster is backed up to its tier [default: off, only by `backup now`].
@@ -36,6 +36,9 @@ pub(super) struct TierArguments {
     /// Restore the last backup at or before this time, as in 2026-01-31T12:00 (UTC), RFC 3339 or -1h [default: the latest].
     #[arg(long, value_name = "TIME", requires = "restore", allow_hyphen_values = true, value_parser = parse_backup_time)]
     at: Option<TimestampMs>,
+    /// Restore the other records if some are missing or corrupt, instead of stopping. `cluster health` then reports the gaps.
+    #[arg(long, requires = "restore")]
+    accept_missing_records: bool,
 }
 
 impl TierArguments {
@@ -80,7 +83,11 @@ impl TierArguments {
             (None, None) => Ok(None),
             _ => Ok(Some(Settings {
                 tier,
-                restore: source.map(|source| Restore { source, at: self.at }),
+                restore: source.map(|source| Restore {
+                    source,
+                    at: self.at,
+                    accepts_gaps: self.accept_missing_records,
+                }),
                 backup_interval,
                 backup_keep: values.get(BACKUP_KEEP.name, parse_interval)?,
                 cleanup_interval: values.get(CLEANUP_INTERVAL.name, parse_interval)?,

@@ -1,6 +1,7 @@
 //! `ringmain cluster …`.
 
 mod balance;
+mod bucket;
 mod config;
 mod decommission;
 mod drain;

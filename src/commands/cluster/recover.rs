@@ -11,6 +11,7 @@ use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use ringmain_wire::plural::counted;
 use uuid::Uuid;
 
+use super::bucket::consult_bucket;
 use super::moves::{POLL_INTERVAL, list};
 use super::rewind::{is_wholly_lost, rewind_groups};
 use crate::clock::instant;
@@ -104,13 +105,15 @@ fn is_intact(loss: &RecoverResponse) -> bool {
 pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Failure> {
     with_client(&arguments.broker, async |client| {
         let nodes = Nodes::connect_all(client, &arguments.broker, format).await?;
-        let loss = nodes.loss().await?;
+        let mut loss = nodes.loss().await?;
         let outcome = if is_intact(&loss) {
             Ok(false)
         } else {
+            let bucket = consult_bucket(&nodes.requested, &mut loss).await;
             if format == Format::Text {
                 write_text(&render_losses(&loss))?;
             }
+            bucket.iter().for_each(|line| note(format, "bucket", line));
             recover(&nodes, &loss, arguments, format).await.map(|()| true)
         };
         match (format, &outcome) {

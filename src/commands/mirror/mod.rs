@@ -39,6 +39,15 @@ Exit code 10 means that a mirror or one of its partitions has a problem.")]
         #[command(flatten)]
         broker: BrokerArguments,
     },
+    /// Resume a mirror that the restore of its cluster has paused.
+    #[command(after_help = "Example: ringmain mirror resume old")]
+    Resume {
+        /// The mirror.
+        name: String,
+        /// How to reach this cluster.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// Stop copying, and let the mirrored topics accept producers.
     Promote(promote::PromoteArguments),
     /// Make the old primary a mirror of this promoted cluster, to prepare a failback.
@@ -63,6 +72,14 @@ pub fn run(verb: &MirrorVerb, format: Format) -> Result<(), Failure> {
     match verb {
         MirrorVerb::Create(arguments) => create::run(arguments, format),
         MirrorVerb::Status { name, broker } => status::run(name.clone(), broker, format),
+        MirrorVerb::Resume { name, broker } => {
+            with_long_request(broker, format, async |client| client.resume_mirror(name).await)?;
+            let status = request_once(broker, format, MirrorRequest::Status(Some(name.clone())))?;
+            match format {
+                Format::Json => write_document(&MirrorDocument::new(&status)),
+                Format::Text => write_text(&format!("resumed mirror {name}\n")),
+            }
+        }
         MirrorVerb::Promote(arguments) => promote::run(arguments, format),
         MirrorVerb::Reverse(arguments) => reverse::run(arguments, format),
         MirrorVerb::Delete { name, broker } => {

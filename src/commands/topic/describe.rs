@@ -43,7 +43,7 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
         };
         let ends = find_offsets(&client, &topic, leader_timeout(&arguments.broker)).await;
         let replicas = if_supported(client.describe_replicas(&arguments.name).await)?;
-        let document = TopicDocument::new(&topic, &ends).with_tier(&client).await;
+        let document = TopicDocument::new(&topic, &ends).with_tier(&client).await.with_gaps(&client).await?;
         Ok((topic, ends, replicas, document))
     })?;
     let document = match &replicas {
@@ -157,8 +157,13 @@ fn render_text(topic: &TopicDocument) -> String {
         topic.partitions.len(),
         topic.replication_factor,
         topic.durability,
-        table.render() + &tier_text(topic)
+        table.render() + &tier_text(topic) + &gaps_text(topic)
     )
+}
+
+fn gaps_text(topic: &TopicDocument) -> String {
+    let lines: String = topic.gaps.iter().map(|gap| gap.line() + "\n").collect();
+    if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
 /// Returns a table of the offsets in the tier and on the leaders' disks, or nothing if the topic is not tiered.

@@ -24,7 +24,7 @@ Examples:
 pub struct UndeleteArguments {
     /// Name that the topic had. Of several such topics, the one deleted last is taken.
     name: String,
-    /// Give the topic another name. Groups' offsets do not follow it there.
+    /// Give the topic another name. Groups' offsets follow it.
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
     #[command(flatten)]

@@ -149,11 +149,11 @@ impl Coordinator {
                 self.respond(ticket, GroupReply::EndTransaction(Ok(())));
             }
             AppendAction::Delete(ticket) => self.respond(ticket, GroupReply::Delete(result)),
-            AppendAction::Fetch(ticket, fetch, hidden) => {
+            AppendAction::Fetch(ticket, fetch, corrections) => {
                 let offsets = match result {
                     Err(GroupError::NotCoordinator) => Err(GroupError::NotCoordinator),
                     // Records whose append failed are written again later and take effect then.
-                    _ => self.fetch(&fetch, &hidden),
+                    _ => self.fetch(&fetch, &corrections),
                 };
                 self.respond(ticket, GroupReply::FetchOffsets(offsets));
             }

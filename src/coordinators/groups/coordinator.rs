@@ -14,7 +14,7 @@ use super::group::Group;
 use super::journal::{Append, AppendAction, AppendNumber, Entry};
 use super::member_ids::MemberIds;
 use super::membership::Membership;
-use super::offsets::Offsets;
+use super::offsets::{Corrections, Offsets};
 use super::pending::Pending;
 use super::record::Record;
 use super::retention::{PendingChange, Sweep};
@@ -168,19 +168,15 @@ impl Coordinator {
             }
             Request::FetchOffsets(fetch) => {
                 let has_news = self.catch_up(now, &fetch.group, topics);
-                let held = self
-                    .groups
-                    .get(fetch.group.as_str())
-                    .into_iter()
-                    .flat_map(|group| group.offsets.topics());
-                let hidden: Vec<String> =
-                    held.filter(|topic| topics.find_hidden(topic).is_some()).cloned().collect();
-                let offsets = self.fetch(&fetch, &hidden);
+                let group = self.groups.get(fetch.group.as_str());
+                let corrections =
+                    group.map(|group| Corrections::of(&group.offsets, topics)).unwrap_or_default();
+                let offsets = self.fetch(&fetch, &corrections);
                 if offsets.is_ok() {
                     self.renew_fetched(now, &fetch, topics);
                 }
                 if has_news {
-                    self.after_appends(now, AppendAction::Fetch(ticket, fetch, hidden));
+                    self.after_appends(now, AppendAction::Fetch(ticket, fetch, corrections));
                 } else {
                     self.respond(ticket, GroupReply::FetchOffsets(offsets));
                 }
@@ -239,9 +235,6 @@ impl Coordinator {
     /// Handles the creation, deletion or growth of a topic.
     pub fn handle_topic(&mut self, now: Now, change: TopicChange) {
         self.topic_log.note(change.topic());
-        if let TopicChange::Deleted { id, .. } = &change {
-            self.forget_share_topics(now, id.as_slice());
-        }
         if matches!(change, TopicChange::Deleted { .. }) {
             // The topic still existed when these commits were validated. Clients retry and then get a result for each offset.
             self.refuse_commits(Some(change.topic()), &GroupError::Loading);
@@ -253,12 +246,12 @@ impl Coordinator {
             TopicChange::Deleted { .. } => None,
         };
         if !matches!(change, TopicChange::Created { .. }) {
-            self.begin_scan(now, TopicEvent::Change(PendingChange::new(now, change)));
+            self.begin_scan(TopicEvent::Change(PendingChange::new(now, change)));
         }
         // This walk must follow the one that logs the start offsets of the new partitions.
         if let Some((topic, partitions)) = growing.filter(|_| !self.may_miss_growth.is_empty()) {
             let groups = self.may_miss_growth.iter().cloned().collect();
-            self.begin_scan(now, TopicEvent::Growth { topic, partitions, groups });
+            self.begin_scan(TopicEvent::Growth { topic, partitions, groups });
         }
         self.settle(now);
     }
@@ -290,7 +283,7 @@ impl Coordinator {
                 Timer::DeadLetters => self.remind_of_dead_letters(now),
                 Timer::Topics => {
                     for change in core::mem::take(&mut self.topic_changes) {
-                        self.begin_scan(now, TopicEvent::Change(change));
+                        self.begin_scan(TopicEvent::Change(change));
                     }
                 }
                 Timer::UncertainOffsets => self.rewrite_uncertain_offsets(now),
@@ -391,7 +384,7 @@ impl Coordinator {
     pub(super) fn fetch(
         &self,
         fetch: &FetchOffsets,
-        hidden: &[String],
+        corrections: &Corrections,
     ) -> Result<Vec<TopicOffsets>, GroupError> {
         let group = self.groups.get(fetch.group.as_str());
         if let (Some(consumers), Some((member, epoch))) =
@@ -401,10 +394,7 @@ impl Coordinator {
             consumers.check_caller(&from)?;
         }
         let mut topics = group.map_or(&Offsets::default(), |group| &group.offsets).fetch(fetch);
-        topics.retain(|topic| fetch.topics.is_some() || !hidden.contains(&topic.topic));
-        for topic in topics.iter_mut().filter(|topic| hidden.contains(&topic.topic)) {
-            topic.partitions.iter_mut().for_each(|(_, committed)| *committed = None);
-        }
+        corrections.apply(fetch, &mut topics);
         if fetch.wants_stable {
             self.mark_unstable(&fetch.group, &mut topics);
         }

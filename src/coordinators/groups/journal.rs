@@ -48,7 +48,7 @@ pub(super) enum AppendAction {
     /// Respond to the deletion of a group.
     Delete(Ticket),
     /// Respond to an offset fetch, once topic changes have been applied to the offsets. The list names the hidden topics.
-    Fetch(Ticket, FetchOffsets, Vec<String>),
+    Fetch(Ticket, FetchOffsets, super::offsets::Corrections),
     /// Hand out a generation's assignments. The leader's id distinguishes the generation from one with the same number in an earlier group
     /// of the same name.
     Assign { group: Name, generation: (i32, Option<Name>), assignments: SortedMap<Name, Bytes> },

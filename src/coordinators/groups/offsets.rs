@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use ringmain_wire::collections::{Entry, SortedMap};
 
-use ringmain_wire::ids::{PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TimestampMs, TopicId};
 
-use super::{CommitOffset, Committed, FetchOffsets, Name, TopicOffsets};
+use super::{CommitOffset, Committed, FetchOffsets, Name, TopicOffsets, Topics};
 
 /// The memory cost of an offset, excluding its strings. This exceeds its size in the log.
 const OFFSET_BYTES: usize = 96;
@@ -131,6 +131,41 @@ impl Offsets {
     }
 }
 
+/// The ways in which a fetch shows a group's offsets otherwise than they are stored.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Corrections {
+    /// The topics that are hidden.
+    hidden: Vec<String>,
+    /// The offsets that lie beyond records which their partitions have lost, each as stored and as shown.
+    rewound: SortedMap<(String, PartitionIndex), (Committed, Committed)>,
+}
+
+impl Corrections {
+    pub(super) fn of(offsets: &Offsets, topics: &dyn Topics) -> Self {
+        let hidden = offsets.topics().filter(|topic| topics.find_hidden(topic).is_some()).cloned().collect();
+        let rewind = |(topic, partition, stored): (&str, _, &Committed)| {
+            let shown = stored.rewound(topic, partition, topics)?;
+            Some(((topic.to_owned(), partition), (stored.clone(), shown)))
+        };
+        Self { hidden, rewound: offsets.iter().filter_map(rewind).collect() }
+    }
+
+    pub(super) fn apply(&self, fetch: &FetchOffsets, fetched: &mut Vec<TopicOffsets>) {
+        fetched.retain(|topic| fetch.topics.is_some() || !self.hidden.contains(&topic.topic));
+        for TopicOffsets { topic, partitions, .. } in fetched {
+            if self.hidden.contains(topic) {
+                partitions.iter_mut().for_each(|(_, committed)| *committed = None);
+            }
+            for (partition, committed) in partitions.iter_mut().filter(|_| !self.rewound.is_empty()) {
+                let rewound = self.rewound.get(&(topic.clone(), *partition));
+                if let Some((_, shown)) = rewound.filter(|(stored, _)| Some(stored) == committed.as_ref()) {
+                    *committed = Some(shown.clone());
+                }
+            }
+        }
+    }
+}
+
 fn cost(group: &str, topic: &str, metadata: &str) -> usize {
     OFFSET_BYTES + group.len() + topic.len() + metadata.len()
 }
@@ -147,6 +182,18 @@ pub(super) enum Retention {
 }
 
 impl Committed {
+    /// Returns where the group has to continue instead, if records before this offset were lost after it was committed. It would otherwise
+    /// skip the new records at their offsets.
+    pub(super) fn rewound(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        topics: &dyn Topics,
+    ) -> Option<Self> {
+        let offset = topics.reused_since(topic, partition, self.at).filter(|&end| end < self.offset)?;
+        Some(Self { offset, leader_epoch: LeaderEpoch(-1), ..self.clone() })
+    }
+
     /// Returns whether this offset belongs to the deleted topic `id`. If the offset has no topic id, the commit time decides: a commit
     /// after `upto` belongs to a newer topic of the same name.
     pub(super) fn belongs_to(&self, id: Option<TopicId>, upto: TimestampMs) -> bool {

@@ -108,7 +108,9 @@ impl Coordinator {
             if let Some(committed) = committed
                 && let Some(id) = topic_of(topic, committed)
             {
-                let committed = Committed { at: now.wall, topic_id: Some(id), ..committed.clone() };
+                let committed =
+                    committed.rewound(topic, partition, topics).unwrap_or_else(|| committed.clone());
+                let committed = Committed { at: now.wall, topic_id: Some(id), ..committed };
                 used.insert((name.clone(), topic.clone(), partition), committed);
             }
         }
@@ -152,8 +154,8 @@ impl Coordinator {
 
     /// Deletes the offsets of topics that no longer exist, even if their names have been reused. After a restart, earlier topic changes may
     /// be missing from the log.
-    pub fn forget_unknown_topics(&mut self, now: Now) {
-        self.begin_scan(now, TopicEvent::Unknown);
+    pub fn forget_unknown_topics(&mut self, _now: Now) {
+        self.begin_scan(TopicEvent::Unknown);
     }
 
     /// Deletes the offsets of deleted topics, given by name with their ids and the time of the last deletion. The coordinator at that time
@@ -166,7 +168,7 @@ impl Coordinator {
         if !deletions.is_empty() {
             let ids: Vec<TopicId> = deletions.values().flat_map(|(ids, _)| ids).copied().collect();
             self.forget_share_topics(now, &ids);
-            self.begin_scan(now, TopicEvent::Deletions(Arc::new(deletions.clone())));
+            self.begin_scan(TopicEvent::Deletions(Arc::new(deletions.clone())));
         }
     }
 

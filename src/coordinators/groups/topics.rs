@@ -4,7 +4,7 @@ use core::ops::Range;
 
 use ringmain_access::permissions::Caller;
 use ringmain_metadata::coordinator_settings::OwnTimes;
-use ringmain_wire::ids::{PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 
 /// Access to the existing topics.
 pub trait Topics {
@@ -26,6 +26,16 @@ pub trait Topics {
     /// Returns the topic that last had this name, if it may still come back. Its offsets are kept, but not shown.
     #[doc(hidden)]
     fn find_hidden(&self, _name: &str) -> Option<TopicId> {
+        None
+    }
+
+    /// Returns the name to which a topic's offsets move when they lose theirs, or `None` if the topic is gone for good.
+    fn offsets_name(&self, _id: TopicId) -> Option<String> {
+        None
+    }
+
+    /// Returns the offset from which a partition has other records than at `time`, because it has lost those.
+    fn reused_since(&self, _name: &str, _partition: PartitionIndex, _time: TimestampMs) -> Option<Offset> {
         None
     }
 

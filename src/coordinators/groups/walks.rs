@@ -79,20 +79,22 @@ type InFlightOffsets<'a> = SortedMap<&'a Name, SortedMap<PartitionIndex, &'a Com
 
 impl Coordinator {
     /// Starts applying an event to the groups, one after another.
-    pub(super) fn begin_scan(&mut self, now: Now, news: TopicEvent) {
-        if let TopicEvent::Change(pending) = &news
-            && let TopicChange::Deleted { topic, .. } = pending.change()
-        {
-            // Groups with in-flight offsets may be added to the topic's readers only after the walk has passed them.
-            let groups: Vec<Name> = self.in_flight_offsets(topic).into_keys().cloned().collect();
-            self.log_event_records(now, &groups, &news, None);
-        }
+    pub(super) fn begin_scan(&mut self, news: TopicEvent) {
         self.walks.push_back(TopicScan { news, last: None });
     }
 
     /// Applies the oldest event to the next chunk of groups.
     pub(super) fn walk(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         let Some(TopicScan { news, last }) = self.walks.pop_front() else { return };
+        if last.is_none()
+            && let TopicEvent::Change(pending) = &news
+            && let TopicChange::Deleted { topic, id, .. } = pending.change()
+        {
+            self.forget_share_topics(now, id.filter(|&id| topics.offsets_name(id).is_none()).as_slice());
+            // Groups with in-flight offsets may be added to the topic's readers only after the walk has passed them.
+            let groups: Vec<Name> = self.in_flight_offsets(topic).into_keys().cloned().collect();
+            self.log_event_records(now, &groups, &news, topics);
+        }
         let mut groups = self.next_groups(&news, last.as_ref());
         let affected_offsets = |group: &Group| match &news {
             TopicEvent::Change(pending) => group.offsets.count_of(pending.change().topic()),
@@ -108,7 +110,7 @@ impl Coordinator {
         groups.truncate(groups.iter().take_while(has_room).count());
         left.spend(1 + groups.len() + offsets / 2 + self.out.journal.unapplied_count() / RECORDS_PER_STEP);
         if let Some(last) = groups.last() {
-            self.log_event_records(now, &groups, &news, Some(topics));
+            self.log_event_records(now, &groups, &news, topics);
             self.walks.push_front(TopicScan { last: Some(last.clone()), news });
         }
     }
@@ -124,7 +126,7 @@ impl Coordinator {
         let is_behind = |walk: &&TopicScan| walk.last.as_ref().is_none_or(|last| *last < group[0]);
         let news: Vec<TopicEvent> =
             self.walks.iter().filter(is_behind).map(|walk| walk.news.clone()).collect();
-        news.iter().for_each(|news| self.log_event_records(now, &group, news, Some(topics)));
+        news.iter().for_each(|news| self.log_event_records(now, &group, news, topics));
         !news.is_empty()
     }
 
@@ -153,20 +155,14 @@ impl Coordinator {
     }
 
     /// Logs the records that result from an event for these groups.
-    fn log_event_records(
-        &mut self,
-        now: Now,
-        groups: &[Name],
-        news: &TopicEvent,
-        topics: Option<&dyn Topics>,
-    ) {
+    fn log_event_records(&mut self, now: Now, groups: &[Name], news: &TopicEvent, topics: &dyn Topics) {
         let mut written: Vec<(Vec<Record>, PendingChange)> = Vec::new();
         match news {
             TopicEvent::Change(pending) => {
                 let records = match pending.change() {
                     TopicChange::Created { .. } => return,
                     TopicChange::Deleted { topic, id, .. } => {
-                        self.topic_tombstones(groups, topic, *id, pending.at())
+                        self.displace_offsets(groups, (topic, *id), pending.at(), topics)
                     }
                     TopicChange::Grown { topic, id, partitions } => {
                         self.initial_offset_records(now, groups, (topic, *id), partitions)
@@ -184,7 +180,8 @@ impl Coordinator {
                     });
                     let deleted: SortedSet<(&str, Option<TopicId>, TimestampMs)> = deleted.collect();
                     for (topic, id, at) in deleted {
-                        let records = self.topic_tombstones(core::slice::from_ref(group), topic, id, at);
+                        let records =
+                            self.displace_offsets(core::slice::from_ref(group), (topic, id), at, topics);
                         let pending = PendingChange::deleted(topic, id, Some(at), at);
                         written.extend(records.into_iter().map(|records| (records, pending.clone())));
                     }
@@ -198,7 +195,6 @@ impl Coordinator {
                 }
             }
             TopicEvent::Unknown => {
-                let Some(topics) = topics else { return };
                 for group in groups {
                     let gone = self.offsets_of(group).filter_map(|(topic, committed)| {
                         let existing = topics
@@ -213,7 +209,8 @@ impl Coordinator {
                     for (topic, id) in gone {
                         // Offsets without a topic id are deleted if no topic has that name, regardless of their commit time.
                         let at = TimestampMs(if id.is_some() { i64::MIN } else { i64::MAX });
-                        let records = self.topic_tombstones(core::slice::from_ref(group), topic, id, at);
+                        let records =
+                            self.displace_offsets(core::slice::from_ref(group), (topic, id), at, topics);
                         let pending = PendingChange::deleted(topic, id, None, at);
                         written.extend(records.into_iter().map(|records| (records, pending.clone())));
                     }
@@ -247,17 +244,22 @@ impl Coordinator {
         in_flight_offsets
     }
 
-    /// Returns, for each group, the tombstones for its offsets of a deleted topic up to `upto`. In-flight offsets are included: they would
-    /// outlive the topic, and the next topic of that name would be read from there.
-    fn topic_tombstones(
+    /// Returns, for each group, the records that remove its offsets up to `upto` of a topic that has lost its name. If the topic still
+    /// exists, the offsets move with it. In-flight offsets are included: the next topic of that name would be read from there.
+    fn displace_offsets(
         &self,
         groups: &[Name],
-        topic: &str,
-        id: Option<TopicId>,
+        (topic, id): (&str, Option<TopicId>),
         upto: TimestampMs,
+        topics: &dyn Topics,
     ) -> Vec<Vec<Record>> {
+        let target = id.and_then(|id| topics.offsets_name(id));
+        if target.as_deref() == Some(topic) {
+            return Vec::new();
+        }
         let mut in_flight_offsets = self.in_flight_offsets(topic);
-        let forget = |name: &Name| {
+        let at_target = target.as_deref().map(|target| self.in_flight_offsets(target)).unwrap_or_default();
+        let displace = |name: &Name| {
             let group = self.groups.get(name);
             let held = group.into_iter().flat_map(|group| {
                 let held = |partition| Some((partition, group.offsets.get(topic, partition)?));
@@ -265,10 +267,25 @@ impl Coordinator {
             });
             let mut committed: SortedMap<PartitionIndex, &Committed> = held.collect();
             committed.extend(in_flight_offsets.remove(name).unwrap_or_default());
-            let gone = committed.into_iter().filter(|(_, committed)| committed.belongs_to(id, upto));
-            gone.map(|(partition, _)| Record::forget(name, topic, partition)).collect()
+            let mut records = Vec::new();
+            for (partition, committed) in committed.into_iter().filter(|(_, it)| it.belongs_to(id, upto)) {
+                // The group may have committed under the new name already.
+                let is_free = |target: &&String| {
+                    let in_flight = at_target.get(name).and_then(|offsets| offsets.get(&partition).copied());
+                    let newer = in_flight.or_else(|| group?.offsets.get(target, partition));
+                    newer.is_none_or(|newer| newer.topic_id != id)
+                };
+                records.extend(target.as_ref().filter(is_free).map(|target| Record::Offset {
+                    group: name.clone(),
+                    topic: target.clone(),
+                    partition,
+                    committed: Some(Committed { topic_id: id, ..committed.clone() }),
+                }));
+                records.push(Record::forget(name, topic, partition));
+            }
+            records
         };
-        groups.iter().map(forget).collect()
+        groups.iter().map(displace).collect()
     }
 
     /// Returns, for each of these groups that reads the topic, the records that start the new partitions at their first record.

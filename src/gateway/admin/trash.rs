@@ -58,7 +58,7 @@ pub(super) const ROUTES: &[Route] = &[
 requests! {
     /// How to undelete a topic.
     struct Undelete {
-        /// Its former name by default. Groups' offsets do not follow it to another.
+        /// Its former name by default.
         name: Option<String>,
     }
 }

@@ -240,6 +240,21 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "1 if the backup's age exceeds three backup intervals and a minute.",
     ),
     (
+        "tier_missing_ranges",
+        "tier_missing_ranges",
+        "Ranges of records that the latest backup or the tier needs, and the bucket lacks; on the controller.",
+    ),
+    (
+        "tier_resuming_partitions",
+        "tier_resuming_partitions",
+        "Partitions that are closed until they have their records back from the bucket.",
+    ),
+    (
+        "restore_gaps",
+        "restore_gaps",
+        "Ranges of records that restores have left out, and no operator has acknowledged.",
+    ),
+    (
         "queue_records_delivered",
         "queue_records_delivered_total",
         "Deliveries of jobs, including repeated ones.",

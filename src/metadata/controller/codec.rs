@@ -7,7 +7,7 @@ use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 use ringmain_shard::reason::Reason;
-use ringmain_wire::native::frame;
+use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ControllerOperation;
 
@@ -17,6 +17,8 @@ use crate::layout::LayoutChange;
 
 /// A topic name that marks a storage change. Its one setting has the archived change in base64.
 const STORAGE: &str = "/storage";
+/// A topic name that marks a change of restores, which is encoded in the same way.
+const RESTORE: &str = "/restore";
 /// A topic name that marks updates of broker settings, if `replaces_all` is set too.
 const SETTINGS: &str = "/settings";
 /// Separates a topic's name from the assignment of its new partitions. No topic's name contains it.
@@ -88,10 +90,8 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
         Command::Delete(DeleteTopic { name, id: Some(id) }) => ControllerOperation::DeleteById { name, id },
         Command::ProducerIds { count } => ControllerOperation::ProducerIds { count },
         Command::Settings(updates) => alter(SETTINGS, updates.iter().map(encode_update).collect(), true),
-        Command::Storage(change) => {
-            let value = BASE64_STANDARD.encode(archive(&change));
-            alter(STORAGE, vec![ConfigEntry { key: String::new(), value }], false)
-        }
+        Command::Storage(change) => alter(STORAGE, archived(&change), false),
+        Command::Restore(change) => alter(RESTORE, archived(&change), false),
     }))
 }
 
@@ -126,11 +126,18 @@ pub fn decode(request: ControllerOperation) -> Command {
     }
 }
 
+fn archived<T: Body>(change: &T) -> Vec<ConfigEntry> {
+    vec![ConfigEntry { key: String::new(), value: BASE64_STANDARD.encode(archive(change)) }]
+}
+
+fn unarchived<T: Body>(alter: &AlterTopic) -> Option<T> {
+    frame::decode(&BASE64_STANDARD.decode(&alter.set.first()?.value).ok()?).ok()
+}
+
 fn decode_reserved(alter: &AlterTopic) -> Option<Command> {
     match alter.name.as_str() {
-        STORAGE => {
-            frame::decode(&BASE64_STANDARD.decode(&alter.set.first()?.value).ok()?).ok().map(Command::Storage)
-        }
+        STORAGE => unarchived(alter).map(Command::Storage),
+        RESTORE => unarchived(alter).map(Command::Restore),
         SETTINGS if alter.replaces_all => {
             alter.set.iter().map(decode_update).collect::<Option<_>>().map(Command::Settings)
         }

@@ -11,7 +11,7 @@ use crate::controller::{Decided, Refusal, check_name, nodes};
 use crate::level::Level;
 use crate::mirror::MirrorChange;
 use crate::storage::{ClusterRestore, StartUpdate, StorageChange};
-use crate::trash;
+use crate::{restores, trash};
 
 impl StorageChange {
     /// Returns whether the change creates an encrypted topic, for a restore or a mirror.
@@ -46,11 +46,7 @@ pub(crate) fn decide(
             return refuse(Reason::InvalidRequest, "the topic is in use");
         }
         StorageChange::Purge(id) => return Ok((Decided::Deleted(id), Some(Record::DeleteTopic { id }))),
-        _ if level < needed => {
-            let message =
-                "not every node has reported that it supports this; start all nodes with a release that does";
-            return refuse(Reason::Unsupported, message);
-        }
+        _ if level < needed => return Err(restores::too_early()),
         StorageChange::Trash { id, .. } => return Ok((Decided::Deleted(id), Some(Record::Storage(change)))),
         StorageChange::Reveal { id, .. } if !storage.hidden.contains_key(&id) => {
             return Ok((Decided::Topic(id), None));
@@ -82,7 +78,9 @@ pub(crate) fn decide(
                 change @ (Record::SetUser { .. }
                 | Record::AlterAcls(_)
                 | Record::AlterQuota(_)
-                | Record::ProducerIds { .. }),
+                | Record::ProducerIds { .. }
+                | Record::Settings(_)
+                | Record::Storage(StorageChange::Mirror(_))),
             ) if matches!(storage.restore, ClusterRestore::Running(_)) => Some(change),
             _ => return refuse(Reason::InvalidRequest, "this change is not part of a running restore"),
         },

@@ -189,6 +189,12 @@ impl Catalog {
         Voters(self.topic_of(id).map(|topic| topic.placements.first_voters(id.index)).unwrap_or_default())
     }
 
+    /// If a partition was created with one replica, and that node has another disk now, returns that disk.
+    pub(crate) fn replaced_first_disk(&self, id: PartitionId) -> Option<ReplicaId> {
+        let &[first] = self.topic_of(id)?.placements.row(id.index) else { return None };
+        self.disk_of(first.node).filter(|&disk| disk != first)
+    }
+
     /// Returns the id of a partition's replica on the node whose disk id is `disk`.
     pub fn replica_on(&self, disk: ReplicaId, id: PartitionId) -> ReplicaId {
         self.placed(id).map_or(disk, |placed| placed.replica_on(disk))

@@ -105,7 +105,7 @@ impl Placements {
         ReplicaLists { width: *width, replicas: replicas.iter().copied().map(current).collect() }
     }
 
-    fn row(&self, index: PartitionIndex) -> &[ReplicaId] {
+    pub(super) fn row(&self, index: PartitionIndex) -> &[ReplicaId] {
         let rows = self.first.iter().rfind(|(first, _)| *first <= index.get());
         rows.map_or(&[], |(_, rows)| rows.row(index.get()))
     }

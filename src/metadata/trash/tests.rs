@@ -70,8 +70,10 @@ fn offsets_belong_to_the_last_topic_of_a_name() {
     add_to_trash(&mut catalog, 1, "orders", 1, 9);
     // The clock was set back.
     add_to_trash(&mut catalog, 0, "orders", 1, 5);
-    let losing =
-        |change| catalog.topics_losing_offsets(&change).iter().map(|topic| topic.id).collect::<Vec<_>>();
+    let losing = |change| {
+        let displaced = catalog.displaced_offsets(&change).into_iter();
+        displaced.filter(|(name, _)| name == "orders").map(|(_, id)| id).collect::<Vec<_>>()
+    };
     let reveal =
         |number, name: &str| Record::Storage(StorageChange::Reveal { id: id(number), name: name.to_owned() });
     assert_eq!(losing(creation(2, "orders", 1)), [id(0)]);

@@ -296,9 +296,13 @@ impl ShardState {
             return Err(Reason::NotLeader);
         }
         match self.leader(id).0 {
-            Some(node) if node == self.identity.node => Ok(None),
-            Some(node) => self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader),
-            None => Err(Reason::NotLeader),
+            Some(node) if node != self.identity.node => {
+                self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader)
+            }
+            Some(_) if !ringmain_tier::shard::is_closed(self.tier_port(), &self.catalog, &self.store, id) => {
+                Ok(None)
+            }
+            _ => Err(Reason::NotLeader),
         }
     }
 

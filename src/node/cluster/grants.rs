@@ -8,6 +8,7 @@
 use core::time::Duration;
 
 use ringmain_metadata::catalog::Record;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
@@ -68,8 +69,8 @@ impl LeaseGrants {
     }
 }
 
-/// Whether a node that lacks this change would serve a deleted topic or a client that has lost a right, or start a share group at the
-/// wrong offset.
+/// Whether a node that lacks this change would serve a deleted topic, a resuming partition or a client that has lost a right, or start a
+/// share group at the wrong offset.
 pub(super) fn is_revocation(change: &Record) -> bool {
     matches!(
         change,
@@ -78,6 +79,7 @@ pub(super) fn is_revocation(change: &Record) -> bool {
             | Record::AlterAcls(_)
             | Record::Auth(_)
             | Record::Storage(StorageChange::Trash { .. })
+            | Record::Restore(RestoreChange::BeginResume { .. })
     ) || change.alters_groups()
 }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use ringmain_metadata::controller::{Refusal, unknown_topic};
+use ringmain_shard::partition::epochs::unreplicated_epoch;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::replica::LeaderChange;
 use ringmain_shard::time::Mono;
@@ -119,14 +120,19 @@ impl ShardState {
 
     /// Like `leader`, for a partition whose replicas are already known.
     pub fn leader_among(&self, id: PartitionId, replicas: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
-        let here = (Some(self.identity.node), self.leader_epoch);
-        let Some(cluster) = &self.cluster else { return here };
+        let here = || {
+            (
+                Some(self.identity.node),
+                unreplicated_epoch(self.leader_epoch, self.catalog.restores().epoch_base(id)),
+            )
+        };
+        let Some(cluster) = &self.cluster else { return here() };
         match replicas {
             // A partition with a single replica is led by that replica's node.
-            [] => here,
+            [] => here(),
             &[only] if id != PartitionId::METADATA && self.catalog.placed(id).is_none() => {
                 match only == self.identity.node {
-                    true if self.catalog.members().contains(&cluster.me) => here,
+                    true if self.catalog.members().contains(&cluster.me) => here(),
                     // A node with a new disk has yet to learn which partitions have moved away.
                     true => (None, LeaderEpoch(-1)),
                     false => (Some(only), LeaderEpoch(-1)),

@@ -95,7 +95,9 @@ impl ShardState {
         let partition = self.store.partition(id).ok_or_else(|| self.missing_partition_error(id))?;
         // A client that specifies an epoch wants to read from its leader.
         let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
-        if is_for_leader && !partition.is_led_here() {
+        if is_for_leader && !partition.is_led_here()
+            || ringmain_tier::shard::awaits_resume(self.tier_port(), &self.catalog, partition)
+        {
             return Err(Reason::NotLeader);
         }
         let is_behind = partition.is_replicated() && part.offset > partition.high_watermark();

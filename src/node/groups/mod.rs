@@ -292,12 +292,8 @@ impl ShardHost {
     /// Notifies the coordinators of a metadata change that is about to be applied, if it affects committed offsets. `at` is the time of the
     /// decision: `None` for now, and 0 if it was not logged, as in earlier versions.
     pub(crate) fn notify_groups(&mut self, change: &Record, at: Option<TimestampMs>) {
-        for topic in self.state.catalog.topics_losing_offsets(change) {
-            let deleted = TopicChange::Deleted {
-                topic: topic.name.clone(),
-                id: Some(topic.id),
-                at: at.filter(|at| at.get() > 0),
-            };
+        for (topic, id) in self.state.catalog.displaced_offsets(change) {
+            let deleted = TopicChange::Deleted { topic, id: Some(id), at: at.filter(|at| at.get() > 0) };
             self.groups.topic_changes.push((deleted, at));
         }
         let grown = |(id, total): (TopicId, u32)| {
@@ -389,7 +385,11 @@ impl ShardHost {
             }
         }
         for (change, at) in core::mem::take(&mut self.groups.topic_changes) {
-            self.groups.remember(now, &change, at.unwrap_or(now.wall));
+            // Later coordinators find the offsets of a topic that has only lost its name by its id.
+            if !matches!(change, TopicChange::Deleted { id: Some(id), .. } if self.state.catalog.by_id(id).is_some())
+            {
+                self.groups.remember(now, &change, at.unwrap_or(now.wall));
+            }
             for (&partition, slot) in &mut self.groups.slots.open {
                 slot.handle_topic(now, &change);
                 self.groups.touched.insert(partition);

@@ -9,7 +9,7 @@ use ringmain_metadata::coordinator_settings::OwnTimes;
 use ringmain_metadata::offsets_topic::offsets_topic;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
-use ringmain_wire::ids::TopicId;
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 
 use super::slot::{GroupState, Slot};
 use crate::coordinator_runtime::owned_partitions;
@@ -25,6 +25,16 @@ impl Topics for AclEvaluator<'_> {
 
     fn find_hidden(&self, name: &str) -> Option<TopicId> {
         self.catalog().hidden_by_name(name)
+    }
+
+    fn offsets_name(&self, id: TopicId) -> Option<String> {
+        self.catalog().offsets_name(id)
+    }
+
+    fn reused_since(&self, name: &str, partition: PartitionIndex, time: TimestampMs) -> Option<Offset> {
+        self.catalog()
+            .restores()
+            .reused_since(PartitionId::new(self.catalog().by_name(name)?.id, partition), time)
     }
 
     fn names(&self, after: Option<&str>, count: usize) -> Vec<String> {

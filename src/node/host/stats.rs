@@ -327,7 +327,7 @@ impl ShardHost {
         ];
         let services = self.state.services.as_deref().filter(|_| self.state.identity.shard == ShardId(0));
         let counters =
-            counters.into_iter().chain(services.into_iter().flat_map(crate::services::Services::counters));
+            counters.into_iter().chain(services.into_iter().flat_map(|it| it.counters(&self.state.catalog)));
         let counters = counters.chain(self.data.queues.counters());
         let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
         // These follow the counters that every shard has.

@@ -4,8 +4,10 @@ pub(crate) mod calls;
 pub(crate) mod reads;
 
 use ringmain_metadata::catalog::Record;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Partition;
 use ringmain_shard::time::Mono;
 use ringmain_tier::port::Request;
 use ringmain_tier::shard::{self, ShardPort};
@@ -61,6 +63,16 @@ pub(crate) fn handle_change(state: &mut ShardState, change: &Record) {
     if state.tier_port().is_none() && matches!(change, Record::Storage(StorageChange::SetStarts(_))) {
         reset_limits(state);
     }
+    match change {
+        Record::Restore(RestoreChange::HoldRetention(holds)) => {
+            holds.iter().for_each(|&(id, _)| state.set_limits(id));
+        }
+        &Record::Storage(StorageChange::Reveal { id, .. }) => state.set_limits(id),
+        &Record::Restore(RestoreChange::EndResume { partition, .. }) => {
+            state.set_limits_of(partition.topic, &[partition]);
+        }
+        _ => {}
+    }
 }
 
 /// Carries out the service's requests. A stopping shard drops them, and fails the calls that wait for the service.
@@ -79,7 +91,9 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
 }
 
 fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &mut Effects<Mail>) {
-    let ShardState { services: Some(services), store, catalog, .. } = &mut host.state else { return };
+    let ShardState { services: Some(services), store, catalog, cluster, .. } = &mut host.state else {
+        return;
+    };
     let tier = &mut services.tier;
     match request {
         Request::SetProgress(all, reply) => {
@@ -93,6 +107,16 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
             respond(reply, ());
         }
         Request::Thaw(cut, reply) => respond(reply, tier.port.thaw(cut)),
+        Request::AwaitingResume(reply) => {
+            let awaiting = store
+                .partitions()
+                .filter(|it| it.is_led_here() && shard::awaits_resume(Some(&tier.port), catalog, it));
+            respond(reply, awaiting.map(Partition::id).collect());
+        }
+        Request::Resumed(id, epoch) => tier.port.set_resumed(id, epoch),
+        Request::StandAfter(id, epoch) => {
+            cluster.iter_mut().for_each(|it| it.replicas.stand_after(now, id, epoch, store));
+        }
         Request::Respond(number, result) => calls::complete(host, now, number, result, effects),
     }
 }

@@ -31,6 +31,8 @@ pub(super) fn fence_native(
         {
             return false;
         }
+        // `cluster recover` reports what the bucket has.
+        Api::DescribeBackups if may_diagnose => return false,
         // The console needs this before it shows any page.
         Api::AuthorizedOperations if may_diagnose => return false,
         // A node without authentication may be about to learn that its cluster has it, and clients do not retry after being told that it is

@@ -10,6 +10,7 @@ use ringmain_node::host::testing::{TestNode, request};
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::errors::NOT_PERMITTED;
 use ringmain_wire::native::frame::{Body, FRAME_BYTES_MAX_DEFAULT};
@@ -336,6 +337,16 @@ fn about_the_cluster() -> Vec<Case> {
         cluster(
             Api::AlterStorage,
             request(Api::AlterStorage, &StorageRequest::BackUp, &[]),
+            Operation::Alter,
+        ),
+        cluster(
+            Api::DescribeBackups,
+            request(Api::DescribeBackups, &BackupRequest::ListGaps(None), &[]),
+            Operation::Describe,
+        ),
+        cluster(
+            Api::AlterBackups,
+            request(Api::AlterBackups, &BackupRequest::BackUpFully, &[]),
             Operation::Alter,
         ),
         cluster(Api::Drain, request(Api::Drain, &DrainRequest::default(), &[]), Operation::Alter),

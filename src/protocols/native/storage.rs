@@ -6,7 +6,9 @@ use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::PendingChange;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
+use ringmain_service::port::AdminRequest;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::{Api, Frame, NativeHeader};
 use ringmain_wire::native::storage::StorageRequest;
 
@@ -16,36 +18,56 @@ use super::{decode, encode_refusal};
 apis! {
     DescribeStorage => Cluster(Describe), ReadOnly, |host, call| native_storage(host, call.from, call.frame, call.api);
     AlterStorage => Cluster(Alter), Audited, |host, call| native_storage(host, call.from, call.frame, call.api);
+    DescribeBackups => Cluster(Describe), ReadOnly, |host, call| native_storage(host, call.from, call.frame, call.api);
+    AlterBackups => Cluster(Alter), Audited, |host, call| native_storage(host, call.from, call.frame, call.api);
 }
 
 fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> Flow {
-    let Some(request) = decode::<StorageRequest>(&mut host.clients, from, frame) else { return Flow::Next };
-    let header = NativeHeader::of(frame);
-    let refusal = if request.alters() && api != Api::AlterStorage {
-        Some((Reason::InvalidRequest, "this request changes the cluster, and must be sent as AlterStorage"))
+    let request = if matches!(api, Api::DescribeStorage | Api::AlterStorage) {
+        decode(&mut host.clients, from, frame)
+            .map(|it: StorageRequest| (it.alters(), Api::AlterStorage, AdminRequest::Storage(it)))
     } else {
-        host.state.services.is_none().then_some((Reason::Unsupported, ringmain_tier::NO_TIER))
+        decode(&mut host.clients, from, frame)
+            .map(|it: BackupRequest| (it.alters(), Api::AlterBackups, AdminRequest::Backup(it)))
+    };
+    let Some((alters, altering_api, request)) = request else { return Flow::Next };
+    let header = NativeHeader::of(frame);
+    let refusal = if alters && api != altering_api {
+        Some((
+            Reason::InvalidRequest,
+            format!("this request changes the cluster, and must be sent as {altering_api:?}"),
+        ))
+    } else {
+        host.state.services.is_none().then(|| (Reason::Unsupported, ringmain_tier::NO_TIER.to_owned()))
     };
     if let Some((reason, message)) = refusal {
-        let refusal = Refusal { reason, message: message.to_owned() };
-        host.clients.respond_immediately(from.connection, encode_refusal(header, &refusal));
+        host.clients
+            .respond_immediately(from.connection, encode_refusal(header, &Refusal { reason, message }));
         return Flow::Next;
     }
-    let change = PendingChange::begin(host, from, || {
-        Some(Description::new(match &request {
-            StorageRequest::BackUp => "backup made".to_owned(),
-            StorageRequest::RestoreTopic { topic, name, .. } => {
-                format!("topic {topic:?} restored as {name:?}")
-            }
-            StorageRequest::Claim => "tier claimed".to_owned(),
-            StorageRequest::Mirror(request) => request.describe()?,
-            _ => return None,
-        }))
-    });
+    let change = PendingChange::begin(host, from, || describe(&request).map(Description::new));
     if let Some(connection) = host.clients.connections.get_mut(&from.connection)
         && let Some(services) = &mut host.state.services
     {
         services.submit(host.state.identity.shard, request, (connection.reserve_response(), header, change));
     }
     Flow::Next
+}
+
+/// Returns a request's line in the audit log, if it changes something.
+fn describe(request: &AdminRequest) -> Option<String> {
+    use AdminRequest::{Backup, Storage};
+    Some(match request {
+        Storage(StorageRequest::BackUp) => "backup made".to_owned(),
+        Backup(BackupRequest::BackUpFully) => "full backup made".to_owned(),
+        Storage(StorageRequest::RestoreTopic { topic, name, .. })
+        | Backup(BackupRequest::RestoreWholeTopic { topic, name, .. }) => {
+            format!("topic {topic:?} restored as {name:?}")
+        }
+        Storage(StorageRequest::Claim) => "tier claimed".to_owned(),
+        Storage(StorageRequest::Mirror(request)) => request.describe()?,
+        Backup(BackupRequest::AcknowledgeGaps) => "gaps of restored topics acknowledged".to_owned(),
+        Backup(BackupRequest::ResumeMirror(name)) => format!("mirror {name:?} resumed"),
+        _ => return None,
+    })
 }

@@ -70,6 +70,7 @@ use ports::Addresses;
 pub use ports::{RPC_SHARDS_PORT, overlap};
 use reserve::Reserves;
 
+pub use service_thread::with_prefix;
 pub use setup::Setup;
 use shards::{Shard, ShardEvent, Shards};
 use stop::{StopRequest, StopRequests};
@@ -432,7 +433,10 @@ impl Node {
         let (mut silent, mut are_services_ready) = (self.shards.count(), false);
         while silent > 0 || !are_services_ready {
             tokio::select! {
-                ready = self.services.ready(), if !are_services_ready => are_services_ready = ready.map(|()| true)?,
+                ready = self.services.ready(), if !are_services_ready => match ready {
+                    Ok(()) => are_services_ready = true,
+                    Err(error) => return Err(self.shards.stop_for(error).await),
+                },
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => silent -= 1,
                     ShardEvent::Ended(shard) => {

@@ -1,6 +1,7 @@
 //! Runs the node's background services on a thread of their own.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -13,7 +14,9 @@ use ringmain_service::Runtime;
 use ringmain_shard::computation::{Computation, Outcome};
 use ringmain_shard::ring::Doorbell;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_tier::bucket::Bucket;
 use ringmain_tier::settings::Settings;
+use ringmain_tier::verify::Prefix;
 use ringmain_wire::native::mirror::SourceTls;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -130,6 +133,19 @@ impl ServiceThread {
                 .unwrap_or_else(|_| "a background service has panicked, which is a bug".to_owned()),
         )
     }
+}
+
+/// Reads a prefix on this thread, without a node.
+///
+/// # Errors
+/// Returns an error if the thread cannot run futures.
+pub fn with_prefix<T>(bucket: Arc<dyn Bucket>, work: impl AsyncFnOnce(&Prefix) -> T) -> std::io::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .max_blocking_threads(COMPUTE_THREADS)
+        .build()?;
+    Ok(runtime
+        .block_on(async { work(&Prefix::new(bucket, Rc::new(Tokio { started: Instant::now() }))).await }))
 }
 
 struct Tokio {

@@ -128,6 +128,20 @@ impl Shards {
         self.doorbells.iter().for_each(Doorbell::request_shutdown);
     }
 
+    /// Stops the shards of a node that must not serve, so that a program which embeds it can use the data directory again. Returns `error`.
+    pub(super) async fn stop_for(&mut self, error: ServeError) -> ServeError {
+        const TIMEOUT: Duration = Duration::from_secs(5);
+        self.request_shutdown();
+        let ended = async {
+            for _ in 0..self.count() {
+                while !matches!(self.next_event().await, ShardEvent::Ended(_)) {}
+            }
+        };
+        // A shard that takes longer ends with the process.
+        let _ = tokio::time::timeout(TIMEOUT, ended).await;
+        error
+    }
+
     /// Checks that a shard that exited did so on request.
     pub(super) fn check_exit(&mut self, shard: usize) -> Result<(), ServeError> {
         match self.join(shard) {

@@ -8,11 +8,13 @@ use std::sync::mpsc::Receiver;
 
 use futures_channel::mpsc::UnboundedSender;
 use ringmain_metadata::catalog::{Catalog, Topic};
-use ringmain_metadata::storage::ClusterRestore;
+use ringmain_metadata::storage::{ClusterRestore, Hidden};
+use ringmain_shard::partition::Partition;
+use ringmain_shard::partition::epochs::recovery_generation;
 use ringmain_shard::store::{PartitionLimits, Store};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, ShardId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 
 pub use self::cache::{Cache, Cached};
 use crate::cut::Snapshot;
@@ -34,6 +36,8 @@ pub struct ShardPort {
     /// The node was started with `--tier`.
     pub(crate) has_tier: bool,
     pub(crate) progress: SortedMap<PartitionId, Progress>,
+    /// The epochs in which partitions were found to have all that the bucket has.
+    pub(crate) resumed: SortedMap<PartitionId, LeaderEpoch>,
     pub(crate) frozen: Option<Frozen>,
     /// Records that were read from the tier.
     pub cache: Cache,
@@ -81,6 +85,11 @@ impl ShardPort {
         self.progress.get(&id)?.uploaded_end
     }
 
+    /// See [`Request::Resumed`].
+    pub fn set_resumed(&mut self, id: PartitionId, epoch: LeaderEpoch) {
+        self.resumed.insert(id, epoch);
+    }
+
     /// See [`Request::Freeze`].
     pub fn freeze(&mut self, now: Mono, cut: u64, store: &Store, catalog: &Catalog) {
         let snapshot = store.partitions().map(|partition| Snapshot::of(partition, catalog)).collect();
@@ -126,6 +135,32 @@ pub fn awaits_start(port: Option<&ShardPort>, catalog: &Catalog, id: PartitionId
         && catalog.topic_of(id).is_some_and(|topic| keeps_records(port, catalog, topic))
 }
 
+/// Returns whether clients are turned away from a partition, because it may have lost records that the bucket has. New records must not get
+/// their offsets.
+pub fn awaits_resume(port: Option<&ShardPort>, catalog: &Catalog, partition: &Partition) -> bool {
+    let Some(port) = port.filter(|port| port.has_tier) else { return false };
+    let (id, epoch, end) = (partition.id(), partition.leader_epoch(), partition.end());
+    let last = || partition.epochs().at(Offset(end.get() - 1)).unwrap_or_default();
+    let is_recovered = partition.is_replicated()
+        && recovery_generation(epoch) > 0
+        && recovery_generation(last()) < recovery_generation(epoch);
+    let follows_loss =
+        (is_recovered || end == Offset::ZERO && catalog.has_lost_sole_disk(id)) && partition.is_led_here();
+    // Coordinators and restores write to their partitions without asking.
+    let may_resume = || {
+        catalog.storage().claim.is_some()
+            && catalog.topic_of(id).is_some_and(|topic| !topic.is_internal())
+            && !matches!(catalog.storage().hidden.get(&id.topic), Some(Hidden::Restoring(_)))
+    };
+    catalog.restores().resuming.contains_key(&id)
+        || follows_loss && port.resumed.get(&id) != Some(&epoch) && may_resume()
+}
+
+/// Like [`awaits_resume`], for a partition that the shard may not have.
+pub fn is_closed(port: Option<&ShardPort>, catalog: &Catalog, store: &Store, id: PartitionId) -> bool {
+    port.is_some() && store.partition(id).is_some_and(|partition| awaits_resume(port, catalog, partition))
+}
+
 /// Returns the limits for a partition's local records. A tiered partition keeps them all until the service says otherwise.
 pub fn limits(
     port: Option<&ShardPort>,
@@ -135,15 +170,13 @@ pub fn limits(
 ) -> PartitionLimits {
     let settings = topic.settings_in_force();
     let pin = port.and_then(|port| port.progress.get(&id)?.pin);
+    let limits = PartitionLimits { epoch_base: catalog.restores().epoch_base(id), ..settings.limits() };
     if keeps_records(port, catalog, topic) {
         // Until there is a start, a pin is left over from backups, and clients cannot read the uploaded records.
         let pin = pin.filter(|_| catalog.storage().starts.contains_key(&id));
-        PartitionLimits {
-            pin: Some(pin.unwrap_or_default()),
-            ..settings.tier.local_limits(settings.limits())
-        }
+        PartitionLimits { pin: Some(pin.unwrap_or_default()), ..settings.tier.local_limits(limits) }
     } else {
-        PartitionLimits { pin, ..settings.limits() }
+        PartitionLimits { pin, retention_from: catalog.retention_from(topic.id), ..limits }
     }
 }
 

@@ -11,9 +11,9 @@ use ringmain_sim::{Coverage, Outcome, cluster, run};
 const USAGE: &str = "usage: sim SEED
        sim --seeds N [--from SEED] [--jobs N]
        sim --check-determinism N [--from SEED]
-       sim cluster SEED [--scenario NAME | --growth | --transactions | --identity | --tier | --mirror | --queues]
-       sim cluster --seeds FROM..TO [--scenario NAME | --growth | --transactions | --identity | --tier | --mirror | --queues] [--jobs N] [--all]
-       sim --mutations [NAME|cluster|growth|transactions|tier|mirror|queues]... [--seeds N] [--from SEED] [--jobs N]";
+       sim cluster SEED [--scenario NAME | --growth | --transactions | --identity | --tier | --losses | --mirror | --queues]
+       sim cluster --seeds FROM..TO [--scenario NAME | --growth | --transactions | --identity | --tier | --losses | --mirror | --queues] [--jobs N] [--all]
+       sim --mutations [NAME|cluster|growth|transactions|tier|losses|mirror|queues]... [--seeds N] [--from SEED] [--jobs N]";
 /// With at least this many seeds, a coverage counter at zero is a failure.
 const SEEDS_FOR_COVERAGE: u64 = 2_000;
 /// The largest allocation that raises glibc's dynamic thresholds, slightly under 32 MiB.

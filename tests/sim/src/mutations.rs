@@ -37,12 +37,14 @@ const GROWTH: &str = "growth";
 const TRANSACTIONS: &str = "transactions";
 /// The folder and `sim` argument for mutations that need a cluster with a tier.
 const TIER: &str = "tier";
+/// The folder and `sim` argument for mutations that need lost objects or disks.
+const LOSSES: &str = "losses";
 /// The folder and `sim` argument for mutations that need a cluster that is a mirror.
 const MIRROR: &str = "mirror";
 /// The folder and `sim` argument for mutations that need a cluster with a queue.
 const QUEUES: &str = "queues";
 /// All folders of cluster mutations.
-const FOLDERS: [&str; 6] = [CLUSTER, GROWTH, TRANSACTIONS, TIER, MIRROR, QUEUES];
+const FOLDERS: [&str; 7] = [CLUSTER, GROWTH, TRANSACTIONS, TIER, LOSSES, MIRROR, QUEUES];
 /// Default number of seeds within which a mutant must be caught.
 const SEEDS_MAX: u64 = 10_000;
 /// Default number of seeds for clusters, each of which takes as long as many single-node seeds.
@@ -180,6 +182,7 @@ fn words(
     words.extend((scenario.is_none() && is_in(patch, GROWTH)).then(|| "--growth".to_owned()));
     words.extend(is_in(patch, TRANSACTIONS).then(|| "--transactions".to_owned()));
     words.extend(is_in(patch, TIER).then(|| "--tier".to_owned()));
+    words.extend(is_in(patch, LOSSES).then(|| "--losses".to_owned()));
     words.extend(is_in(patch, MIRROR).then(|| "--mirror".to_owned()));
     words.extend(is_in(patch, QUEUES).then(|| "--queues".to_owned()));
     words.extend(["--jobs".to_owned(), jobs.to_string()]);
@@ -242,6 +245,7 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     // Neither those unit tests nor the scenarios use transactions, a tier or a mirror.
     if !is_of_cluster(patch)
         || is_in(patch, TIER)
+        || is_in(patch, LOSSES)
         || is_in(patch, MIRROR)
         || is_in(patch, TRANSACTIONS)
         || !matches!(outcome, Outcome::Missed { .. })

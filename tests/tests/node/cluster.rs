@@ -63,6 +63,16 @@ impl Cluster {
         cluster
     }
 
+    /// Like `start_configured`, for nodes that are ready only once all of them run.
+    pub(super) fn start_together(configure: impl Fn(Setup) -> Setup + Send + Sync + 'static) -> Self {
+        let mut cluster = Self { configure: Box::new(configure), ..Self::of_three() };
+        let starting = [0, 1, 2]
+            .map(|node_index| cluster.setup(node_index))
+            .map(|it| std::thread::spawn(|| it.start().unwrap()));
+        cluster.nodes = starting.map(|thread| Some(thread.join().unwrap())).into();
+        cluster
+    }
+
     /// Returns a node's address for native clients.
     pub(super) fn native(&self, node_index: usize) -> SocketAddr {
         self.nodes[node_index].as_ref().unwrap().native()
@@ -110,6 +120,10 @@ impl Cluster {
     }
 
     pub(super) fn start_node(&mut self, node_index: usize) {
+        self.nodes[node_index] = Some(self.setup(node_index).start().unwrap());
+    }
+
+    fn setup(&self, node_index: usize) -> Setup {
         let peer = &self.peers[node_index];
         let small = ServeOptions::small(self.directories[node_index].path().to_owned(), self.shards);
         let setup = Setup::new(ServeOptions { node: peer.node, ..small });
@@ -124,7 +138,7 @@ impl Cluster {
         };
         let setup = (self.configure)(setup);
         let rpc = SocketAddr::from(([127, 0, 0, 1], peer.port));
-        self.nodes[node_index] = Some(setup.with_peers(rpc, self.peers.clone()).start().unwrap());
+        setup.with_peers(rpc, self.peers.clone())
     }
 
     /// Waits until a node reports no problem with the cluster.

@@ -98,13 +98,13 @@ fn records_are_tiered_searched_and_restored_across_a_key_rotation() {
     assert_eq!(read(&client, "again"), Vec::from_iter(0..90));
     node.stop().unwrap();
 
-    let restore = Some(Restore { source: bucket(&tier), at: None });
+    let restore = Some(Restore::latest(bucket(&tier)));
     let (node, _) =
         start(&directory.path().join("one-key"), &[2], Settings { restore, ..Settings::default() });
     assert!(health(&node).contains("--master-key-file"), "before any read");
     node.stop().unwrap();
 
-    let restore = Some(Restore { source: bucket(&tier), at: None });
+    let restore = Some(Restore::latest(bucket(&tier)));
     let (node, client) = start(&restored, &[2, 1], Settings { restore, ..Settings::default() });
     assert_eq!(read(&client, "orders"), Vec::from_iter(0..90));
     assert!(!has_plaintext(directory.path()));

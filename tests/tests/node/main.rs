@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests, which end where something is missing")]
 
 mod audit;
+mod backups;
 mod buckets;
 mod cluster;
 mod cluster_logins;
@@ -33,6 +34,8 @@ mod queues;
 mod ranges;
 mod released_api;
 mod released_data;
+mod restores;
+mod resumes;
 mod store_faults;
 mod stores;
 mod test_broker;

@@ -221,3 +221,32 @@ fn a_compacted_partition_is_copied_with_its_gaps() {
     mirror_node.stop().unwrap();
     node.stop().unwrap();
 }
+
+#[test]
+fn a_restored_mirror_is_paused_and_continues_when_it_is_resumed() {
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let [data, old, new, tier] = ["data", "old", "new", "tier"].map(|name| directory.path().join(name));
+    let (node, source) = start(&data, &port);
+    source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
+    let mut producer = source
+        .transactional_producer("writer", std::time::Duration::from_secs(60), ProducerConfig::default())
+        .unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("orders", &ProduceRecord::new("backed up")).unwrap();
+    transaction.commit().unwrap();
+    let (old, mirror) = super::tier::start(old, super::backups::quiet(&tier));
+    create_mirror(&mirror, &node);
+    wait(|| mirror.offset_of("orders", PartitionIndex(0), Start::End).ok(), |end| *end == Some(Offset(2)));
+    mirror.back_up().unwrap();
+    old.stop().unwrap();
+    send(&source, "orders", "later").unwrap();
+
+    let (new, mirror) = super::tier::start(new, super::restores::restoring(&tier));
+    wait(|| status(&mirror).unwrap().problems.concat(), |problems| problems.contains("paused"));
+    assert!(send(&mirror, "orders", "early").unwrap_err().contains("read-only"));
+    assert_eq!(read(&mirror, "orders").unwrap().len(), 1);
+    mirror.resume_mirror(NAME).unwrap();
+    wait_until_equal(&mirror, &source, "orders");
+    new.stop().unwrap();
+    node.stop().unwrap();
+}

@@ -137,7 +137,7 @@ fn the_data_directory_and_the_tier_of_a_release_are_served() {
 fn the_backup_of_a_release_is_restored() {
     let directory = directory();
     let (_, tier) = unpack(directory.path());
-    let restore = Some(Restore { source: bucket(&tier), at: None });
+    let restore = Some(Restore::latest(bucket(&tier)));
     let (node, client) =
         start(directory.path().join("restored"), Settings { restore, ..Settings::default() });
     assert_contents(&node, &client);

@@ -49,7 +49,7 @@ fn single_failures_end_no_start_backup_verification_or_restore() {
     assert_eq!(problems(&client), [""; 0]);
     node.stop().unwrap();
 
-    let restore = Some(Restore { source: bucket, at: None });
+    let restore = Some(Restore::latest(bucket));
     let (node, client) = start(directory.path().join("new"), Settings { restore, ..Settings::default() });
     assert_eq!(read(&client, "orders"), [0, 1, 2]);
     node.stop().unwrap();

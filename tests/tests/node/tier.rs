@@ -150,7 +150,7 @@ fn a_restore_selects_its_backup_by_time() {
     node.stop().unwrap();
 
     for (name, at, offsets) in [("first", Some(first), 0..5), ("latest", None, 2..8)] {
-        let restore = Some(Restore { source: bucket(&tier), at });
+        let restore = Some(Restore { at, ..Restore::latest(bucket(&tier)) });
         let (node, client) = start(directory.path().join(name), Settings { restore, ..Settings::default() });
         assert_eq!(read(&client, "orders"), Vec::from_iter(offsets));
         node.stop().unwrap();

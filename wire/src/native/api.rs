@@ -154,6 +154,10 @@ apis! {
     61 ClusterStatus "cluster_status";
     /// Returns the operations that the client itself may perform.
     62 AuthorizedOperations "authorized_operations";
+    /// Lists the gaps of restored topics, or finds the records of lost partitions in the bucket.
+    63 DescribeBackups "describe_backups";
+    /// Makes a full backup, restores a topic without gaps, acknowledges gaps, or resumes a restored mirror.
+    64 AlterBackups "alter_backups";
 }
 
 impl Api {

@@ -5,6 +5,7 @@
 //! requests with acks=0 get no response.
 
 mod api;
+pub mod backups;
 pub mod cluster;
 pub mod drain;
 pub mod errors;

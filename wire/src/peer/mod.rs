@@ -68,7 +68,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest protocol version that this code supports.
-pub const VERSION: u16 = 18;
+pub const VERSION: u16 = 19;
 /// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
 /// The first version that reads per-group setting changes in the metadata log.
@@ -111,6 +111,8 @@ pub const QUEUES_VERSION: u16 = 17;
 pub const STATUS_VERSION: u16 = 18;
 /// The first version with broker settings that change at runtime.
 pub const SETTINGS_VERSION: u16 = 18;
+/// The first version that repairs the bucket, stores the gaps of restores, and resumes lost partitions from the bucket.
+pub const RESTORES_VERSION: u16 = 19;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;

@@ -39,7 +39,7 @@ pub(in crate::cli) const CLEANUP_INTERVAL: Key = Key {
     flag: "--tier-cleanup-interval",
     unit: "time",
     default: "1h",
-    what: "how often objects that are no longer needed are deleted",
+    what: "how often the bucket is checked, and objects that are no longer needed are deleted",
     check: |text| parse_interval(text).map(drop),
 };
 

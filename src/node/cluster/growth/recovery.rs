@@ -109,10 +109,14 @@ impl ShardState {
             let is_lost =
                 |&id: &PartitionId| !self.catalog.is_replicated(id) && self.catalog.has_replica(node, id);
             let lost: Vec<PartitionId> = self.catalog.partitions().filter(is_lost).collect();
+            let outcome = if self.catalog.storage().claim.is_some() {
+                "continue after what the bucket has of them"
+            } else {
+                "begin empty at offset 0; set consumer groups back there with `ringmain group seek`, or they pass over new records"
+            };
             if !lost.is_empty() {
                 warn!(
-                    "node {node} has a new disk, and the previous one had the only replica of {}: these begin empty at offset 0; set \
-                     consumer groups back there with `ringmain group seek`, or they pass over new records",
+                    "node {node} has a new disk, and the previous one had the only replica of {}: these {outcome}",
                     deciding::named(&self.catalog, &lost)
                 );
             }

@@ -2,6 +2,7 @@ use ringmain_node::host::audit::testing::{CLUSTER, add_second_node, lines_after_
 use ringmain_node::host::testing::{TestNode, request};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
+use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::groups::{
@@ -159,6 +160,11 @@ impl Audited {
         let lines = ringmain_node::host::audit::testing::take_lines();
         assert!(lines.iter().any(|line| line.starts_with("may have changed: backup made")));
         self.tried.insert(Api::AlterStorage);
+        assert_eq!(self.lines(Api::AlterBackups, &BackupRequest::BackUpFully), [""; 0]);
+        ringmain_node::services::fail_admin_requests(self.node.shard_mut(1));
+        let lines = ringmain_node::host::audit::testing::take_lines();
+        assert!(lines.iter().any(|line| line.starts_with("may have changed: full backup made")));
+        self.tried.insert(Api::AlterBackups);
     }
 
     fn layout(&mut self) {

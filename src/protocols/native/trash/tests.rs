@@ -126,10 +126,14 @@ impl Client {
     }
 
     fn has_offset(&mut self) -> bool {
+        !self.topics_with_offsets().is_empty()
+    }
+
+    fn topics_with_offsets(&mut self) -> Vec<String> {
         let all = CommittedOffsetsRequest { group: "billing".to_owned(), partitions: None };
         let response: CommittedOffsetsResponse = self.send_request(Api::CommittedOffsets, &all).unwrap();
         assert_eq!(response.error, 0);
-        !response.offsets.is_empty()
+        response.offsets.into_iter().map(|offset| offset.topic).collect()
     }
 
     /// Hides and reveals the offsets topic, as a restore does, which makes the coordinators load it again.
@@ -186,6 +190,25 @@ fn a_new_topic_takes_the_name_but_not_the_offsets() {
     assert!(client.has_offset(), "it was committed after the name came back");
     client.node.pass(KEEP);
     assert_eq!((client.trash(), client.has_offset()), (Vec::new(), true), "only the other topic was purged");
+}
+
+#[test]
+fn offsets_follow_a_topic_that_is_undeleted_under_another_name() {
+    for is_name_taken in [false, true] {
+        let mut client = Client::new();
+        let id = client.id;
+        client.delete();
+        if is_name_taken {
+            client.create();
+            client.reload_coordinators();
+        }
+        assert!(!client.has_offset());
+        client.id = id;
+        assert_eq!(client.undelete("orders-old"), Ok(()));
+        assert_eq!(client.topics_with_offsets(), ["orders-old"]);
+        client.reload_coordinators();
+        assert_eq!(client.topics_with_offsets(), ["orders-old"]);
+    }
 }
 
 #[test]

@@ -29,6 +29,8 @@ struct Arguments {
     identity: bool,
     /// Whether the cluster has a tier.
     tier: bool,
+    /// Whether objects of the tier, and disks with the only replicas, are lost.
+    losses: bool,
     /// Whether the cluster is a mirror.
     mirror: bool,
     /// Whether workers take jobs from a queue.
@@ -59,6 +61,7 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
         && !arguments.transacts
         && !arguments.identity
         && !arguments.tier
+        && !arguments.losses
         && !arguments.mirror
         && !arguments.queues
     {
@@ -85,9 +88,11 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
         growth::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
     } else if arguments.identity {
         identity::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
-    } else if arguments.tier || arguments.mirror || arguments.queues {
+    } else if arguments.tier || arguments.losses || arguments.mirror || arguments.queues {
         let wanted = if arguments.tier {
             &tier::WANTED[..]
+        } else if arguments.losses {
+            &tier::losses::WANTED
         } else if arguments.mirror {
             &mirror::WANTED[..]
         } else {
@@ -127,6 +132,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
         transacts: false,
         identity: false,
         tier: false,
+        losses: false,
         mirror: false,
         queues: false,
     };
@@ -146,6 +152,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--transactions" => arguments.transacts = true,
             "--identity" => arguments.identity = true,
             "--tier" => arguments.tier = true,
+            "--losses" => arguments.losses = true,
             "--mirror" => arguments.mirror = true,
             "--queues" => arguments.queues = true,
             "--all" => arguments.goes_on = true,
@@ -155,8 +162,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             }
         }
     }
-    let Arguments { grows, transacts, identity, tier, mirror, queues, scenario, .. } = arguments;
-    let kinds = [grows || scenario.is_some(), transacts, identity, tier, mirror, queues];
+    let Arguments { grows, transacts, identity, tier, losses, mirror, queues, scenario, .. } = arguments;
+    let kinds = [grows || scenario.is_some(), transacts, identity, tier, losses, mirror, queues];
     let is_one_kind = kinds.into_iter().filter(|&is_chosen| is_chosen).count() <= 1;
     (is_one_kind && !arguments.seeds.is_empty() && arguments.jobs > 0).then_some(arguments)
 }
@@ -178,6 +185,7 @@ fn run_many(arguments: &Arguments) -> Total {
                         None if arguments.transacts => run_transactions(seed),
                         None if arguments.identity => identity::run(seed),
                         None if arguments.tier => tier::run(seed),
+                        None if arguments.losses => tier::losses::run(seed),
                         None if arguments.mirror => mirror::run(seed),
                         None if arguments.queues => queues::run(seed),
                         None => run(seed),

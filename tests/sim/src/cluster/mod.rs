@@ -392,6 +392,9 @@ impl World {
     }
 
     fn run(&mut self) -> Step {
+        if self.has_losses() {
+            return self.run_with_losses();
+        }
         self.begin();
         while self.phase != Phase::Done {
             self.go_on()?;

@@ -290,6 +290,8 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::HotPartitions
         | Api::DescribeStorage
         | Api::AlterStorage
+        | Api::DescribeBackups
+        | Api::AlterBackups
         | Api::ListDeletedTopics
         | Api::UndeleteTopic
         | Api::PurgeTopic

@@ -37,7 +37,7 @@ pub(super) struct State {
     fails_from: u64,
     /// All requests fail until this time.
     pub(super) away_until: u64,
-    page_keys: usize,
+    pub(super) page_keys: usize,
     /// The objects of which a response was cut short. That happens once, because damage that persists is reported to readers.
     shortened: BTreeSet<String>,
     /// The entry in `owners/` of a copy of the cluster.

@@ -189,7 +189,9 @@ impl Checks {
     fn check_complete(&self, cut: &Cut, only: Option<PartitionId>) -> Result<(), String> {
         for entry in cut.entries.iter().filter(|entry| only.is_none_or(|id| id == entry.partition)) {
             let (id, offsets) = (entry.partition, entry.start..entry.end);
-            if let Some(gap) = self.first_gap(id, offsets.clone(), |_, object| cut.selects(entry, object)) {
+            if let Some(gap) = self.first_gap(id, offsets.clone(), |_, object| {
+                cut.accepts(entry, object, &self.logs.catalog.storage().tokens)
+            }) {
                 let name = self.logs.catalog.name_of(id);
                 return Err(format!("has {offsets:?} of {name}, but no object for {gap}"));
             }
@@ -203,7 +205,9 @@ impl Checks {
         let Some(entry) = id.and_then(|id| cut.entry(id)).filter(|entry| entry.start < entry.end) else {
             return Ok(());
         };
-        let objects = self.objects[&entry.partition].iter().filter(|(_, object)| cut.selects(entry, object));
+        let objects = self.objects[&entry.partition]
+            .iter()
+            .filter(|(_, object)| cut.accepts(entry, object, &self.logs.catalog.storage().tokens));
         let removed: Vec<Offset> =
             objects.filter_map(|(key, _)| self.removed.get(key)).flatten().copied().collect();
         let log = &self.logs.partitions[&entry.partition];

@@ -1,11 +1,13 @@
 //! Runs each node's tier service on a simulated `bucket`, with transactions or with replicas that move, and with a `workload` of its own.
 //!
 //! The tiered topics keep little on their disks, so the usual readers get most records from the bucket. `logs` records what the cluster
-//! commits, and `checks` compares the bucket with that. At the end, `restore` checks a backup in a second cluster.
+//! commits, and `checks` compares the bucket with that. At the end, `restore` checks a backup in a second cluster. Runs with `losses`
+//! have a workload and checks of their own.
 
 mod bucket;
 mod checks;
 pub(super) mod logs;
+pub(super) mod losses;
 mod restore;
 pub(super) mod workload;
 
@@ -36,6 +38,7 @@ use tokio::sync::oneshot;
 use self::bucket::{Change, SimBucket};
 use self::checks::Checks;
 use self::logs::Logs;
+use self::losses::Losses;
 use self::restore::Backup;
 use self::workload::Workload;
 use super::faults::Ending;
@@ -126,12 +129,24 @@ pub(super) struct Tier {
     backup: Option<Backup>,
     /// A cluster that is a mirror does not use the bucket.
     mirror: Option<Mirror>,
+    /// Replaces the `checks`, apart from their record of the metadata.
+    losses: Option<Losses>,
 }
 
 impl Tier {
     fn new(bucket: SimBucket, settings: Settings) -> Self {
         let (services, workload, checks) = Default::default();
-        Self { bucket, settings, services, wake_at: 0, workload, checks, backup: None, mirror: None }
+        Self {
+            bucket,
+            settings,
+            services,
+            wake_at: 0,
+            workload,
+            checks,
+            backup: None,
+            mirror: None,
+            losses: None,
+        }
     }
 
     pub(super) fn for_mirror(random: Random, mirror: Mirror) -> Self {
@@ -288,12 +303,15 @@ impl World {
 
     /// Checks a shard's replicas after its iteration.
     pub(super) fn watch_tier(&mut self, node: usize, shard_index: usize) -> Step {
-        let Some(Tier { checks, settings, .. }) = &mut self.tier else { return Ok(()) };
+        let Some(Tier { checks, settings, losses, .. }) = &mut self.tier else { return Ok(()) };
         let mut has_changed = false;
         for replica in self.nodes[node].shards[shard_index].host.inner().store().partitions() {
-            has_changed |= !replica.is_damaged() && checks.logs.watch(self.now, replica);
+            match losses {
+                Some(losses) if replica.id() != PartitionId::METADATA => losses.watch(self.now, replica)?,
+                _ => has_changed |= !replica.is_damaged() && checks.logs.watch(self.now, replica),
+            }
         }
-        if has_changed && settings.restore.is_none() {
+        if has_changed && losses.is_none() && settings.restore.is_none() {
             checks.check_replicas()?;
             let compacted =
                 checks.logs.catalog.topics().filter(|topic| topic.settings_in_force().is_compacted());
@@ -322,7 +340,10 @@ impl World {
         }
         drop(state);
         for change in changes {
-            met.extend(tier.check_change(change, self.random.number())?);
+            match &mut tier.losses {
+                Some(losses) => losses.handle_change(now, change),
+                None => met.extend(tier.check_change(change, self.random.number())?),
+            }
         }
         let (mut woken, mut refused) = (Vec::new(), Vec::new());
         for (&node, service) in &mut tier.services {

@@ -9,7 +9,7 @@ use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_tier::cut::{CUTS, Cut};
 use ringmain_tier::settings::{Restore, Settings};
-use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::super::clients::TOPIC;
 use super::super::plan::Fault;
@@ -104,7 +104,7 @@ impl World {
         let Some(Tier { backup: Some(backup), bucket, checks, .. }) = self.tier.take() else { return Ok(()) };
         let mut objects = backup.objects.unwrap_or_else(|| bucket.state().objects.clone());
         objects.retain(|key, _| !key.starts_with(CUTS) || *key == backup.key);
-        let mut second = Self::for_restore(self.random.number(), objects);
+        let mut second = Self::for_restore(self.random.number(), objects, (None, false));
         let restored = second.restore();
         self.note("restore ends", [second.trace.hash(), 0, 0]);
         let broken = |what| Violation { invariant: "tier-restore", what: format!("{}: {what}", backup.key) };
@@ -119,20 +119,24 @@ impl World {
         Ok(())
     }
 
-    fn for_restore(seed: u64, objects: BTreeMap<String, Bytes>) -> Self {
+    pub(super) fn for_restore(
+        seed: u64,
+        objects: BTreeMap<String, Bytes>,
+        (at, accepts_gaps): (Option<TimestampMs>, bool),
+    ) -> Self {
         let mut world = Self::new(seed, None);
         world.clients.clear();
         world.plan.faults = vec![Fault::Kill, Fault::PowerLoss, Fault::PowerLossEverywhere, Fault::Isolate];
         (world.plan.encrypts, world.plan.fault_gap_max) = (false, 3 * SECOND);
         let bucket = SimBucket::new(Random::new(seed, 0x71e4_000c), 0, 20);
         bucket.state().objects = objects;
-        let restore = Some(Restore { source: Arc::new(bucket.clone()), at: None });
+        let restore = Some(Restore { source: Arc::new(bucket.clone()), at, accepts_gaps });
         world.tier = Some(Tier::new(bucket, Settings { restore, ..Settings::default() }));
         world
     }
 
     /// Runs the cluster until all replicas have the whole backup.
-    fn restore(&mut self) -> Step {
+    pub(super) fn restore(&mut self) -> Step {
         (0..NODES).for_each(|node| self.after(0, SimEvent::Boot { node }));
         let delay = self.random.between(SECOND, FAULTS_FOR);
         self.after(delay, SimEvent::Fault);

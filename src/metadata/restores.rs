@@ -1,0 +1,220 @@
+//! Metadata about records that come back from the bucket: what a restore lacks, how long retention spares its records, and which partitions
+//! resume after the loss of their replicas.
+
+#![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
+
+use core::ops::Range;
+
+use ringmain_shard::reason::Reason;
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::catalog::{Catalog, Record};
+use crate::decision::{Decided, Refusal};
+use crate::level::Level;
+use crate::storage::Hidden;
+
+/// A change to [`Restores`], or a request for one. This is version 1 of its record: the type must not change once it is released.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum RestoreChange {
+    /// Lets the restore of a topic, which need not exist yet, continue past missing records.
+    AcceptGaps(TopicId),
+    /// Records that a partition was restored without the records from `start` up to `end`.
+    AddGap { partition: PartitionId, start: Offset, end: Offset },
+    /// Acknowledges all gaps that exist.
+    AcknowledgeGaps,
+    /// Keeps each topic's records from being deleted for their age until a time.
+    HoldRetention(Vec<(TopicId, TimestampMs)>),
+    /// Turns clients away from a partition while it gets its records back from the bucket.
+    BeginResume { partition: PartitionId, plan: Resume, at: TimestampMs },
+    /// Opens that partition again. If it is not replicated, its epochs begin at `epoch_base` from now on.
+    EndResume { partition: PartitionId, epoch_base: LeaderEpoch },
+}
+
+/// How a partition resumes. A new leader follows the plan of its predecessor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Resume {
+    /// The partition's end in the bucket.
+    pub end: Offset,
+    /// The records stay in the tier, and the local log starts at `end`. Otherwise they are downloaded.
+    pub stays_in_tier: bool,
+}
+
+/// Offsets whose records a restore has left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gap {
+    pub offsets: Range<Offset>,
+    /// An operator has seen it, so it is no problem of the cluster's health.
+    pub is_acknowledged: bool,
+}
+
+/// The part of the [`Catalog`] that [`RestoreChange`]s build.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restores {
+    /// The topics whose restore continues past missing records.
+    pub accepts_gaps: SortedSet<TopicId>,
+    /// Each partition's gaps, in the order of their offsets.
+    pub gaps: SortedMap<PartitionId, Vec<Gap>>,
+    pub resuming: SortedMap<PartitionId, Resume>,
+    holds: SortedMap<TopicId, TimestampMs>,
+    epoch_bases: SortedMap<PartitionId, LeaderEpoch>,
+    /// When partitions have resumed, and at which offsets.
+    resumed_ends: SortedMap<PartitionId, Vec<(TimestampMs, Offset)>>,
+    /// The disks on which partitions with one replica have resumed.
+    disks: SortedMap<PartitionId, ReplicaId>,
+}
+
+impl Restores {
+    /// Returns what an unreplicated partition adds to its node's leader epoch.
+    pub fn epoch_base(&self, id: PartitionId) -> LeaderEpoch {
+        self.epoch_bases.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Returns the offset from which a partition's records are others than at `time`, if it has resumed since.
+    pub fn reused_since(&self, id: PartitionId, time: TimestampMs) -> Option<Offset> {
+        self.resumed_ends.get(&id)?.iter().filter(|&&(at, _)| at >= time).map(|&(_, end)| end).min()
+    }
+
+    /// Returns the number of gaps that no operator has acknowledged.
+    pub fn unacknowledged_gaps(&self) -> usize {
+        self.gaps.values().flatten().filter(|gap| !gap.is_acknowledged).count()
+    }
+
+    /// Returns until when retention spares a restored topic's records.
+    pub fn hold(&self, topic: TopicId) -> Option<TimestampMs> {
+        self.holds.get(&topic).copied()
+    }
+
+    pub(crate) fn release_hold(&mut self, topic: TopicId) {
+        self.holds.remove(&topic);
+    }
+
+    pub(crate) fn forget(&mut self, topic: TopicId) {
+        self.accepts_gaps.remove(&topic);
+        self.holds.remove(&topic);
+        self.gaps.retain(|id, _| id.topic != topic);
+        self.resuming.retain(|id, _| id.topic != topic);
+        self.epoch_bases.retain(|id, _| id.topic != topic);
+        self.resumed_ends.retain(|id, _| id.topic != topic);
+        self.disks.retain(|id, _| id.topic != topic);
+    }
+
+    fn apply(&mut self, change: &RestoreChange) {
+        match *change {
+            RestoreChange::AcceptGaps(topic) => drop(self.accepts_gaps.insert(topic)),
+            RestoreChange::AddGap { partition, start, end } => {
+                let (gaps, mut offsets) = (self.gaps.entry(partition).or_default(), start..end);
+                let touches = |gap: &mut Gap| gap.offsets.start <= end && start <= gap.offsets.end;
+                for gap in gaps.extract_if(.., touches) {
+                    offsets = offsets.start.min(gap.offsets.start)..offsets.end.max(gap.offsets.end);
+                }
+                let position = gaps.partition_point(|gap| gap.offsets.start < offsets.start);
+                gaps.insert(position, Gap { offsets, is_acknowledged: false });
+            }
+            RestoreChange::AcknowledgeGaps => {
+                self.gaps.values_mut().flatten().for_each(|gap| gap.is_acknowledged = true);
+            }
+            RestoreChange::HoldRetention(ref holds) => self.holds.extend(holds.iter().copied()),
+            RestoreChange::BeginResume { partition, plan, at } => {
+                self.resuming.insert(partition, plan);
+                self.resumed_ends.entry(partition).or_default().push((at, plan.end));
+            }
+            RestoreChange::EndResume { partition, epoch_base } => {
+                self.resuming.remove(&partition);
+                if epoch_base > self.epoch_base(partition) {
+                    self.epoch_bases.insert(partition, epoch_base);
+                }
+            }
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns the gaps, the retention holds and the resuming partitions.
+    pub const fn restores(&self) -> &Restores {
+        &self.restores
+    }
+
+    /// Returns whether a partition was created with one replica, whose disk has been replaced since it last resumed.
+    pub fn has_lost_sole_disk(&self, id: PartitionId) -> bool {
+        self.replaced_first_disk(id).is_some_and(|disk| self.restores.disks.get(&id) != Some(&disk))
+    }
+
+    pub(crate) fn apply_restore(&mut self, change: &RestoreChange) {
+        if let &RestoreChange::EndResume { partition, .. } = change {
+            self.restores.disks.extend(self.replaced_first_disk(partition).map(|disk| (partition, disk)));
+        }
+        self.restores.apply(change);
+    }
+
+    /// Returns the time until which none of a topic's records are deleted for their age.
+    pub fn retention_from(&self, topic: TopicId) -> TimestampMs {
+        match self.storage.hidden.get(&topic) {
+            Some(Hidden::Restoring(_)) => TimestampMs(i64::MAX),
+            _ => self.restores.hold(topic).unwrap_or(TimestampMs(i64::MIN)),
+        }
+    }
+}
+
+/// Returns the error for a cluster in which some node cannot read these changes.
+pub fn too_early() -> Refusal {
+    let message =
+        "not every node has reported that it supports this; start all nodes with a release that does";
+    Refusal { reason: Reason::Unsupported, message: message.to_owned() }
+}
+
+pub(crate) fn decide(
+    catalog: &Catalog,
+    mut change: RestoreChange,
+    level: Level,
+) -> Result<(Decided, Option<Record>), Refusal> {
+    let is_needed = match &mut change {
+        RestoreChange::AcceptGaps(_) => true,
+        RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {
+            catalog.topic_of(*partition).is_some()
+        }
+        RestoreChange::AcknowledgeGaps => catalog.restores.unacknowledged_gaps() > 0,
+        RestoreChange::HoldRetention(holds) => {
+            holds.retain(|&(topic, _)| catalog.by_id(topic).is_some());
+            !holds.is_empty()
+        }
+        RestoreChange::EndResume { partition, .. } => catalog.restores.resuming.contains_key(partition),
+    };
+    if is_needed && level < Level::RESTORES {
+        return Err(too_early());
+    }
+    Ok((Decided::Valid, is_needed.then_some(Record::Restore(change))))
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::PartitionIndex;
+
+    use super::*;
+
+    #[test]
+    fn gaps_that_touch_are_merged_and_must_be_acknowledged_again() {
+        let (partition, mut restores) =
+            (PartitionId::new(TopicId([1; 16]), PartitionIndex(0)), Restores::default());
+        let gap = |start, end| RestoreChange::AddGap { partition, start: Offset(start), end: Offset(end) };
+        for change in
+            [gap(30, 40), gap(0, 5), gap(10, 20), RestoreChange::AcknowledgeGaps, gap(20, 30), gap(12, 15)]
+        {
+            assert_eq!(
+                Record::decode(&Record::Restore(change.clone()).encode()),
+                Ok(Record::Restore(change.clone()))
+            );
+            restores.apply(&change);
+        }
+        let row = |gap: &Gap| (gap.offsets.start.get(), gap.offsets.end.get(), gap.is_acknowledged);
+        assert_eq!(
+            restores.gaps[&partition].iter().map(row).collect::<Vec<_>>(),
+            [(0, 5, true), (10, 40, false)]
+        );
+        restores.forget(partition.topic);
+        assert_eq!(restores, Restores::default());
+    }
+}

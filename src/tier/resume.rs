@@ -1,0 +1,243 @@
+//! Gives a partition that has lost records with its disks those that the bucket has, so that no offset or epoch is used twice. Runs on its
+//! leader, which [turns clients away](crate::shard::awaits_resume) meanwhile.
+
+use core::cell::RefCell;
+use core::convert::Infallible;
+use core::time::Duration;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::lock::{Mutex, MutexGuard};
+use futures_util::{StreamExt, TryStreamExt};
+use ringmain_metadata::level::Level;
+use ringmain_metadata::restores::{RestoreChange, Resume};
+use ringmain_service::port::{Request, Status};
+use ringmain_shard::partition::epochs::next_generation;
+use ringmain_wire::batch::blanks;
+use ringmain_wire::collections::SortedSet;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs};
+use ringmain_wire::native::backups::{FoundEnds, FoundRecords};
+
+use crate::convert::with_final_marker;
+use crate::cut::{Cut, Entry, Location, Selected};
+use crate::fill::{self, Source};
+use crate::lineage::Backups;
+use crate::remote::{Error, Partitions, Result};
+use crate::service::Service;
+use crate::verify::CONCURRENT_PARTITIONS;
+use crate::{object, ownership, port};
+
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+/// Begins the problem in the status.
+pub(crate) const RESUMING: &str =
+    "partitions that have lost their replicas are closed until they have their records back from the bucket";
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// Why the last attempt has failed.
+    pub(crate) failure: RefCell<Option<String>>,
+    running: RefCell<SortedSet<PartitionId>>,
+    /// A listing and a download each hold one of these, so that long downloads delay no partition that needs none.
+    listings: [Mutex<()>; CONCURRENT_PARTITIONS],
+    downloads: [Mutex<()>; CONCURRENT_PARTITIONS],
+}
+
+async fn slot<'a>(service: &Service, slots: &'a [Mutex<()>]) -> MutexGuard<'a, ()> {
+    match slots.iter().find_map(Mutex::try_lock) {
+        Some(free) => free,
+        None => slots[service.node.runtime.random() as usize % slots.len()].lock().await,
+    }
+}
+
+pub(crate) async fn run(service: &Service) -> Infallible {
+    let state = &service.resume;
+    let report = |error: Error| {
+        if state.failure.replace(Some(error.to_string())).is_none() {
+            tracing::warn!("{RESUMING}: {error}");
+        }
+    };
+    let scans = futures_util::stream::repeat(()).then(async |()| {
+        service.node.sleep(SCAN_INTERVAL).await;
+        futures_util::stream::iter(scan(service).await.map_err(report).unwrap_or_default())
+    });
+    let job = async |(id, latest): (PartitionId, Rc<Option<Cut>>)| {
+        resume(service, Option::as_ref(&latest), id).await.unwrap_or_else(report);
+        state.running.borrow_mut().remove(&id);
+    };
+    scans.flatten().for_each_concurrent(None, job).await;
+    core::future::pending().await
+}
+
+/// Returns the partitions that have to begin to resume, with the latest cut.
+async fn scan(service: &Service) -> Result<Vec<(PartitionId, Rc<Option<Cut>>)>> {
+    // A node that has never had a peer loses its metadata with its records.
+    if service.node.catalog().cluster().is_none() {
+        return Ok(Vec::new());
+    }
+    let shards = service.node.shard_ids().map(|shard| service.call(shard, port::Request::AwaitingResume));
+    let mut partitions = join_all(shards).await.concat();
+    service.stats.resuming_partitions.set(partitions.len() as u64);
+    if partitions.is_empty() {
+        service.resume.failure.take();
+    }
+    partitions.retain(|id| !service.resume.running.borrow().contains(id));
+    if partitions.is_empty() {
+        return Ok(Vec::new());
+    }
+    // A node that is still catching up may lack the tokens of the last objects.
+    if service.node.role().await.controller.is_none() {
+        return Err(Error::Retry("this node does not have the current metadata".to_owned()));
+    }
+    ownership::check_is_used(service).await?;
+    let latest = Rc::new(latest(&Backups::of_cluster(service).await?).await?);
+    service.resume.running.borrow_mut().extend(&partitions);
+    Ok(partitions.into_iter().map(|id| (id, Rc::clone(&latest))).collect())
+}
+
+/// Loads the cluster's latest cut, unless it has none or that is corrupt.
+async fn latest(backups: &Backups<'_>) -> Result<Option<Cut>> {
+    let Some(last) = backups.last_own() else { return Ok(None) };
+    match backups.load(&last.key).await {
+        Err(Error::Damaged(_)) => Ok(None),
+        loaded => Ok(Some(loaded?.cut)),
+    }
+}
+
+/// Returns what the bucket has of a partition, as an entry of a cut. Its epoch is the highest that was used.
+async fn find(service: &Service, latest: Option<&Cut>, partition: PartitionId) -> Result<Entry> {
+    let listed = Partitions::new(service.tier()?, &object::directory(partition, None)).next().await?;
+    let (catalog, mut objects) =
+        (service.node.catalog(), listed.map(|(_, objects)| objects).unwrap_or_default());
+    objects.retain(|object| catalog.storage().tokens.contains(&object.token));
+    let (entry, tier) =
+        (latest.and_then(|cut| cut.entry(partition)), catalog.storage().starts.get(&partition));
+    let epochs = objects.iter().map(|object| object.leader_epoch).chain(tier.map(|start| start.epoch));
+    let epoch = epochs.chain(entry.map(|entry| entry.epoch)).max().unwrap_or_default();
+    // A chain that was not completed ends before its predecessor.
+    let chain =
+        objects.iter().map(|object| (object.offsets.end, object.chain)).max().and_then(|(_, chain)| chain);
+    objects.retain(|object| object.chain == chain);
+    // Records before these starts have been deleted, and are only kept for older backups.
+    let known = tier.map(|start| start.offset).or(entry.map(|entry| entry.start));
+    let start = known.or(objects.iter().map(|object| object.offsets.start).min()).unwrap_or_default();
+    let end = objects
+        .iter()
+        .map(|object| object.offsets.end)
+        .chain(entry.map(|entry| entry.end))
+        .fold(start, Offset::max);
+    let location = Some(Location { chain, leader_epoch: LeaderEpoch(i32::MAX) });
+    Ok(Entry { partition, start, end, epoch, open: Vec::new(), location })
+}
+
+async fn resume(service: &Service, latest: Option<&Cut>, id: PartitionId) -> Result<()> {
+    let (shard, listing) = (service.node.owner(id), slot(service, &service.resume.listings).await);
+    let Some(status) = service.node.all_statuses(&[id]).await.pop().filter(|status| status.awaits_resume)
+    else {
+        return Ok(());
+    };
+    let mut entry = find(service, latest, id).await?;
+    let has_level = service.node.role().await.level >= Level::RESTORES;
+    let (begun, is_replicated, has_start, name) = {
+        let catalog = service.node.catalog();
+        let begun = catalog.restores().resuming.get(&id).copied();
+        (begun, catalog.is_replicated(id), catalog.storage().starts.contains_key(&id), catalog.name_of(id))
+    };
+    let reuses_epoch = status.epoch <= entry.epoch && entry.end > Offset::ZERO;
+    // A lost disk may also have used epochs that only clients, or uploads in flight, know.
+    if begun.is_none() && entry.end <= status.end && !reuses_epoch && (is_replicated || !has_level) {
+        service.send(shard, port::Request::Resumed(id, status.epoch));
+        return Ok(());
+    }
+    let now = service.node.runtime.now().wall;
+    let plan = begun.unwrap_or(Resume {
+        end: entry.end.max(status.end),
+        stays_in_tier: status.end == Offset::ZERO && has_start,
+    });
+    if begun.is_none() {
+        service.submit_restore(RestoreChange::BeginResume { partition: id, plan, at: now }).await?;
+    }
+    if reuses_epoch && is_replicated {
+        // The next scan finds the partition in its new epoch.
+        service.send(shard, port::Request::StandAfter(id, entry.epoch));
+        return Ok(());
+    }
+    drop(listing);
+    entry.end = plan.end;
+    if plan.stays_in_tier {
+        skip_to(service, status, plan.end, is_replicated.then_some(now)).await?;
+    } else {
+        let tokens = service.node.catalog().storage().tokens.iter().copied().collect();
+        let cut = Cut { at: now, pause_us: 0, entries: Vec::new(), tokens, warnings: Vec::new() };
+        let backup = Selected { key: String::new(), cut, later_tokens: SortedSet::new() };
+        let _download = slot(service, &service.resume.downloads).await;
+        fill::copy(service, &Source::resumed(service, &backup, &entry)?, status).await?;
+    }
+    // The new epoch begins after the old records, so that consumers and queues see no truncation before their end.
+    let epoch_base =
+        if is_replicated { LeaderEpoch(0) } else { next_generation(entry.epoch.max(status.epoch)) };
+    service.submit_restore(RestoreChange::EndResume { partition: id, epoch_base }).await?;
+    service.send(shard, port::Request::Resumed(id, status.epoch));
+    tracing::warn!(
+        "{name} had lost replicas, and continues after the records in the bucket at offset {}; any later ones are lost",
+        plan.end
+    );
+    Ok(())
+}
+
+/// Makes an empty log begin at `end`. A replicated one gets a marker with the time `marked_at`.
+async fn skip_to(
+    service: &Service,
+    status: Status,
+    end: Offset,
+    marked_at: Option<TimestampMs>,
+) -> Result<()> {
+    let id = status.partition;
+    fill::append(service, status, blanks(status.end..end).into(), end).await?;
+    let mut current = status;
+    while current.log_start < end {
+        service.node.send(service.node.owner(id), Request::MoveLogStart(id, end));
+        current = fill::poll_status(service, status).await?;
+    }
+    // A log start survives an election once a later record is committed. The next leader would otherwise upload the empty batches.
+    let Some(time) = marked_at else { return Ok(()) };
+    let next = current.end.plus(1);
+    let marker = Bytes::from(with_final_marker(blanks(current.end..next), next, time));
+    fill::append(service, current, marker, next).await
+}
+
+/// Finds out where partitions end in the latest backup, and where they would resume.
+pub(crate) async fn find_records(
+    service: &Service,
+    partitions: &[(String, PartitionIndex)],
+) -> Result<FoundRecords> {
+    let backups = Backups::of_cluster(service).await?;
+    let own = latest(&backups).await?;
+    // The lost disks may have had tokens that this node does not know.
+    let last = match backups.last() {
+        Some(last) => Some(backups.load(&last.key).await?.cut),
+        None => None,
+    };
+    let ends = async |(name, index): &(String, PartitionIndex)| {
+        let topic = service
+            .node
+            .catalog()
+            .by_name(name)
+            .map(|topic| (PartitionId::new(topic.id, *index), topic.is_internal()));
+        let Some((id, is_internal)) = topic else { return Ok(FoundEnds::default()) };
+        let backup_end = last.as_ref().and_then(|cut| cut.entry(id)).map_or(Offset::ZERO, |entry| entry.end);
+        let resume_end = if is_internal { Offset::ZERO } else { find(service, own.as_ref(), id).await?.end };
+        let mut ends = FoundEnds::default();
+        (ends.backup_end, ends.resume_end) = (backup_end, resume_end);
+        Ok(ends)
+    };
+    let partitions = futures_util::stream::iter(partitions)
+        .map(ends)
+        .buffered(CONCURRENT_PARTITIONS)
+        .try_collect()
+        .await?;
+    let mut found = FoundRecords::default();
+    (found.url, found.backup_at, found.partitions) =
+        (backups.remote.bucket.url().to_owned(), last.map(|cut| cut.at), partitions);
+    Ok(found)
+}

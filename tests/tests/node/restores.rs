@@ -1,0 +1,201 @@
+//! What a restore selects, what it does about missing records, and what it brings back besides records.
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ringmain_client::{AlterTopicRequest, ConfigEntry, PartitionIndex, Start};
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_tests::tier::mock::Response;
+use ringmain_tier::settings::{Restore, Settings};
+use serde_json::{Value, json};
+
+use super::backups::{objects, quiet, three_backups};
+use super::cluster::{Cluster, wait};
+use super::directory;
+use super::stores::s3;
+use super::tier::{EARLIEST_LOCAL, TIERED, bucket, create, list_offset, read, settings, start, write};
+
+/// Runs a command. Returns whether it has succeeded, its JSON output, and its notes.
+pub(super) fn run(broker: Option<std::net::SocketAddr>, line: &str) -> (bool, Value, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+    command.arg0("ringmain").args(line.split(' ')).args(["--format", "json"]);
+    let output = command.args(broker.map(|address| format!("--broker={address}"))).output().unwrap();
+    let document = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    (output.status.success(), document, String::from_utf8(output.stderr).unwrap())
+}
+
+pub(super) fn restoring(tier: &Path) -> Settings {
+    Settings { restore: Some(Restore::latest(bucket(tier))), ..Settings::default() }
+}
+
+/// Returns why a node does not start.
+fn refusal(data: &Path, settings: Settings) -> String {
+    let started = Setup::new(ServeOptions::small(data.to_owned(), 1)).with_tier(settings).start();
+    started.map(|node: Beside| node.stop().unwrap()).unwrap_err().to_string()
+}
+
+#[test]
+fn a_restore_stops_at_missing_records_and_remembers_those_that_were_accepted() {
+    let directory = directory();
+    let [data, new, tier] = ["data", "new", "tier"].map(|name| directory.path().join(name));
+    let (node, client, _) = three_backups(data, quiet(&tier));
+    fs::remove_file(&objects(&tier, &client, "orders")[1]).unwrap();
+    let refused = client.restore_whole_topic("orders", "whole", None).unwrap_err().to_string();
+    assert!(
+        refused.contains("offsets 2 to 3 are lost") && refused.contains("--accept-missing-records"),
+        "{refused}"
+    );
+    assert_eq!(client.list_topics(false).unwrap().len(), 1);
+    node.stop().unwrap();
+
+    assert!(refusal(&new, restoring(&tier)).contains("orders/0: offsets 2 to 3 are lost"));
+    let restore = Some(Restore { accepts_gaps: true, ..Restore::latest(bucket(&tier)) });
+    start(new.clone(), Settings { restore, ..Settings::default() }).0.stop().unwrap();
+    let (node, client) = start(new, Settings::default());
+    assert_eq!(read(&client, "orders"), [0, 1, 4, 5]);
+    let run = |line| run(Some(node.native()), line);
+    let (is_healthy, health, _) = run("cluster health");
+    assert!(
+        !is_healthy
+            && health["problems"].to_string().contains("orders/0 was restored without offsets 2 to 3"),
+        "{health}"
+    );
+    assert!(run("backup gaps --acknowledge").0 && run("cluster health").0);
+    let gap =
+        json!({"topic": "orders", "partition": 0, "start_offset": 2, "end_offset": 4, "acknowledged": true});
+    assert_eq!(run("topic describe orders").1["gaps"], json!([gap]));
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_backup_that_expires_under_its_restore_is_no_accepted_loss() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let settings = Settings { tier: Some(Arc::clone(&bucket)), ..Settings::default() };
+    let (node, client, _) = three_backups(directory.path().join("data"), settings);
+    let (topic, has_expired) = (client.describe_topic("orders").unwrap().id.to_string(), Mutex::new(false));
+    node.stop().unwrap();
+    mock.set_rule(move |request| {
+        let mut has_expired = has_expired.lock().unwrap();
+        *has_expired |= request.path.contains(&topic);
+        let is_deleted = request.path.contains(&topic) || request.path.contains("/cuts/");
+        (*has_expired && is_deleted).then(|| Response::error(404, "NoSuchKey", ""))
+    });
+    let restore = Some(Restore { accepts_gaps: true, ..Restore::latest(bucket) });
+    let refusal = refusal(&directory.path().join("new"), Settings { restore, ..Settings::default() });
+    assert!(refusal.contains("has expired during the restore"), "{refusal}");
+}
+
+#[test]
+fn the_url_alone_lists_verifies_and_restores_the_backups_of_the_owner() {
+    let directory = directory();
+    let [data, copy, new, tier] = ["data", "copy", "new", "tier"].map(|name| directory.path().join(name));
+    let (node, client, times) = three_backups(data.clone(), quiet(&tier));
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    write(&client, "orders", 6..8);
+    let last = client.back_up().unwrap().at;
+    let (copied, other) = start(copy, quiet(&tier));
+    write(&other, "orders", 6..7);
+    let report = other.back_up().unwrap();
+    assert!(report.warnings.concat().contains("or is an older copy"), "{report:?}");
+    copied.stop().unwrap();
+    client.claim_tier().unwrap();
+    node.stop().unwrap();
+
+    let from = format!("--from file://{}", tier.display());
+    let (_, listed, _) = run(None, &format!("backup list {from}"));
+    let times_in = |name: &str| {
+        Vec::from_iter(listed[name].as_array().unwrap().iter().map(|it| it["at_ms"].as_i64().unwrap()))
+    };
+    assert_eq!(times_in("backups"), Vec::from_iter(times.iter().chain([&last]).map(|at| at.get())));
+    assert_eq!(times_in("other_backups"), [report.at.get()]);
+    let (is_intact, verified, _) = run(None, &format!("backup verify --read {from}"));
+    assert!(
+        is_intact
+            && verified["at_ms"] == last.get()
+            && verified["warnings"].to_string().contains("from a copy"),
+        "{verified}"
+    );
+    assert_eq!(run(None, &format!("backup verify {from} --at {}", report.at)).1["at_ms"], report.at.get());
+    let (node, client) = start(new, restoring(&tier));
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..8));
+    node.stop().unwrap();
+}
+
+#[test]
+fn retention_spares_restored_records_until_it_is_changed() {
+    let directory = directory();
+    let tier = directory.path().join("tier");
+    let (node, client) = start(directory.path().join("data"), quiet(&tier));
+    // The records are from 1970.
+    let now_ms = client.back_up().unwrap().at.get();
+    create(&client, "orders", &format!("retention.ms={}", now_ms + 3_000));
+    write(&client, "orders", 0..2);
+    assert_eq!(client.back_up().unwrap().warnings, [""; 0]);
+    let start_of = |client: &ringmain_client::blocking::Client, topic| {
+        client.offset_of(topic, PartitionIndex(0), Start::Beginning).unwrap().get()
+    };
+    wait(|| start_of(&client, "orders"), |&start| start == 2);
+    let report = client.restore_whole_topic("orders", "restored", None).unwrap();
+    assert!(report.warnings.concat().contains("retention.ms"), "{report:?}");
+    node.stop().unwrap();
+
+    let (cluster, other) = start(directory.path().join("new"), restoring(&tier));
+    let (node, client) = start(directory.path().join("data"), quiet(&tier));
+    for (client, topic) in [(&client, "restored"), (&other, "orders")] {
+        // Once these records are gone, retention has looked at the restored ones too.
+        create(client, "witness", "retention.ms=1");
+        write(client, "witness", 0..1);
+        wait(|| start_of(client, "witness"), |&start| start == 1);
+        assert_eq!(read(client, topic), [0, 1]);
+        let set = vec![ConfigEntry { key: "retention.ms".into(), value: "1".into() }];
+        client.alter_topic(AlterTopicRequest { name: topic.into(), set, ..Default::default() }).unwrap();
+        wait(|| start_of(client, topic), |&start| start == 2);
+    }
+    node.stop().unwrap();
+    cluster.stop().unwrap();
+}
+
+#[test]
+fn one_node_restored_onto_three_gets_their_replicas_and_its_settings() {
+    let directory = directory();
+    let tier = directory.path().join("tier");
+    let (node, client, _) = three_backups(directory.path().join("data"), quiet(&tier));
+    assert!(run(Some(node.native()), "cluster config set storage.scrub_rate 1MiB").0);
+    client.back_up().unwrap();
+    let overrides = run(Some(node.native()), "cluster config get").1["settings"].take();
+    node.stop().unwrap();
+
+    let cluster = Cluster::start_together(move |setup| setup.with_tier(restoring(&tier)));
+    assert_eq!(cluster.client(0).describe_topic("orders").unwrap().replication_factor, 3);
+    assert_eq!(read(&cluster.client(1), "orders"), Vec::from_iter(0..6));
+    assert_eq!(run(Some(cluster.native(2)), "cluster config get").1["settings"], overrides);
+    wait(|| run(Some(cluster.native(0)), "cluster health"), |(is_healthy, ..)| *is_healthy);
+}
+
+#[test]
+fn a_restore_onto_a_new_tier_keeps_only_the_local_retention_on_its_disk() {
+    let directory = directory();
+    let [data, new, tier, new_tier] =
+        ["data", "new", "tier", "new-tier"].map(|name| directory.path().join(name));
+    let (node, client) = start(data, quiet(&tier));
+    create(&client, "orders", TIERED);
+    write(&client, "orders", 0..60);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    // Retention never runs here.
+    let mut options = ServeOptions::small(new, 1);
+    options.upkeep.retention_every = Duration::from_secs(3_600);
+    let settings =
+        Settings { restore: restoring(&tier).restore, object_bytes: 1 << 20, ..settings(&new_tier) };
+    let setup =
+        Setup::new(options).with_tier(settings).with_kafka(([127, 0, 0, 1], 0).into(), Default::default());
+    let node = setup.start().unwrap();
+    assert!(list_offset(&node, EARLIEST_LOCAL) >= 40);
+    assert_eq!(read(&super::client_of(&node), "orders"), Vec::from_iter(0..60));
+    node.stop().unwrap();
+}

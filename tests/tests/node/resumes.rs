@@ -1,0 +1,179 @@
+//! Clusters with a tier that lose all or most replicas of a partition.
+
+use std::fs;
+use std::path::Path;
+
+use ringmain_client::{ConfigEntry, CreateTopicRequest, PartitionIndex, Start};
+
+use super::backups::{problems, quiet};
+use super::cluster::{Cluster, wait};
+use super::directory;
+use super::restores::run;
+use super::tier::{TIERED, read, write};
+
+fn start(tier: &Path) -> Cluster {
+    let settings = quiet(tier);
+    Cluster::start_configured(move |setup| setup.with_tier(settings.clone()))
+}
+
+fn create(cluster: &Cluster, name: &str, nodes: &str, settings: &str) {
+    let configs =
+        settings.split(' ').filter_map(|it| it.split_once('=')).chain([("replica.assignment", nodes)]);
+    let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).collect();
+    cluster
+        .client(0)
+        .create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new(name, 1) })
+        .unwrap();
+}
+
+fn empty_disk(cluster: &Cluster, node: usize) {
+    fs::remove_dir_all(cluster.directory(node)).unwrap();
+    fs::create_dir(cluster.directory(node)).unwrap();
+}
+
+#[test]
+fn a_sole_replica_on_a_new_disk_continues_after_its_records_in_the_bucket() {
+    let directory = directory();
+    let mut cluster = start(directory.path());
+    let topics = [("tiered", TIERED), ("plain", "retention.ms=-1")];
+    topics.iter().for_each(|(name, settings)| create(&cluster, name, "3", settings));
+    let epoch =
+        |cluster: &Cluster| cluster.client(2).describe_topic("plain").unwrap().partitions[0].leader_epoch;
+    for round in 0..3 {
+        let (client, before) = (cluster.client(0), epoch(&cluster));
+        topics.iter().for_each(|(name, _)| write(&client, name, 2 * round..2 * round + 2));
+        assert_eq!(client.back_up().unwrap().problems, [""; 0]);
+        cluster.stop_node(2);
+        // The epoch must also keep rising in an ordinary restart.
+        if round != 1 {
+            empty_disk(&cluster, 2);
+        }
+        cluster.start_node(2);
+        (0..3).for_each(|node| cluster.wait_for(node));
+        for (name, _) in topics {
+            assert_eq!(read(&cluster.client(0), name), Vec::from_iter(0..2 * round + 2), "{name}");
+        }
+        assert!(epoch(&cluster) > before);
+    }
+    let client = cluster.client(0);
+    assert_eq!(
+        client.describe_topic_tier("tiered").unwrap()[0].local_start.get(),
+        6,
+        "nothing is downloaded"
+    );
+    client.back_up().unwrap();
+    for (name, _) in topics {
+        client.restore_whole_topic(name, &format!("{name}-restored"), None).unwrap();
+        assert_eq!(read(&client, &format!("{name}-restored")), Vec::from_iter(0..6));
+    }
+}
+
+#[test]
+fn a_group_that_has_read_lost_records_skips_none_of_the_new_ones() {
+    let directory = directory();
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    write(&cluster.client(0), "orders", 0..2);
+    cluster.client(0).back_up().unwrap();
+    write(&cluster.client(0), "orders", 2..4);
+    let broker = Some(cluster.native(0));
+    for (group, offset) in [("ahead", 4), ("behind", 1)] {
+        let moved = run(broker, &format!("group seek {group} --topic orders --to {offset}"));
+        assert!(moved.0, "{moved:?}");
+    }
+    cluster.stop_node(2);
+    empty_disk(&cluster, 2);
+    cluster.start_node(2);
+    write(&cluster.client(0), "orders", 2..6);
+    let committed = |group| cluster.client(0).group_lag(group).unwrap()[0].offset.get();
+    assert_eq!([committed("ahead"), committed("behind")], [2, 1]);
+    assert!(run(broker, "group seek ahead --topic orders --to 5").0);
+    assert_eq!(committed("ahead"), 5);
+}
+
+#[test]
+fn a_partition_does_not_resume_from_a_prefix_that_has_vanished() {
+    let directory = directory();
+    let (tier, aside) = (directory.path().join("tier"), directory.path().join("aside"));
+    let mut cluster = start(&tier);
+    create(&cluster, "orders", "3", TIERED);
+    write(&cluster.client(0), "orders", 0..2);
+    cluster.client(0).back_up().unwrap();
+    cluster.stop_node(2);
+    empty_disk(&cluster, 2);
+    fs::create_dir(&aside).unwrap();
+    let rename = |from: &Path, to: &Path| {
+        ["topics", "cuts", "owners"]
+            .iter()
+            .for_each(|name| fs::rename(from.join(name), to.join(name)).unwrap());
+    };
+    rename(&tier, &aside);
+    cluster.start_node(2);
+    wait(|| problems(&cluster.client(0)), |problems| problems.contains("back from the bucket: file:"));
+    rename(&aside, &tier);
+    write(&cluster.client(0), "orders", 2..3);
+    assert_eq!(read(&cluster.client(0), "orders"), [0, 1, 2]);
+}
+
+/// Runs `cluster recover` on the first node. Returns what it had to say before the loss was accepted.
+fn recover(cluster: &Cluster) -> String {
+    let describe = || run(Some(cluster.native(0)), "cluster recover");
+    let (_, loss, notes) = wait(describe, |(_, loss, notes)| {
+        notes.contains("not_accepted") && loss.to_string().contains("orders")
+    });
+    let name = notes.split("--cluster ").nth(1).unwrap().get(..36).unwrap();
+    let recovered = run(Some(cluster.native(0)), &format!("cluster recover --cluster {name}"));
+    assert!(recovered.0, "{recovered:?} after {loss}");
+    notes
+}
+
+#[test]
+fn a_partition_that_has_lost_all_its_replicas_twice_keeps_its_history() {
+    let directory = directory();
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "2:3", TIERED);
+    let mut expected = Vec::new();
+    for _ in 0..2 {
+        let client = cluster.client(0);
+        let end = client.offset_of("orders", PartitionIndex(0), Start::End).unwrap().get();
+        write(&client, "orders", end..end + 2);
+        expected.extend(end..end + 2);
+        client.back_up().unwrap();
+        // The first node must know the token of the uploads, which precedes this change.
+        client.create_topic(CreateTopicRequest::new(format!("after-{end}"), 1)).unwrap();
+        (1..3).for_each(|node| cluster.stop_node(node));
+        (1..3).for_each(|node| empty_disk(&cluster, node));
+        (1..3).for_each(|node| cluster.start_node(node));
+        assert!(recover(&cluster).contains("will get records back"));
+        (0..3).for_each(|node| cluster.wait_for(node));
+        assert_eq!(read(&cluster.client(0), "orders"), expected);
+    }
+    let client = cluster.client(0);
+    wait(|| problems(&client), String::is_empty);
+    assert_eq!(client.back_up().unwrap().problems, [""; 0]);
+    client.restore_whole_topic("orders", "restored", None).unwrap();
+    assert_eq!(read(&client, "restored"), expected);
+}
+
+#[test]
+fn a_recovery_names_the_backup_with_the_lost_records_and_that_stays_listed() {
+    let directory = directory();
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "1:2:3", TIERED);
+    write(&cluster.client(0), "orders", 0..2);
+    cluster.client(0).back_up().unwrap();
+    (0..3).for_each(|node| cluster.stop_node(node));
+    (1..3).for_each(|node| cluster.start_node(node));
+    write(&cluster.client(1), "orders", 2..5);
+    let last = wait(|| cluster.client(1).back_up(), Result::is_ok).unwrap().at;
+    (1..3).for_each(|node| cluster.stop_node(node));
+    (1..3).for_each(|node| empty_disk(&cluster, node));
+    (0..3).for_each(|node| cluster.start_node(node));
+
+    let notes = recover(&cluster);
+    assert!(notes.contains("has records that would be given up: orders/0 up to offset 5"), "{notes}");
+    let client = cluster.client(0);
+    wait(|| client.list_backups().unwrap(), |backups| backups.last() == Some(&last));
+    assert_eq!(client.restore_whole_topic("orders", "restored", None).unwrap().at, last);
+    assert_eq!(read(&client, "restored"), Vec::from_iter(0..5));
+}
