@@ -203,6 +203,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("deploy", 2400, &["deploy"]) },
     Step { when: When::Full, ..proof("mirror-kafka", 300, &["mirror", "kafka"]) },
     Step { when: When::Full, ..proof("interop-tokens", 300, &["interop", "tokens"]) },
+    Step { when: When::Full, ..proof("interop-keycloak", 900, &["interop", "keycloak"]) },
     Step { when: When::Full, ..proof("interop-rest", 1200, INTEROP_REST) },
     Step { when: When::Full, ..proof("interop-queues", 900, INTEROP_QUEUES) },
     Step { when: When::Full, ..proof("failover-queues", 600, &["failover", "--queues", "180"]) },

@@ -271,7 +271,9 @@ pub(crate) fn message_of(code: ErrorCode) -> String {
             "no leader can be reached; `ringmain cluster health` says which nodes are missing".to_owned()
         }
         // For a single topic or partition, this code can only mean an authorization failure.
-        ErrorCode::Unsupported => format!("{NOT_PERMITTED}this user may not read that topic"),
+        ErrorCode::Unsupported => format!(
+            "{NOT_PERMITTED}this user may not read that topic, or one that its acl.inherit.from names"
+        ),
         _ => code.name().replace('_', " "),
     }
 }

@@ -22,6 +22,14 @@ impl Description {
         Self { subject, items: items.into_iter().collect(), is_frequent: false }
     }
 
+    /// Logs a change that the broker makes by itself, with `actor` in place of a user. Its texts must have no control characters.
+    pub fn log_as(&self, actor: &str, verb: &str) {
+        for item in &self.items {
+            let separator = if item.is_empty() { "" } else { ": " };
+            tracing::info!(target: "ringmain::audit", user = actor, client = %"-", "{verb}: {}{separator}{item}", self.subject);
+        }
+    }
+
     /// Marks a request that some producers or consumers send all the time, so that its lines are throttled.
     pub fn frequent(self) -> Self {
         Self { is_frequent: true, ..self }

@@ -22,6 +22,8 @@ pub struct Source {
     pub address: Option<IpAddr>,
     /// The user name that the client gave.
     pub user: Option<String>,
+    /// Why its token was refused. Each reason gets a line of its own.
+    reason: String,
 }
 
 /// The failures of the current period. Owned by one shard.
@@ -40,11 +42,22 @@ impl FailureLog {
         address: Option<IpAddr>,
         user: Option<&str>,
     ) -> Option<Source> {
+        self.handle_token_failure(now, address, user, "")
+    }
+
+    /// Like [`handle_failure`](Self::handle_failure), for failures that are logged separately for each `reason`.
+    pub fn handle_token_failure(
+        &mut self,
+        now: Mono,
+        address: Option<IpAddr>,
+        user: Option<&str>,
+        reason: &str,
+    ) -> Option<Source> {
         self.period_ends.get_or_insert(now + PERIOD);
         let user = user.map(|user| user[..user.floor_char_boundary(USER_BYTES_MAX)].to_owned());
-        let mut source = Source { address, user };
+        let mut source = Source { address, user, reason: reason.to_owned() };
         if !self.repeats.contains_key(&source) {
-            let whole_address = Source { address, user: None };
+            let whole_address = Source { address, ..Source::default() };
             let of_address = self.repeats.range(&whole_address..).take_while(|(it, _)| it.address == address);
             if of_address.count() >= USERS_PER_ADDRESS_MAX {
                 source = whole_address;
@@ -88,7 +101,7 @@ mod tests {
         let logged = failures.map(|(from, user)| log.handle_failure(Mono(0), address(from), Some(user)));
         assert_eq!(logged.each_ref().map(Option::is_some), [true, false, true, true, false]);
         assert_eq!(log.poll_repeats(Mono(1)), []);
-        let ann = Source { address: address(1), user: Some("ann".to_owned()) };
+        let ann = Source { address: address(1), user: Some("ann".to_owned()), ..Source::default() };
         assert_eq!(log.poll_repeats(Mono(0) + PERIOD), [(ann.clone(), 2)]);
         assert_eq!(log.deadline(), None);
         assert_eq!(log.handle_failure(Mono(0) + PERIOD, address(1), Some("ann")), Some(ann));

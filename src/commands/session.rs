@@ -202,16 +202,25 @@ pub(crate) async fn responds(client: &Client, within: Duration) -> bool {
 }
 
 async fn report_silence(client: &Client, format: Format) -> Infallible {
-    let mut was_silent = false;
+    let mut reported = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let is_silent = !responds(client, RESPONSE_TIMEOUT).await;
-        match (was_silent, is_silent) {
-            (false, true) => note(format, "broker_silent", "the broker does not answer: waiting for it"),
-            (true, false) => note(format, "broker_back", "the broker answers again"),
-            _ => {}
+        let problem = match client.login_refusal() {
+            Some(refusal) => {
+                Some(("login_refused", format!("the broker refuses the login, which is retried: {refusal}")))
+            }
+            None => {
+                is_silent.then(|| ("broker_silent", "the broker does not answer: waiting for it".to_owned()))
+            }
+        };
+        if problem != reported {
+            let (code, message) = problem
+                .as_ref()
+                .map_or(("broker_back", "the broker answers again"), |(code, message)| (code, message));
+            note(format, code, message);
         }
-        was_silent = is_silent;
+        reported = problem;
     }
 }
 

@@ -30,6 +30,13 @@ pub(super) async fn alive() -> Response {
 /// must also be up and all replicas in sync. With `caught_up=true`, only this node's replicas must be.
 pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Problem> {
     let (wants_in_sync, wants_caught_up) = (switch(&uri, "in_sync")?, switch(&uri, "caught_up")?);
+    // A rollout must not wait for the identity provider.
+    let needs_keys = !wants_in_sync && !wants_caught_up && !switch(&uri, "without_provider")?;
+    if needs_keys && app.logins.provider.as_ref().is_some_and(|provider| !provider.verifier().has_keys()) {
+        return Err(Problem::unavailable(
+            "this node has no keys of the identity provider, and refuses all tokens; its log says why",
+        ));
+    }
     let mut obstacle = None;
     let probe = async {
         let client = app.node.here.client().await?;

@@ -10,12 +10,12 @@ use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use ringmain_access::failure_log::FailureLog;
+use ringmain_access::failure_log::{FailureLog, Source};
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::login::Demand;
-use ringmain_access::tokens::TokenError;
+use ringmain_access::tokens::TokenRefusal;
 use ringmain_access::tokens::sasl::bearer;
-use ringmain_oidc::Provider;
+use ringmain_oidc::{LoginError, Provider};
 use ringmain_wire::ids::TimestampMs;
 
 use super::App;
@@ -73,10 +73,22 @@ impl Logins {
     }
 
     /// Records a refused token in the audit log, and returns the response.
-    pub(super) fn refuse_token(&self, sender: &Sender, error: TokenError) -> Problem {
+    fn refuse_token(&self, sender: &Sender, TokenRefusal { error, user }: TokenRefusal) -> Problem {
         let why = error.message();
-        self.log_failure(sender, why);
+        self.log_failure(sender, user.as_deref(), why);
         if error.is_transient() { Problem::unavailable(why) } else { refusal(why) }
+    }
+
+    /// Like [`refuse_token`](Self::refuse_token), for a console login at the provider.
+    pub(super) fn refuse_login(&self, sender: &Sender, error: LoginError) -> Problem {
+        match error {
+            LoginError::Token(refused) => self.refuse_token(sender, refused),
+            LoginError::Unavailable(why) => Problem::unavailable(why),
+            LoginError::Refused(why) => {
+                self.log_failure(sender, None, &why);
+                refusal(why)
+            }
+        }
     }
 
     /// Counts a login step that makes this node send a request to the provider.
@@ -92,15 +104,15 @@ impl Logins {
     }
 
     /// Records a failed login through the provider in the audit log.
-    pub(super) fn log_failure(&self, sender: &Sender, why: &str) {
+    fn log_failure(&self, sender: &Sender, user: Option<&str>, why: &str) {
         let (now, client) = (monotonic(), sender.address.to_canonical());
         let mut failures = self.token_failures.lock().unwrap_or_else(PoisonError::into_inner);
         for (source, repeats) in failures.poll_repeats(now) {
-            let client = source.address.map(tracing::field::display);
-            tracing::warn!(target: "ringmain::audit", client, repeats, "more logins have failed");
+            let (client, user) = (source.address.map(tracing::field::display), source.user);
+            tracing::warn!(target: "ringmain::audit", user, client, repeats, "more logins have failed");
         }
-        if failures.handle_failure(now, Some(client), None).is_some() {
-            tracing::warn!(target: "ringmain::audit", %client, way = "Bearer", "a login has failed: {why}");
+        if let Some(Source { user, .. }) = failures.handle_token_failure(now, Some(client), user, why) {
+            tracing::warn!(target: "ringmain::audit", user, %client, way = "Bearer", "a login has failed: {why}");
         }
     }
 
@@ -178,7 +190,7 @@ async fn identify(
         return Ok(CallerIdentity { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), ..anonymous });
     }
     if is_from_console(method, headers)
-        && let Some(who) = find_session(app, address, headers).await?
+        && let Some(who) = find_session(app, sender, headers).await?
     {
         return Ok(who);
     }
@@ -216,13 +228,27 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
 /// Returns an error if the session's credentials are no longer valid or cannot be checked now.
 async fn find_session(
     app: &App,
-    address: IpAddr,
+    sender: &Sender,
     headers: &HeaderMap,
 ) -> Result<Option<CallerIdentity>, Problem> {
     let Some(session) = app.logins.sessions.find(now(), headers) else { return Ok(None) };
+    let address = sender.address.to_canonical();
     let password = match session.proof {
         Proof::Password(password) => password,
-        Proof::Token(identity) => return Ok(Some(CallerIdentity::of_token(identity, address))),
+        Proof::Provider(login, _) => {
+            let Some(provider) = &app.logins.provider else { return Ok(None) };
+            let (mut login, clock) = (login.lock().await, || TimestampMs(now_ms()));
+            if let Err(error) = provider.renew(&mut login, clock).await {
+                let problem = app.logins.refuse_login(sender, error);
+                if !problem.is_transient() {
+                    app.logins.sessions.end(headers);
+                }
+                if !problem.is_transient() || login.identity.expires <= clock() {
+                    return Err(problem);
+                }
+            }
+            return Ok(Some(CallerIdentity::of_token(login.identity.clone(), address)));
+        }
     };
     let auth_caller = app.auth_caller.broker.client().await?;
     let mut cached = password.lock().await;

@@ -1,6 +1,6 @@
 //! Describes commands for the audit log. The values of topic settings and credentials are omitted: they may be long, and some are secret.
 
-use ringmain_access::audit::Description;
+pub use ringmain_access::audit::Description;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
@@ -42,7 +42,7 @@ impl Command {
             Self::Storage(StorageChange::PurgeTrashed { id, .. }) => {
                 format!("topic {} purged from the trash", name_of(*id))
             }
-            Self::Storage(_) | Self::Restore(_) => return None,
+            Self::Storage(_) | Self::Restore(_) | Self::MirrorOptions(_) => return None,
         }))
     }
 }

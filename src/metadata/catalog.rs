@@ -25,7 +25,7 @@ use super::config::{SettingsInForce, TopicSettings};
 use super::layout::{Layout, LayoutChange, Placements};
 use super::level::Level;
 use super::restores::Restores;
-use super::runtime_settings::Overrides;
+use super::runtime_settings::{Overrides, Setting};
 
 /// The default replication factor, if the cluster has that many nodes.
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
@@ -153,7 +153,7 @@ pub struct Catalog {
     pub(super) members: Vec<ReplicaId>,
     pub(super) layout: Layout,
     users: Users,
-    permissions: Permissions,
+    pub(super) permissions: Permissions,
     quotas: Quotas,
     auth: AuthSettings,
     overrides: Overrides,
@@ -248,6 +248,11 @@ impl Catalog {
         &self.overrides
     }
 
+    /// Returns whether every new topic is encrypted.
+    pub fn encrypts_new_topics(&self) -> bool {
+        self.overrides.get(Setting::TopicEncryption, None) == Some("on")
+    }
+
     /// Returns the client quotas.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
@@ -321,7 +326,11 @@ impl Catalog {
                 }
             }
             Record::SetUser { name, user, secret } => self.users.set(name, user, secret),
-            Record::AlterAcls(alter) => self.permissions.alter(alter),
+            Record::AlterAcls(alter) => {
+                self.permissions.alter(alter);
+                self.storage.mirrors.handle_altered_acls(alter);
+            }
+            Record::MirrorOptions(change) => self.storage.mirrors.set_options(change),
             Record::AlterQuota(alter) => self.quotas.alter(alter),
             Record::Layout(change) => {
                 if let LayoutChange::Forget(node) = change {

@@ -2,6 +2,7 @@
 
 mod differences;
 mod known_keys;
+pub mod originals;
 mod suggestions;
 mod tier;
 
@@ -105,6 +106,8 @@ pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 pub const READ_ONLY: &str = "read.only";
 /// The key of the setting that encrypts records. Kafka has none.
 pub const ENCRYPTION: &str = "encryption";
+/// The key of the setting that lists a topic's [originals](crate::inherited_acls). Kafka has none.
+pub const ACL_INHERIT_FROM: &str = "acl.inherit.from";
 /// The key of the setting that lets share groups write dead letters to a topic.
 pub const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// The key of the topic that receives a group's dead letters.
@@ -235,6 +238,7 @@ impl SettingsInForce {
             READ_ONLY => self.is_read_only,
             ENCRYPTION => self.is_encrypted,
             DEAD_LETTERS => self.accepts_dead_letters,
+            ACL_INHERIT_FROM => false,
             _ => true,
         });
         listed.map(|setting| (setting.key, (setting.show)(self)))
@@ -280,7 +284,7 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
 /// this broker would treat as unset.
 pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
-    if key.starts_with(DEAD_LETTER_TOPIC) {
+    if key.starts_with(DEAD_LETTER_TOPIC) || key == ACL_INHERIT_FROM {
         // A name may look like a number.
         return value.into();
     }
@@ -295,6 +299,11 @@ pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
 /// records.
 pub(super) fn has_empty_policy(configs: &[ConfigEntry]) -> bool {
     configs.iter().any(|entry| entry.key == CLEANUP_POLICY && entry.value.is_empty())
+}
+
+/// Returns the setting that encrypts a topic.
+pub fn encrypted() -> ConfigEntry {
+    ConfigEntry { key: ENCRYPTION.to_owned(), value: "on".to_owned() }
 }
 
 /// Returns whether these settings encrypt records. Releases before metadata level 8 would store them in plaintext.

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::config::{self, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY};
+use crate::config::{self, ACL_INHERIT_FROM, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY};
 use crate::coordinator_settings::GroupSettings;
 use crate::group_settings::GroupSetting;
 use ringmain_wire::kafka::create_topics::CreatableTopicConfigs;
@@ -141,6 +141,7 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Maximum size of an index."),
     known(READ_ONLY, Kind::Boolean, "false", None, "Whether producers are refused."),
     known(ENCRYPTION, Kind::Text, "off", None, "Whether records are stored encrypted."),
+    known(ACL_INHERIT_FROM, Kind::Text, "", None, "The topics that a reader of this one must also be allowed to read."),
     known(DEAD_LETTERS, Kind::Boolean, "false", None, "Whether share groups may write dead letters to the topic."),
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
@@ -198,7 +199,7 @@ fn trim(value: &str) -> &str {
 /// Describes all settings of a topic whose overrides are `configs`.
 pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
     let is_listed = |known: &&SettingDefinition| {
-        ![DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key)
+        ![ACL_INHERIT_FROM, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key)
             || configs.contains_key(known.key)
     };
     let known = TOPIC_SETTINGS
@@ -371,8 +372,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len() - 3,
-            "one more of another version, and none of the four that are listed only when set"
+            TOPIC_SETTINGS.len() - 4,
+            "one more of another version, and none of the five that are listed only when set"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

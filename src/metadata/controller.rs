@@ -23,6 +23,7 @@ pub use self::assignment::invalid_assignment;
 pub use self::settings::check_alter;
 pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
 pub use crate::decision::{Decided, Refusal};
+use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
@@ -36,6 +37,7 @@ use super::layout::assignment::Assignment;
 use super::layout::{self, LayoutChange};
 use super::level::Level;
 use super::{permissions, quotas, users};
+use crate::mirror_acls::SetMirrorOptions;
 use crate::offsets_topic::offsets_topic;
 use crate::restores::{self, RestoreChange};
 use crate::runtime_settings::Update;
@@ -85,6 +87,8 @@ pub enum Command {
     Settings(Vec<Update>),
     /// Change a gap, a retention hold or a resuming partition.
     Restore(RestoreChange),
+    /// Replace the further options of a mirror.
+    MirrorOptions(SetMirrorOptions),
 }
 
 impl Command {
@@ -98,6 +102,7 @@ impl Command {
             | Self::Layout(_)
             | Self::Storage(_)
             | Self::Restore(_)
+            | Self::MirrorOptions(_)
             | Self::Settings(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
@@ -351,7 +356,13 @@ impl Controller {
 
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Record>), Refusal> {
         match command {
-            Command::Settings(updates) => overrides::decide(catalog, &updates, self.level),
+            Command::Settings(updates) => {
+                if updates.iter().any(Update::needs_master_key) {
+                    self.check_master_key()?;
+                }
+                overrides::decide(catalog, &updates, self.level)
+            }
+            Command::MirrorOptions(change) => mirror::decide_options(catalog, change, self.level),
             Command::Restore(change) => restores::decide(catalog, change, self.level),
             Command::Storage(change) => {
                 // A restore copies ciphertext, and so needs no key.
@@ -404,7 +415,7 @@ impl Controller {
         catalog: &Catalog,
         request: CreateTopic,
     ) -> Result<(Decided, Option<Record>), Refusal> {
-        let CreateTopic { name, partitions, mut replication_factor, configs, assignment, validate_only } =
+        let CreateTopic { name, partitions, mut replication_factor, mut configs, assignment, validate_only } =
             request;
         check_name(&name)?;
         check_partitions(partitions)?;
@@ -421,6 +432,9 @@ impl Controller {
                 "a replication factor of {replication_factor} needs as many nodes, and there {are} {nodes}; use {nodes}"
             );
             return Err(Refusal { reason: Reason::InvalidPartitions, message });
+        }
+        if catalog.encrypts_new_topics() && !is_internal(&name) && name != KEYS_TOPIC {
+            settings::require_encryption(&mut configs)?;
         }
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
         settings::check_queues_level(&name, &configs, self.level)?;

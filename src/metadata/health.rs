@@ -10,6 +10,14 @@ use ringmain_wire::native::messages::Counter;
 /// The name prefix of the counter for an advertised host that the node's certificate lacks. The host follows.
 pub const CERTIFICATE_LACKS_PREFIX: &str = "certificate_lacks_host_";
 
+/// Returns the warning about such a host.
+pub fn certificate_lacks(host: &str) -> String {
+    format!(
+        "Kafka clients with TLS are sent to {host}, which the certificate does not name; add it there, or advertise one of its names \
+         with --advertise-tls"
+    )
+}
+
 /// The prefix of these counter names; the node and the reason follow.
 const PREFIX: &str = "partitions_behind_on_node_";
 const REASONS: [(LagReason, &str); 4] = [

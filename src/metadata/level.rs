@@ -59,6 +59,8 @@ impl Level {
     pub const SETTINGS: Self = Self(10);
     /// Adds the gaps and the retention holds of restored topics, and partitions that resume from the bucket.
     pub const RESTORES: Self = Self(11);
+    /// Adds topics that inherit ACLs, the settings that apply only to the whole cluster, and further options of mirrors.
+    pub const COPIES: Self = Self(11);
     /// The highest level that this release reads.
     pub const NEWEST: Self = Self::RESTORES;
 

@@ -8,7 +8,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::native::mirror::{MirrorSpec, PartitionStatus, Scratch, TopicState};
+use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, PartitionStatus, Scratch, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 use ringmain_wire::native::quotas::QuotaEntry;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -16,6 +16,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
+use crate::mirror_acls::AclState;
 use crate::storage::ClusterRestore;
 
 /// The client id with which mirrors connect to their sources.
@@ -61,6 +62,8 @@ pub struct NewTopic {
 pub struct Mirrors {
     pub by_name: SortedMap<String, Mirror>,
     pub topics: SortedMap<TopicId, MirroredTopic>,
+    /// The ACLs that mirrors have added or adopted. They remove no others.
+    pub copied_acls: SortedSet<Acl>,
 }
 
 /// A mirror.
@@ -74,8 +77,9 @@ pub struct Mirror {
     pub is_promoted: bool,
     /// It comes from a backup, and does not contact its source until it is set again.
     pub is_paused: bool,
-    /// The ACLs and quotas that it has copied.
-    pub acls: SortedSet<Acl>,
+    pub options: MirrorOptions,
+    pub acls: SortedMap<Acl, AclState>,
+    /// The quotas that it has copied.
     pub quotas: Quotas,
 }
 
@@ -142,7 +146,7 @@ impl Catalog {
     }
 
     pub(crate) fn apply_mirror(&mut self, change: MirrorChange) -> PartitionChanges {
-        let Mirrors { by_name, topics } = &mut self.storage.mirrors;
+        let Mirrors { by_name, topics, .. } = &mut self.storage.mirrors;
         match change {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
                 let mirror = by_name.entry(spec.name.clone()).or_default();
@@ -174,10 +178,7 @@ impl Catalog {
                 }
             }
             MirrorChange::TrackAcls { mirror, add, remove } => {
-                by_name.entry(mirror).and_modify(|mirror| {
-                    mirror.acls.extend(add.into_iter().flat_map(Acl::parse));
-                    remove.into_iter().flat_map(Acl::parse).for_each(|acl| drop(mirror.acls.take(&acl)));
-                });
+                self.storage.mirrors.track_acls(&mirror, add, remove, &self.permissions);
             }
             MirrorChange::TrackQuota { mirror, change } => {
                 if let Some((mirror, change)) = by_name.get_mut(&mirror).zip(AlterQuota::parse(&change).ok())
@@ -192,7 +193,10 @@ impl Catalog {
                         topic.state = TopicState::Promoting;
                     }
                 }
-                by_name.entry(mirror).and_modify(|mirror| mirror.is_promoted |= is_whole);
+                if let Some(promoted) = by_name.get_mut(&mirror).filter(|_| is_whole) {
+                    promoted.is_promoted = true;
+                    self.storage.mirrors.release_acls(&mirror);
+                }
             }
             MirrorChange::Promote(id, partitions) => {
                 topics

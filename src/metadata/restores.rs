@@ -31,6 +31,8 @@ pub enum RestoreChange {
     BeginResume { partition: PartitionId, plan: Resume, at: TimestampMs },
     /// Opens that partition again. If it is not replicated, its epochs begin at `epoch_base` from now on.
     EndResume { partition: PartitionId, epoch_base: LeaderEpoch },
+    /// Records that the original of a restored partition has resumed at `end`, which the groups' restored offsets may not reflect.
+    InheritResume { partition: PartitionId, end: Offset, at: TimestampMs },
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -62,7 +64,7 @@ pub struct Restores {
     holds: SortedMap<TopicId, TimestampMs>,
     epoch_bases: SortedMap<PartitionId, LeaderEpoch>,
     /// When partitions have resumed, and at which offsets.
-    resumed_ends: SortedMap<PartitionId, Vec<(TimestampMs, Offset)>>,
+    pub resumed_ends: SortedMap<PartitionId, Vec<(TimestampMs, Offset)>>,
     /// The disks on which partitions with one replica have resumed.
     disks: SortedMap<PartitionId, ReplicaId>,
 }
@@ -122,6 +124,9 @@ impl Restores {
                 self.resuming.insert(partition, plan);
                 self.resumed_ends.entry(partition).or_default().push((at, plan.end));
             }
+            RestoreChange::InheritResume { partition, end, at } => {
+                self.resumed_ends.entry(partition).or_default().push((at, end));
+            }
             RestoreChange::EndResume { partition, epoch_base } => {
                 self.resuming.remove(&partition);
                 if epoch_base > self.epoch_base(partition) {
@@ -173,9 +178,9 @@ pub(crate) fn decide(
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let is_needed = match &mut change {
         RestoreChange::AcceptGaps(_) => true,
-        RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {
-            catalog.topic_of(*partition).is_some()
-        }
+        RestoreChange::AddGap { partition, .. }
+        | RestoreChange::BeginResume { partition, .. }
+        | RestoreChange::InheritResume { partition, .. } => catalog.topic_of(*partition).is_some(),
         RestoreChange::AcknowledgeGaps => catalog.restores.unacknowledged_gaps() > 0,
         RestoreChange::HoldRetention(holds) => {
             holds.retain(|&(topic, _)| catalog.by_id(topic).is_some());

@@ -17,13 +17,18 @@ pub enum Setting {
     CatchUpRate,
     /// Overrides `--log`.
     LogLevel,
+    /// Whether copies of records are protected by the ACLs of their originals.
+    AclInheritance,
     /// Overrides `--scrub-rate`.
     ScrubRate,
+    /// Whether every new topic is encrypted.
+    TopicEncryption,
 }
 
 impl Setting {
     /// All settings, ordered by key.
-    pub const ALL: [Self; 3] = [Self::CatchUpRate, Self::LogLevel, Self::ScrubRate];
+    pub const ALL: [Self; 5] =
+        [Self::CatchUpRate, Self::LogLevel, Self::AclInheritance, Self::ScrubRate, Self::TopicEncryption];
 
     /// Returns the setting's name.
     pub const fn key(self) -> &'static str {
@@ -31,7 +36,14 @@ impl Setting {
             Self::CatchUpRate => "cluster.catch_up_rate",
             Self::LogLevel => "log.level",
             Self::ScrubRate => "storage.scrub_rate",
+            Self::AclInheritance => "security.acl_inheritance",
+            Self::TopicEncryption => "topics.encryption",
         }
+    }
+
+    /// Returns whether the setting is `on` or `off` for the whole cluster.
+    pub const fn is_switch(self) -> bool {
+        matches!(self, Self::AclInheritance | Self::TopicEncryption)
     }
 
     /// Looks up a setting by name.
@@ -51,6 +63,12 @@ impl Setting {
     /// Returns a description of the valid values.
     pub fn validate(self, value: &str) -> Result<String, String> {
         let (key, value) = (self.key(), value.trim());
+        if self.is_switch() {
+            return ["on", "off"]
+                .contains(&value)
+                .then(|| value.to_owned())
+                .ok_or_else(|| format!("{key} must be on or off"));
+        }
         if self != Self::LogLevel {
             let rate = value.parse::<i64>().ok().filter(|&rate| rate >= RATE_MIN.cast_signed());
             let message = || format!("{key} must be a number of bytes per second, at least {RATE_MIN}");
@@ -96,12 +114,25 @@ impl Update {
     /// Returns what is wrong with the key or the value.
     pub fn new(node: Option<NodeId>, key: &str, value: Option<&str>) -> Result<Self, String> {
         let setting = Setting::parse(key)?;
+        if setting.is_switch() && node.is_some() {
+            return Err(format!("{key} applies to the whole cluster, and cannot be set for a node"));
+        }
         Ok(Self { setting, node, value: value.map(|value| setting.validate(value)).transpose()? })
     }
 
     /// Returns the node that gets an override of its own, if any.
     pub fn overridden_node(&self) -> Option<NodeId> {
         self.node.filter(|_| self.value.is_some())
+    }
+
+    /// Returns whether the update changes who may read records.
+    pub fn changes_rights(&self) -> bool {
+        self.setting == Setting::AclInheritance
+    }
+
+    /// Returns whether the update has all new topics encrypted.
+    pub(crate) fn needs_master_key(&self) -> bool {
+        self.setting == Setting::TopicEncryption && self.value.as_deref() == Some("on")
     }
 
     /// Describes the update for the audit log.

@@ -206,9 +206,10 @@ impl Catalog {
                 self.hide(id, Hidden::Trashed(at));
             }
             StorageChange::Reveal { id, name } => {
-                if let Some(topic) =
-                    self.topics.get_mut(&id).filter(|_| self.storage.hidden.remove(&id).is_some())
-                {
+                if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {
+                    if matches!(hidden, Hidden::Trashed(_)) && topic.name != name {
+                        crate::config::originals::inherit(&mut topic.configs, &topic.name);
+                    }
                     topic.name.clone_from(&name);
                     self.names.insert(name, id);
                 }

@@ -47,6 +47,12 @@ impl Catalog {
         Some(*at)
     }
 
+    /// Returns whether a hidden topic of this name is encrypted. Its producers may still be running.
+    pub fn hides_encrypted(&self, name: &str) -> bool {
+        let mut hidden = self.storage.hidden.keys().filter_map(|&id| self.by_id(id));
+        hidden.any(|topic| topic.name == name && topic.settings_in_force().is_encrypted)
+    }
+
     /// Returns the hidden topic that groups' offsets for `name` belong to: the last to have that name, if no topic has it now, or the
     /// one whose [`offsets_name`](Self::offsets_name) it is.
     pub fn hidden_by_name(&self, name: &str) -> Option<TopicId> {

@@ -1,11 +1,14 @@
-//! Copies ACLs and quotas. A mirror removes only those that it has copied.
+//! Reads the source's ACLs, quotas and users, and copies the quotas. A mirror removes only those that it has copied.
 
-use ringmain_access::permissions::{Acl, AlterAcls};
+use std::rc::Rc;
+
+use ringmain_access::permissions::{Acl, Kind};
 use ringmain_access::quotas::{AlterQuota, Entity, Quotas};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use ringmain_wire::kafka::describe_client_quotas::{
@@ -14,29 +17,50 @@ use ringmain_wire::kafka::describe_client_quotas::{
 use ringmain_wire::kafka::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
+use ringmain_wire::native::mirror::is_for_all_topics;
 use ringmain_wire::native::permissions::AclEntry;
 
+use crate::acls::AclMemory;
 use crate::admin::some_of;
 use crate::connection::check;
+use crate::scope::Scope;
 use crate::source::{Client, Metadata};
+use crate::topics::Plan;
 use crate::{Result, Service};
 
 /// Kafka's codes for a filter that matches anything, a prefixed resource, and an ACL that allows.
 const ANY: i8 = 1;
 const PREFIXED: i8 = 4;
 const ALLOW: i8 = 3;
-const ACLS_PER_COMMAND: usize = 200;
 
 impl Service<'_> {
     /// Returns the commands that bring ACLs and quotas up to date, and adds `notes` on what is left out.
     pub(crate) async fn plan_access(
         &self,
         client: &mut Client,
-        name: &str,
-        metadata: &Metadata,
+        mirror: &Mirror,
+        (metadata, plan): (&Metadata, &Plan),
+        memory: &mut AclMemory,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
-        let acls = self.source_acls(client, metadata, notes).await?;
+        let (name, acls) = (&mirror.spec.name, self.source_acls(client, metadata, notes).await?);
+        let scope = if mirror.options.copies_all_acls {
+            Scope::Everything
+        } else if is_for_all_topics(&mirror.spec.topics) {
+            Scope::all_but_own_topics(&self.host.catalog())
+        } else {
+            let mut topics: SortedSet<String> = plan.topics.iter().map(ToString::to_string).collect();
+            topics.extend(self.host.catalog().topics_of_mirror(name).map(|(topic, _)| topic.name.clone()));
+            let mut groups = SortedSet::new();
+            if acls.iter().flatten().any(|acl| acl.kind == Kind::Group) {
+                // The ACLs on topics must not wait for a coordinator.
+                match self.groups_of(client, mirror, metadata, &topics).await {
+                    Ok(found) => groups = found,
+                    Err(error) => notes.push(format!("the ACLs of new groups are not copied: {error}")),
+                }
+            }
+            Scope::Limited { topics, groups, originals: plan.originals.clone() }
+        };
         let quotas = self.source_quotas(client, metadata, notes).await?;
         let request = DescribeUserScramCredentialsRequest { users: None };
         let reply = client.send(self.host, &metadata.origin, &request).await?;
@@ -54,10 +78,27 @@ impl Service<'_> {
                 .then(|| format!("passwords are not copied; create these users here: {}", some_of(&users))),
         );
         let mirror = catalog.mirrors().by_name.get(name).unwrap_or(&none);
-        let mut commands =
-            acls.map(|acls| plan_acls(&catalog, name, &mirror.acls, &acls)).unwrap_or_default();
+        let plan = |source| memory.plan(&catalog, name, &source, &scope, self.host.now().mono, notes);
+        let mut commands = acls.map(plan).unwrap_or_default();
         commands.extend(plan_quotas(&catalog, name, &mirror.quotas, &quotas));
         Ok(commands)
+    }
+
+    /// Returns the source's groups that have offsets in `topics`.
+    async fn groups_of(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+        topics: &SortedSet<String>,
+    ) -> Result<SortedSet<String>> {
+        let topics = metadata.topics.iter().filter(|(name, _)| topics.contains(&***name));
+        // The topics may not exist here yet, and their ids do not matter.
+        let partitions = topics.flat_map(|(name, topic)| {
+            (0..).take(topic.leaders.len()).map(|index| ((Rc::clone(name), index), PartitionId::METADATA))
+        });
+        let groups = self.source_groups(client, mirror, metadata, &partitions.collect()).await?.into_iter();
+        Ok(groups.map(|group| group.offsets).filter(|it| !it.offsets.is_empty()).map(|it| it.group).collect())
     }
 
     /// Returns `None` if the source has no authorizer.
@@ -140,40 +181,6 @@ impl Service<'_> {
         notes.extend(unsupported.into_iter().map(|problem| format!("a quota is not supported: {problem}")));
         Ok(quotas)
     }
-}
-
-/// Each step is recorded before it is made, or undone before that is recorded, so that an interruption leaves nothing behind.
-fn plan_acls(
-    catalog: &Catalog,
-    name: &str,
-    copied: &SortedSet<Acl>,
-    source: &SortedSet<Acl>,
-) -> Vec<Command> {
-    let mut missing: Vec<Acl> = source
-        .iter()
-        .filter(|acl| !copied.contains(acl) || !catalog.permissions().has(acl))
-        .cloned()
-        .collect();
-    let mut stale: Vec<Acl> = copied.difference(source).cloned().collect();
-    // No state in between may allow more than the source does.
-    missing.sort_by_key(|acl| acl.is_allowed);
-    stale.sort_by_key(|acl| !acl.is_allowed);
-    let (denials, grants) = missing.split_at(missing.partition_point(|acl| !acl.is_allowed));
-    let track = |add: &[Acl], remove: &[Acl]| {
-        let [add, remove] = [add, remove].map(|acls| acls.iter().map(Acl::entry).collect());
-        MirrorChange::TrackAcls { mirror: name.to_owned(), add, remove }.into_command()
-    };
-    let alter = |add: &[Acl], remove: &[Acl]| {
-        Command::AlterAcls(AlterAcls { add: add.to_vec(), remove: remove.to_vec(), trial: None })
-    };
-    let add = |acls: &[Acl]| [track(acls, &[]), alter(acls, &[])];
-    let removals = stale.chunks(ACLS_PER_COMMAND).flat_map(|acls| [alter(&[], acls), track(&[], acls)]);
-    denials
-        .chunks(ACLS_PER_COMMAND)
-        .flat_map(add)
-        .chain(removals)
-        .chain(grants.chunks(ACLS_PER_COMMAND).flat_map(add))
-        .collect()
 }
 
 fn plan_quotas(catalog: &Catalog, name: &str, copied: &Quotas, source: &Quotas) -> Vec<Command> {

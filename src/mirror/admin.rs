@@ -2,17 +2,19 @@
 
 use core::fmt::Display;
 
-use ringmain_metadata::config::ENCRYPTION;
+use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror_acls::SetMirrorOptions;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
-use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{
-    MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch, TopicState, TopicStatus,
+    ALL_ACLS, CreateMirrorRequest, MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch,
+    TopicState, TopicStatus,
 };
 use ringmain_wire::scram::Mechanism;
 
+use crate::acls::{AclMemory, describe_additions};
 use crate::host::{Committed, Progress};
 use crate::source::{Client, Metadata, Position};
 use crate::{Result, Service, pattern};
@@ -59,6 +61,7 @@ fn outline(mirror: &Mirror) -> MirrorStatus {
         throttle: *throttle,
         copies_access: *copies_access,
         is_promoted: mirror.is_promoted,
+        notes: mirror.options.copies_all_acls.then(|| ALL_ACLS.to_owned()).into_iter().collect(),
         ..MirrorStatus::default()
     }
 }
@@ -79,14 +82,15 @@ impl Service<'_> {
                 return names.iter().map(|name| self.status(name, &progress)).collect();
             }
             MirrorRequest::Create { spec, is_dry_run, adopt } => {
-                self.create(spec, None, is_dry_run, &adopt).await?
+                self.create(CreateMirrorRequest { spec, is_dry_run, adopt, ..Default::default() }, None)
+                    .await?
             }
             MirrorRequest::CreateScratch { of, name, scratch } => {
                 let spec = MirrorSpec { name, copies_access: false, ..self.mirror(&of)?.spec };
                 if scratch.prefix.starts_with('_') || check_name(&scratch.prefix).is_err() {
                     return Err(format!("{:?} cannot precede the names of topics", scratch.prefix));
                 }
-                self.create(spec, Some(scratch), false, &[]).await?
+                self.create(CreateMirrorRequest { spec, ..Default::default() }, Some(scratch)).await?
             }
             MirrorRequest::Promote { name, topics, is_forced } => {
                 self.promote(&name, topics.as_deref(), is_forced).await?
@@ -100,17 +104,17 @@ impl Service<'_> {
         Ok(vec![status])
     }
 
-    async fn create(
+    pub(crate) async fn create(
         &self,
-        spec: MirrorSpec,
+        request: CreateMirrorRequest,
         scratch: Option<Scratch>,
-        is_dry_run: bool,
-        adopt: &[TopicId],
     ) -> Result<MirrorStatus> {
+        let CreateMirrorRequest { spec, options, is_dry_run, adopt } = request;
         check_spec(&spec)?;
         let mut client = Client::new(spec.source.clone());
         let metadata = client.metadata(self.host, None).await?;
-        let mirror = Mirror { spec, cluster: metadata.cluster.clone(), scratch, ..Mirror::default() };
+        let mirror =
+            Mirror { spec, options, cluster: metadata.cluster.clone(), scratch, ..Mirror::default() };
         if is_dry_run {
             return self.dry_run(&mut client, &mirror, &metadata).await;
         }
@@ -132,7 +136,8 @@ impl Service<'_> {
         };
         let adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
         let range = if mirror.scratch.is_some() { 0 } else { 1 + self.host.random() % PRODUCER_RANGES };
-        let Mirror { spec, cluster, scratch, .. } = mirror.clone();
+        let before = self.mirror(&mirror.spec.name).ok();
+        let Mirror { spec, options, cluster, scratch, .. } = mirror.clone();
         let set = MirrorChange::Set {
             spec,
             cluster,
@@ -142,8 +147,14 @@ impl Service<'_> {
         for change in [set].into_iter().chain(adopted) {
             self.host.submit(change.into_command()).await?;
         }
+        self.host
+            .submit(Command::MirrorOptions(SetMirrorOptions { mirror: mirror.spec.name.clone(), options }))
+            .await?;
         // The mirror exists by now, so a failure is reported as one of its problems.
         let session = self.session(&mirror);
+        let scope = |it: &Mirror| (it.spec.topics.clone(), it.options.copies_all_acls);
+        session.copier.lock().await.acls.has_new_scope |=
+            before.is_some_and(|before| scope(&before) != scope(&mirror));
         drop(self.survey(&session, &mut *session.copier.lock().await, &mirror).await);
         self.status(&mirror.spec.name, &self.cluster_progress().await)
     }
@@ -165,7 +176,10 @@ impl Service<'_> {
             plan.problems.iter().map(|(topic, problem)| format!("topic {topic:?} is not copied: {problem}")),
         );
         if mirror.spec.copies_access {
-            let planned = self.plan_access(client, &mirror.spec.name, metadata, &mut status.notes).await;
+            let memory = &mut AclMemory::default();
+            let planned =
+                self.plan_access(client, mirror, (metadata, &plan), memory, &mut status.notes).await;
+            status.notes.extend(planned.iter().flat_map(|commands| describe_additions(commands)));
             status.problems.extend(planned.err().map(|error| access_problem(&error)));
         }
         let partitions = |topic: &std::rc::Rc<str>| {
@@ -198,7 +212,7 @@ impl Service<'_> {
             name: format!("dry-run-{}", self.host.random()),
             partitions: 1,
             replication_factor: 0,
-            configs: vec![ConfigEntry { key: ENCRYPTION.to_owned(), value: "on".to_owned() }],
+            configs: vec![config::encrypted()],
             validate_only: true,
             assignment: None,
         };
@@ -239,7 +253,7 @@ impl Service<'_> {
         let in_use: Vec<String> = groups(Committed::InUse).collect();
         let in_use = (!in_use.is_empty())
             .then(|| format!("groups with members here keep their own offsets ({})", some_of(&in_use)));
-        status.notes = report.notes.iter().cloned().chain(in_use).collect();
+        status.notes.extend(report.notes.iter().cloned().chain(in_use));
         status.groups = groups(Committed::Done).collect();
         if !mirror.is_promoted {
             status.problems = session.problems();

@@ -8,13 +8,16 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use futures_util::lock::Mutex;
+use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
+use crate::acls::AclMemory;
 use crate::fetcher::compacted_lag_max_ms;
 use crate::host::{Committed, GroupOffsets, Progress};
+use crate::scope::grants_topic;
 use crate::service::source_name;
 use crate::source::{Client, Leader, Metadata, Name, Position};
 use crate::topics::Plan;
@@ -37,6 +40,7 @@ pub(crate) struct Session {
 
 pub(crate) struct Copier {
     pub(crate) client: Client,
+    pub(crate) acls: AclMemory,
     /// Offsets that wait for their records.
     pending: Option<Snapshot>,
     /// The offsets that each group was last given, and when.
@@ -115,6 +119,7 @@ impl Service<'_> {
         let new = || {
             let copier = Copier {
                 client: Client::new(mirror.spec.source.clone()),
+                acls: AclMemory::default(),
                 pending: None,
                 committed: SortedMap::new(),
             };
@@ -171,7 +176,7 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<(Metadata, Plan)> {
-        let client = &mut copier.client;
+        let Copier { client, acls, .. } = copier;
         if client.source != mirror.spec.source {
             *client = Client::new(mirror.spec.source.clone());
         }
@@ -179,9 +184,31 @@ impl Service<'_> {
         let survey = async {
             let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
             let mut plan = self.plan_topics(client, mirror, &metadata).await?;
+            // A new topic's deny ACLs must be here before its records.
+            if mirror.spec.copies_access {
+                let copy = async {
+                    for command in
+                        self.plan_access(client, mirror, (&metadata, &plan), acls, &mut notes).await?
+                    {
+                        self.submit_audited(mirror, command).await?;
+                    }
+                    acls.has_new_scope = false;
+                    Ok(())
+                };
+                problems.extend(copy.await.err().map(|error: String| crate::admin::access_problem(&error)));
+            }
             for (topic, command) in core::mem::take(&mut plan.commands) {
-                plan.problems
-                    .extend(self.submit_for(mirror, command).await.err().map(|problem| (topic, problem)));
+                let result = match &command {
+                    // Only the ACLs have failed so far.
+                    _ if !problems.is_empty() && self.would_expose(&topic, &command) => {
+                        Err("ACLs here would grant it, and those of the source are not copied".to_owned())
+                    }
+                    Command::Alter(alter) if alter.changes_originals() => {
+                        self.submit_audited(mirror, command).await
+                    }
+                    _ => self.submit_for(mirror, command).await,
+                };
+                plan.problems.extend(result.err().map(|problem| (topic, problem)));
             }
             notes.extend(plan.notes());
             problems.extend(
@@ -189,15 +216,6 @@ impl Service<'_> {
                     .iter()
                     .map(|(topic, problem)| format!("topic {topic:?} is not copied: {problem}")),
             );
-            if mirror.spec.copies_access {
-                let copy = async {
-                    for command in self.plan_access(client, &mirror.spec.name, &metadata, &mut notes).await? {
-                        self.submit_for(mirror, command).await?;
-                    }
-                    Ok(())
-                };
-                problems.extend(copy.await.err().map(|error: String| crate::admin::access_problem(&error)));
-            }
             Ok((metadata, plan))
         };
         let surveyed: Result<_> = survey.await;
@@ -215,17 +233,32 @@ impl Service<'_> {
         surveyed
     }
 
+    /// Returns whether a command lets records into a topic on which this cluster grants rights.
+    fn would_expose(&self, topic: &str, command: &Command) -> bool {
+        let catalog = self.host.catalog();
+        let admits = catalog.by_name(topic).is_none()
+            || matches!(command, Command::Alter(alter) if alter.changes_originals());
+        admits && catalog.permissions().iter().any(|acl| grants_topic(acl, topic))
+    }
+
     /// Submits a command, unless the mirror has been changed, promoted or deleted while its source was asked.
-    async fn submit_for(
-        &self,
-        mirror: &Mirror,
-        command: ringmain_metadata::controller::Command,
-    ) -> Result<()> {
+    async fn submit_for(&self, mirror: &Mirror, command: Command) -> Result<()> {
         if self.is_current(mirror) {
             self.host.submit(command).await
         } else {
             Err("the mirror has changed".to_owned())
         }
+    }
+
+    /// Like [`submit_for`](Self::submit_for), with lines in the audit log.
+    async fn submit_audited(&self, mirror: &Mirror, command: Command) -> Result<()> {
+        let description = command.describe(&self.host.catalog()).filter(|_| self.is_current(mirror));
+        let result = self.submit_for(mirror, command).await;
+        let verb = if result.is_ok() { "changed" } else { "may have changed" };
+        if let Some(description) = description {
+            description.log_as(&format!("(mirror {})", mirror.spec.name), verb);
+        }
+        result
     }
 
     async fn copy_offsets(&self, session: &Session, copier: &mut Copier, mirror: &Mirror) -> Result<()> {

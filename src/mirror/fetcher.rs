@@ -133,7 +133,16 @@ impl Service<'_> {
             // Another loop may have taken such a partition over, at an earlier offset.
             followers
                 .retain(|it| it.borrow().leader.as_ref().is_some_and(|leader| leader.address == *address));
-            for (follower, result) in self.handle_response(mirror, followers, reply) {
+            for (follower, mut result) in self.handle_response(mirror, followers, reply) {
+                if result.as_ref().is_ok_and(|batches| !batches.is_empty()) {
+                    let (id, name) =
+                        (follower.borrow().log.partition.topic, Rc::clone(&follower.borrow().name.0));
+                    result = self
+                        .check_originals(&mut client, address, id, &name)
+                        .await
+                        .map_err(Failure::Retry)
+                        .and(result);
+                }
                 match result {
                     Ok(batches) => appending.push((follower, batches.into(), self.host.now().mono)),
                     Err(failure) => self.fail(&follower, failure).await,

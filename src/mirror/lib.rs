@@ -13,6 +13,7 @@
 pub mod host;
 
 mod access;
+mod acls;
 mod admin;
 mod batches;
 mod connection;
@@ -22,6 +23,7 @@ mod follower;
 mod groups;
 mod pattern;
 mod promotion;
+mod scope;
 mod service;
 mod source;
 mod topics;

@@ -10,13 +10,15 @@ use futures_util::StreamExt;
 use futures_util::future::{LocalBoxFuture, select};
 use futures_util::stream::FuturesUnordered;
 use ringmain_metadata::controller::Refusal;
+use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::restores::too_early;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::PartitionId;
-use ringmain_wire::native::mirror::{MirrorRequest, PartitionStatus, TopicState};
+use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, PartitionStatus, TopicState};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
 use crate::controller::Session;
@@ -76,6 +78,26 @@ impl<'s> Service<'s> {
         })
     }
 
+    /// Like [`handle_admin`](Self::handle_admin), for a mirror with further options.
+    pub fn handle_create(
+        self,
+        request: Box<CreateMirrorRequest>,
+    ) -> LocalBoxFuture<'s, Result<StorageResponse, Refusal>> {
+        Box::pin(async move {
+            if self.host.node.role().await.level < Level::COPIES {
+                return self.handle_admin(Box::new(request.without_options().ok_or_else(too_early)?)).await;
+            }
+            if let Some(result) =
+                rpc::forward_to_controller(&self.host.node, &Rpc::CreateMirror(request.clone())).await
+            {
+                return result;
+            }
+            let result =
+                self.create(*request, None).await.map(|status| StorageResponse::Mirrors(vec![status]));
+            result.map_err(|message| Refusal { reason: Reason::InvalidRequest, message })
+        })
+    }
+
     /// Returns the encoded response to a node's request, or the request if it is not for mirrors.
     pub fn respond(self, request: Rpc) -> LocalBoxFuture<'s, Result<Vec<u8>, Rpc>> {
         Box::pin(async move {
@@ -83,6 +105,9 @@ impl<'s> Service<'s> {
                 Rpc::Admin(StorageRequest::Mirror(request)) => {
                     rpc::encode(&self.handle(*request).await.map(StorageResponse::Mirrors))
                 }
+                Rpc::CreateMirror(request) => rpc::encode(
+                    &self.create(*request, None).await.map(|status| StorageResponse::Mirrors(vec![status])),
+                ),
                 Rpc::MirrorProgress => rpc::encode(&self.progress().await),
                 Rpc::Commit(groups) => rpc::encode(&self.host.commit_here(groups).await),
                 other => return Err(other),
@@ -126,20 +151,28 @@ impl<'s> Service<'s> {
     /// Returns a mirror, without the ACLs and quotas that it has copied.
     pub(crate) fn mirror(&self, name: &str) -> crate::Result<Mirror> {
         let catalog = self.host.catalog();
-        let &Mirror { ref spec, ref cluster, ref scratch, is_promoted, is_paused, .. } = catalog
+        let &Mirror { ref spec, ref options, ref cluster, ref scratch, is_promoted, is_paused, .. } = catalog
             .mirrors()
             .by_name
             .get(name)
             .ok_or_else(|| ringmain_metadata::mirror::unknown_mirror(name))?;
         let (spec, cluster, scratch) = (spec.clone(), cluster.clone(), scratch.clone());
-        Ok(Mirror { spec, cluster, scratch, is_promoted, is_paused, ..Mirror::default() })
+        Ok(Mirror {
+            spec,
+            options: options.clone(),
+            cluster,
+            scratch,
+            is_promoted,
+            is_paused,
+            ..Mirror::default()
+        })
     }
 
     /// Returns whether a mirror still exists as it is.
     pub(crate) fn is_current(&self, mirror: &Mirror) -> bool {
         self.host.catalog().mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| {
-            (&it.spec, &it.cluster, it.is_promoted, it.is_paused)
-                == (&mirror.spec, &mirror.cluster, mirror.is_promoted, mirror.is_paused)
+            (&it.spec, &it.options, &it.cluster, it.is_promoted, it.is_paused)
+                == (&mirror.spec, &mirror.options, &mirror.cluster, mirror.is_promoted, mirror.is_paused)
         })
     }
 

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringmain_metadata::catalog::Topic;
-use ringmain_metadata::config::{self, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
+use ringmain_metadata::config::originals;
+use ringmain_metadata::config::{
+    self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
+};
 use ringmain_metadata::controller::{AlterTopic, Command, default_replication_factor};
 use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic};
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
@@ -42,6 +45,8 @@ pub(crate) struct Plan {
     pub(crate) problems: Vec<(Rc<str>, String)>,
     /// The source's encrypted topics, including those whose names are in use here.
     pub(crate) encrypted: Vec<Rc<str>>,
+    /// The names whose ACLs the source's topics inherit.
+    pub(crate) originals: SortedSet<String>,
     /// The topics to which each note applies.
     notes: SortedMap<String, Vec<Rc<str>>>,
 }
@@ -99,7 +104,10 @@ fn entries(settings: Settings) -> Vec<ConfigEntry> {
 /// Returns the command that gives a topic these settings, unless it has them.
 fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
     let is_stale = |key: &&String| {
-        !is_copied_once(key) && !key.ends_with(".throttled.replicas") && !settings.contains_key(*key)
+        !is_copied_once(key)
+            && *key != ACL_INHERIT_FROM
+            && !key.ends_with(".throttled.replicas")
+            && !settings.contains_key(*key)
     };
     let unset: Vec<String> = topic.configs.keys().filter(is_stale).cloned().collect();
     settings.retain(|key, value| !is_copied_once(key) && topic.configs.get(key) != Some(value));
@@ -109,6 +117,46 @@ fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
 }
 
 impl Service<'_> {
+    /// Fails unless a dead-letter topic inherits here all that it does at the source, where that changes just before new letters arrive.
+    pub(crate) async fn check_originals(
+        &self,
+        client: &mut Client,
+        address: &Rc<str>,
+        id: TopicId,
+        name: &str,
+    ) -> Result<()> {
+        if !self.host.catalog().by_id(id).is_some_and(Topic::accepts_dead_letters) {
+            return Ok(());
+        }
+        let resource = DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: name,
+            configuration_keys: None,
+        };
+        let reply = client
+            .send(
+                self.host,
+                address,
+                &DescribeConfigsRequest { resources: vec![resource], ..Default::default() },
+            )
+            .await?;
+        for result in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
+            check(result.error_code, "its settings")?;
+            let names = result
+                .configs
+                .iter()
+                .find(|it| it.name == ACL_INHERIT_FROM)
+                .and_then(|it| Some(it.value.as_ref()?.to_string()));
+            let is_inherited = |name: &str| {
+                self.host.catalog().by_id(id).is_some_and(|topic| topic.originals().any(|it| it == name))
+            };
+            if !originals::names(names.as_ref()).all(is_inherited) {
+                return Err(format!("its records wait until the setting {ACL_INHERIT_FROM} is copied"));
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) async fn plan_topics(
         &self,
         client: &mut Client,
@@ -151,7 +199,14 @@ impl Service<'_> {
         let (local, partitions) = (catalog.by_name(&local_name(mirror, name)), source.leaders.len() as u32);
         let replication_factor =
             local.map_or_else(|| default_replication_factor(&catalog), |topic| topic.replication_factor);
-        let (settings, mut notes) = translate(described, replication_factor);
+        let (mut settings, mut notes) = translate(described, replication_factor);
+        if let Some(names) = settings.get(ACL_INHERIT_FROM) {
+            plan.originals.extend(originals::names(Some(names)).map(str::to_owned));
+            notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
+        }
+        if mirror.scratch.is_some() {
+            originals::inherit(&mut settings, name);
+        }
         let is_encrypted = SettingsInForce::of(&settings).is_encrypted;
         plan.encrypted.extend(is_encrypted.then(|| Rc::clone(name)));
         let mut commands = Vec::new();
@@ -176,6 +231,9 @@ impl Service<'_> {
                 _ => {}
             }
         } else {
+            if catalog.encrypts_new_topics() {
+                settings.insert(ENCRYPTION.to_owned(), "on".to_owned());
+            }
             let id = TopicId::from_random([self.host.random(), self.host.random()]);
             let new = NewTopic {
                 name: local_name(mirror, name),

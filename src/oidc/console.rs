@@ -1,22 +1,59 @@
 //! Logs console users in with the authorization code flow and PKCE (RFC 7636). The browser keeps the secret of a login in progress, so an
 //! unauthenticated client leaves no state here.
 
+use core::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use hyper::StatusCode;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
-use ringmain_access::tokens::{Identity, TokenError};
+use ringmain_access::tokens::{Identity, TokenError, TokenRefusal};
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::native::impersonation::Hidden;
 use serde::Serialize;
 use serde_json::Value;
+use url::Url;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
 use crate::Provider;
-use crate::http::{Form, parse_url, send};
+use crate::http::{parse_url, send};
 
 /// Scopes that providers require before they put the usual claims for names and roles into an ID token.
 const OPTIONAL_SCOPES: [&str; 3] = ["profile", "email", "groups"];
+
+/// How long a login lasts at least if the provider gives no refresh token. An ID token's own lifetime is often only minutes.
+const UNRENEWABLE_LIFETIME_MS: i64 = 60 * 60 * 1_000;
+/// A login is renewed this long before its end, so that requests in progress complete.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(20);
+/// How long a renewal lasts if the provider sends neither an ID token nor a lifetime.
+const RENEWAL_SECONDS_DEFAULT: i64 = 300;
+
+/// A completed login.
+#[derive(Debug)]
+pub struct ConsoleLogin {
+    /// The user, until the login has to be renewed.
+    pub identity: Identity,
+    refresh_token: Option<Hidden>,
+}
+
+/// Why a login or its renewal has failed.
+#[derive(Debug)]
+pub enum LoginError {
+    /// The provider cannot be reached, or is failing.
+    Unavailable(String),
+    /// The provider has refused it.
+    Refused(String),
+    /// The provider's ID token is not acceptable.
+    Token(TokenRefusal),
+}
+
+impl ConsoleLogin {
+    /// Returns whether the login is valid until further notice, if it is [renewed](Provider::renew).
+    pub const fn is_renewable(&self) -> bool {
+        self.refresh_token.is_some()
+    }
+}
 
 /// The console's registration with the provider.
 #[derive(Clone, Debug)]
@@ -25,6 +62,21 @@ pub struct ConsoleClient {
     pub id: String,
     /// The client secret, unless it is a public client.
     pub secret: Option<Hidden>,
+}
+
+impl ConsoleClient {
+    /// Returns the `Authorization` header and the body for a grant. Okta refuses a client that is named in both.
+    fn form(&self, grant: &[(&str, &str)], uses_header: bool) -> (Option<String>, String) {
+        let mut form = Serializer::new(String::new());
+        form.extend_pairs(grant);
+        if let Some(secret) = self.secret.as_ref().filter(|_| uses_header) {
+            let credentials =
+                [self.id.as_bytes(), &secret.0].map(|part| byte_serialize(part).collect::<String>());
+            return (Some(format!("Basic {}", STANDARD.encode(credentials.join(":")))), form.finish());
+        }
+        let secret = self.secret.iter().map(|secret| ("client_secret", String::from_utf8_lossy(&secret.0)));
+        (None, form.append_pair("client_id", &self.id).extend_pairs(secret).finish())
+    }
 }
 
 /// A login that has begun.
@@ -69,53 +121,120 @@ impl Provider {
         Ok(Authorization { url: url.into(), state, verifier })
     }
 
-    /// Exchanges the code with which a browser has come back for an ID token.
+    /// Completes a login with the code that its browser has come back with. `now` reads the clock.
     ///
     /// # Errors
-    /// Returns a message if the provider cannot be reached or refuses the code.
-    pub async fn redeem(&self, redirect_uri: &str, code: &str, verifier: &str) -> Result<String, String> {
-        let (client, metadata) = (self.console_client()?, self.cached_metadata().await?);
-        let url = parse_url(metadata.token_endpoint.as_deref().ok_or("the provider has no token endpoint")?)?;
-        let fields = [
+    /// Returns why it has failed.
+    pub async fn complete_login(
+        &self,
+        redirect_uri: &str,
+        code: &str,
+        verifier: &str,
+        now: impl Fn() -> TimestampMs,
+    ) -> Result<ConsoleLogin, LoginError> {
+        let grant = [
             ("grant_type", "authorization_code"),
-            ("client_id", &client.id),
             ("redirect_uri", redirect_uri),
             ("code", code),
             ("code_verifier", verifier),
         ];
-        let body = Serializer::new(String::new()).extend_pairs(fields).finish();
-        let authorization = client.secret.as_ref().map(|secret| {
-            let credentials =
-                [client.id.as_bytes(), &secret.0].map(|part| byte_serialize(part).collect::<String>());
-            format!("Basic {}", STANDARD.encode(credentials.join(":")))
-        });
-        let (status, body) =
-            send(&url, self.settings.tls.as_ref(), Some(Form { body, authorization })).await?;
-        let response: Value = serde_json::from_str(&body).unwrap_or_default();
-        match (response["id_token"].as_str(), response["error"].as_str()) {
-            (Some(token), _) => Ok(token.to_owned()),
-            (None, Some(error)) => Err(format!("the provider has refused the login: {error:?}")),
-            (None, None) => Err(format!("the provider has responded with {status} and no ID token")),
+        let tokens = self.request_tokens(&grant).await?;
+        let token = tokens["id_token"]
+            .as_str()
+            .ok_or_else(|| LoginError::Refused("the provider has sent no ID token".to_owned()))?;
+        let (mut identity, refresh_token) =
+            (self.verify_id_token(token, Some(&challenge(verifier)), now())?, refresh_token(&tokens));
+        if refresh_token.is_none() {
+            identity.expires = identity.expires.max(TimestampMs(now().get() + UNRENEWABLE_LIFETIME_MS));
+        }
+        Ok(ConsoleLogin { identity, refresh_token })
+    }
+
+    /// Has the provider confirm a login that is about to end, and takes its current roles.
+    ///
+    /// # Errors
+    /// Returns why it has failed.
+    pub async fn renew(
+        &self,
+        login: &mut ConsoleLogin,
+        now: impl Fn() -> TimestampMs,
+    ) -> Result<(), LoginError> {
+        let Some(token) =
+            login.refresh_token.as_ref().filter(|_| login.identity.lifetime(now()) < RENEWAL_MARGIN)
+        else {
+            return Ok(());
+        };
+        let token = String::from_utf8_lossy(&token.0).into_owned();
+        let tokens =
+            self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", &token)]).await?;
+        // The old one may be valid only once.
+        login.refresh_token = refresh_token(&tokens).or(login.refresh_token.take());
+        match tokens["id_token"].as_str().map(|token| self.verify_id_token(token, None, now())).transpose()? {
+            Some(identity) if identity.user != login.identity.user => {
+                return Err(LoginError::Token(TokenError::OtherUser.into()));
+            }
+            Some(identity) => login.identity = identity,
+            None => {
+                let seconds = tokens["expires_in"].as_i64().unwrap_or(RENEWAL_SECONDS_DEFAULT);
+                login.identity.expires =
+                    TimestampMs(now().get().saturating_add(seconds.saturating_mul(1_000)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the token endpoint's response to a grant. A provider may support both ways to send the client's secret, and accept only
+    /// the one that the client is registered with.
+    async fn request_tokens(&self, grant: &[(&str, &str)]) -> Result<Value, LoginError> {
+        let client = self.console_client().map_err(LoginError::Refused)?;
+        let metadata = self.cached_metadata().await.map_err(LoginError::Unavailable)?;
+        let url = parse_url(metadata.token_endpoint.as_deref().unwrap_or_default());
+        let url = url.map_err(|problem| {
+            LoginError::Refused(format!("the provider has no usable token endpoint: {problem}"))
+        })?;
+        let supports = |method| metadata.token_endpoint_auth_methods_supported.iter().any(|it| it == method);
+        let uses_header = supports("client_secret_basic") || !supports("client_secret_post");
+        let (mut status, mut body) = self.post(&url, client.form(grant, uses_header)).await?;
+        if client.secret.is_some() && status.is_client_error() && body["error"] != "invalid_grant" {
+            (status, body) = self.post(&url, client.form(grant, !uses_header)).await?;
+        }
+        match body["error"].as_str() {
+            None if status.is_success() => Ok(body),
+            Some(error) if !status.is_server_error() && status.as_u16() != 429 => {
+                Err(LoginError::Refused(format!("the provider has refused the login: {error:?}")))
+            }
+            _ => Err(LoginError::Unavailable(format!("the provider has responded with {status}"))),
         }
     }
 
-    /// Verifies the ID token of the login with this `verifier`.
-    ///
-    /// # Errors
-    /// Returns why the token is refused.
-    pub fn verify_login(
+    async fn post(
+        &self,
+        url: &Url,
+        (header, form): (Option<String>, String),
+    ) -> Result<(StatusCode, Value), LoginError> {
+        let response = send(url, self.settings.tls.as_ref(), header.as_deref(), Some(form))
+            .await
+            .map_err(LoginError::Unavailable)?;
+        Ok((response.status(), serde_json::from_slice(response.body()).unwrap_or_default()))
+    }
+
+    fn verify_id_token(
         &self,
         token: &str,
-        verifier: &str,
+        nonce: Option<&str>,
         now: TimestampMs,
-    ) -> Result<Identity, TokenError> {
-        let client = self.console_client().map_err(|_| TokenError::Audience)?;
-        self.verifier.verify_id_token(token, &client.id, &challenge(verifier), now)
+    ) -> Result<Identity, LoginError> {
+        let client = self.console_client().map_err(LoginError::Refused)?;
+        self.verifier.verify_id_token(token, &client.id, nonce, now).map_err(LoginError::Token)
     }
 
     fn console_client(&self) -> Result<&ConsoleClient, String> {
         self.settings.console.as_ref().ok_or_else(|| "the broker has no --oidc-client-id".to_owned())
     }
+}
+
+fn refresh_token(tokens: &Value) -> Option<Hidden> {
+    tokens["refresh_token"].as_str().map(|token| Hidden(token.into()))
 }
 
 /// Returns the PKCE challenge. It is also the nonce, which ties the ID token to the verifier even if the provider ignores PKCE.

@@ -15,13 +15,15 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use url::Url;
 
-pub use self::console::{Authorization, ConsoleClient};
-use self::http::{parse_url, send};
+pub use self::console::{Authorization, ConsoleClient, ConsoleLogin, LoginError};
+use self::http::parse_url;
 
 /// How often the keys are refreshed. A key that the provider has withdrawn is accepted for this long.
 const REFRESH_INTERVAL: Duration = Duration::from_hours(1);
 /// The minimum time between two refreshes, however many tokens name unknown keys.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
+
+const NO_USABLE_KEY: &str = "the key set has no key for RS256, PS256 or ES256";
 
 /// How to reach a provider, and which of its tokens to accept.
 #[derive(Clone, Debug)]
@@ -30,6 +32,8 @@ pub struct Settings {
     keys: KeySource,
     /// The authorities for the provider's certificate. `None` means those of the host.
     pub tls: Option<Tls>,
+    /// A file with a bearer token for the discovery document and the keys. It is read for each request.
+    pub token_file: Option<PathBuf>,
     /// Set if console users may log in through the provider.
     pub console: Option<ConsoleClient>,
 }
@@ -50,9 +54,12 @@ impl Settings {
         let keys = match keys {
             None => discovery_url(&rules.issuer).map(|_| KeySource::Discovery)?,
             Some(url) if url.contains("://") => KeySource::Url(parse_url(url)?),
-            Some(path) => read_keys(Path::new(path)).map(|_| KeySource::File(path.into()))?,
+            Some(path) if read_keys(Path::new(path))?.is_empty() => {
+                return Err(format!("{path}: {NO_USABLE_KEY}"));
+            }
+            Some(path) => KeySource::File(path.into()),
         };
-        Ok(Self { rules, keys, tls: None, console: None })
+        Ok(Self { rules, keys, tls: None, token_file: None, console: None })
     }
 }
 
@@ -76,6 +83,8 @@ struct Metadata {
     token_endpoint: Option<String>,
     #[serde(default)]
     scopes_supported: Vec<String>,
+    #[serde(default)]
+    token_endpoint_auth_methods_supported: Vec<String>,
 }
 
 /// The identity provider of a node.
@@ -105,7 +114,11 @@ impl Provider {
     pub async fn refresh_keys(&self) -> Infallible {
         let mut last_failure = None;
         loop {
-            match self.fetch_keys().await.map(|keys| self.verifier.set_keys(keys)) {
+            // A key set without a usable key withdraws the earlier ones too.
+            let loaded = self.fetch_keys().await.map(|keys| self.verifier.set_keys(keys));
+            match loaded.and_then(|has_changed| {
+                self.verifier.has_keys().then_some(has_changed).ok_or_else(|| NO_USABLE_KEY.to_owned())
+            }) {
                 Ok(has_changed) => {
                     if last_failure.take().is_some() || has_changed {
                         tracing::info!(
@@ -116,8 +129,13 @@ impl Provider {
                 }
                 Err(problem) if last_failure.as_ref() == Some(&problem) => {}
                 Err(problem) => {
+                    let effect = if self.verifier.has_keys() {
+                        "keeping the earlier ones"
+                    } else {
+                        "refusing all tokens"
+                    };
                     tracing::warn!(
-                        "the identity provider's keys cannot be loaded; retrying, and keeping any earlier ones: {problem}"
+                        "the identity provider's keys cannot be loaded; retrying, and {effect}: {problem}"
                     );
                     last_failure = Some(problem);
                 }
@@ -163,9 +181,11 @@ impl Provider {
     }
 
     async fn get(&self, url: &Url) -> Result<String, String> {
-        match send(url, self.settings.tls.as_ref(), None).await? {
-            (status, body) if status.is_success() => Ok(body),
-            (status, _) => Err(format!("{url}: the response has the status {status}")),
-        }
+        let read = |path: &PathBuf| {
+            let token = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+            Ok::<_, String>(format!("Bearer {}", text_of(&token).trim()))
+        };
+        let authorization = self.settings.token_file.as_ref().map(read).transpose()?;
+        http::get(url, self.settings.tls.as_ref(), authorization.as_deref()).await
     }
 }

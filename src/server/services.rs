@@ -53,6 +53,9 @@ impl Services {
                 AdminRequest::Storage(StorageRequest::Mirror(request)) => {
                     mirrors.handle_admin(request).await.map(AdminResponse::Storage)
                 }
+                AdminRequest::CreateMirror(request) => {
+                    mirrors.handle_create(request).await.map(AdminResponse::Storage)
+                }
                 request => tier.handle_admin(request).await,
             };
             let respond = async |request| match mirrors.respond(request).await {

@@ -14,6 +14,7 @@ use ringmain_shard::partition::transactions::AbortedSet;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::backups::{BackupRequest, BackupResponse};
+use ringmain_wire::native::mirror::CreateMirrorRequest;
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
 use crate::rpc::Rpc;
@@ -68,6 +69,7 @@ pub enum Event {
 pub enum AdminRequest {
     Storage(StorageRequest),
     Backup(BackupRequest),
+    CreateMirror(Box<CreateMirrorRequest>),
 }
 
 /// The response to an [`AdminRequest`].

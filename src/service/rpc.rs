@@ -16,6 +16,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::{self, Body};
+use ringmain_wire::native::mirror::CreateMirrorRequest;
 use ringmain_wire::native::storage::StorageRequest;
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -62,6 +63,8 @@ pub enum Rpc {
     RestoreFailure(TopicId),
     /// `()`. The sender has found records missing from the bucket.
     Check,
+    /// `Result<StorageResponse, String>`, from the controller.
+    CreateMirror(Box<CreateMirrorRequest>),
 }
 
 /// A controller's request to upload a partition up to an offset.

@@ -8,7 +8,9 @@ use core::time::Duration;
 
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
+use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, Topic};
+use ringmain_metadata::config::originals;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::restores::RestoreChange;
@@ -20,7 +22,7 @@ use ringmain_wire::ids::{PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::storage::BackupReport;
 
-use crate::cut::Selected;
+use crate::cut::{CutName, Selected};
 use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
@@ -43,6 +45,10 @@ pub(crate) struct State {
 }
 
 fn restored_topic(topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageChange {
+    let mut configs = topic.configs.clone();
+    if name != topic.name {
+        originals::inherit(&mut configs, &topic.name);
+    }
     StorageChange::CreateRestored(RestoredTopic {
         id,
         name: name.to_owned(),
@@ -53,11 +59,7 @@ fn restored_topic(topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageC
         } else {
             topic.replication_factor
         },
-        configs: topic
-            .configs
-            .iter()
-            .map(|(key, value)| ConfigEntry { key: key.clone(), value: value.clone() })
-            .collect(),
+        configs: configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(),
         source: RestoreSource { cut: cut.to_owned(), topic: topic.id },
     })
 }
@@ -84,6 +86,15 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
             tracing::warn!("{error}; this node stops unless its cluster has been restored already");
         }
     }
+    if let Some((ClusterRestore::Running(key), at)) = settings.at.map(|at| (state(), at))
+        && let Some(begun) = CutName::parse(key).map(|name| name.at).filter(|&begun| begun != at)
+        && (begun > at || cut::list(source).await.map_err(failed)?.iter().any(|cut| cut.at == at))
+    {
+        let begun = cut::format_time(begun);
+        return Err(failed(Error::Invalid(format!(
+            "this node is in the middle of restoring the backup of {begun}; for another --at, empty the data directories of all nodes"
+        ))));
+    }
     while state() != ClusterRestore::Done {
         let role = service.node.role().await;
         // A node that replaces a lost one learns only from the controller that there is nothing to restore.
@@ -105,6 +116,21 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
     // The source is no longer needed, so its failures are none of this node's.
     service.stats.unavailable.set(service.tier().is_ok_and(|tier| tier.failure().is_some()));
     Ok(())
+}
+
+/// Stops a node without `--restore` whose cluster is being restored. The restore would wait for its partitions for ever.
+pub(crate) async fn refuse_to_lack_source(service: &Service) -> Result<Infallible> {
+    // A restore begins before there is any topic.
+    while service.node.catalog().topics().next().is_none() {
+        if matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_)) {
+            return Err(Error::Invalid(
+                "the cluster is being restored; start this node with the same --restore as the others"
+                    .to_owned(),
+            ));
+        }
+        service.node.sleep(PROGRESS_INTERVAL).await;
+    }
+    core::future::pending().await
 }
 
 async fn drive_cluster_restore(
@@ -137,6 +163,11 @@ async fn drive_cluster_restore(
         service.submit(restored_topic(topic, topic.id, &topic.name, &key)).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
+    for (&partition, ends) in &catalog.restores().resumed_ends {
+        for &(at, end) in ends {
+            service.submit_restore(RestoreChange::InheritResume { partition, end, at }).await?;
+        }
+    }
     changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
     changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
     // The nodes are others, so only the overrides for all of them apply.
@@ -147,6 +178,9 @@ async fn drive_cluster_restore(
     for change in &changes {
         service.submit(StorageChange::Replay(change.encode())).await?;
     }
+    let (users, acls) = (catalog.users().count(), catalog.permissions().count());
+    Description::new(format!("{users} users and {acls} ACLs restored from the backup of {time}"))
+        .log_as("(restore)", "changed");
     let mut logged_at = service.node.now();
     while !poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
         service.node.sleep(POLL_INTERVAL).await;

@@ -147,7 +147,10 @@ impl Service {
                 ready();
                 pending().await
             };
-            let mut tasks = vec![restored.boxed_local()];
+            let mut tasks = vec![restored.boxed_local(), never(resume::run(self))];
+            if self.source.is_none() {
+                tasks.push(restore::refuse_to_lack_source(self).boxed_local());
+            }
             if has_bucket {
                 tasks.extend([fill::run(self).boxed_local(), never(restore::run(self))]);
             }
@@ -155,7 +158,7 @@ impl Service {
                 tasks.extend([ownership::run(self).boxed_local(), never(ownership::watch_store(self))]);
                 tasks.extend([never(leader::run(self)), never(starts::run(self))]);
                 tasks.extend([never(backup::run(self)), never(cleanup::run(self))]);
-                tasks.extend([never(check::run(self)), never(resume::run(self))]);
+                tasks.push(never(check::run(self)));
             }
             select_all(tasks).await.0
         };
@@ -191,6 +194,9 @@ impl Service {
                         Some(response) => response,
                         None => admin::carry_out(self, request).await?,
                     }))
+                }
+                AdminRequest::CreateMirror(_) => {
+                    Err(Error::Invalid("this is no request for the tier".to_owned()).into())
                 }
                 AdminRequest::Backup(request) => {
                     let mut forwarded = None;
@@ -264,7 +270,9 @@ impl Service {
                 Rpc::TierEnds => encode(&leader::tier_ends(self)),
                 Rpc::Repair(request) => encode(&repair::handle_request(self, *request).await),
                 Rpc::RestoreFailure(topic) => encode(&fill::failure(self, topic)),
-                Rpc::MirrorProgress | Rpc::Commit(_) | Rpc::IsRunning(_) => return None,
+                Rpc::MirrorProgress | Rpc::Commit(_) | Rpc::CreateMirror(_) | Rpc::IsRunning(_) => {
+                    return None;
+                }
             })
         })
     }

@@ -11,6 +11,9 @@ use serde_json::Value;
 /// A response that takes longer is treated as hung.
 const RESPOND_WITHIN: Duration = Duration::from_secs(20);
 
+/// The header by which the gateway recognizes the console.
+pub const CONSOLE_HEADER: (&str, &str) = ("ringmain-console", "1");
+
 /// A client for one HTTP server.
 #[derive(Clone, Debug)]
 pub struct Http {
@@ -132,6 +135,13 @@ impl HttpResponse {
         });
         let headers = headers.collect();
         Self { status: status.unwrap_or_else(|| panic!("no status in {first:?}")), headers, body: Vec::new() }
+    }
+
+    /// Returns the `Cookie` header that a browser would send next.
+    #[must_use]
+    pub fn cookies(&self) -> String {
+        let set = self.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
+        set.filter_map(|(_, value)| value.split(';').next()).collect::<Vec<_>>().join("; ")
     }
 
     /// Returns the value of a header. `name` must be lower case.

@@ -9,6 +9,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::{Api, Body};
 use ringmain_wire::native::layout::{DecommissionRequest, ReassignRequest, RecoverRequest};
+use ringmain_wire::native::mirror::CreateMirrorRequest;
 use ringmain_wire::native::storage::StorageRequest;
 
 use super::attempts::AttemptTracker;
@@ -62,6 +63,11 @@ impl AdminRequest {
             is_long || matches!(request, StorageRequest::ListBackups | StorageRequest::Mirror(_));
         let api = if changes { Api::AlterStorage } else { Api::DescribeStorage };
         Self { changes, is_dedicated, is_long, ..Self::query(api, request) }
+    }
+
+    /// Creates a request for a mirror with further options.
+    pub(crate) fn create_mirror(request: CreateMirrorRequest) -> Self {
+        Self { changes: true, is_dedicated: true, is_long: true, ..Self::query(Api::CreateMirror, request) }
     }
 
     /// Creates a request about full backups, gaps or lost partitions.

@@ -19,6 +19,8 @@ pub(super) struct Authenticator {
     is: AuthIdentity,
     /// Whether the broker has rejected this identity, so that retrying will not help.
     is_rejected: bool,
+    /// Why the broker has refused the latest handshake, unless one has succeeded since.
+    pub(super) refusal: Option<ClientError>,
     /// When to look for a new token, if the client uses tokens.
     pub(super) token_check_at: Option<Duration>,
 }
@@ -60,7 +62,9 @@ impl Authenticator {
     /// Handles a failed handshake.
     pub(super) fn handle_failed(&mut self, error: &ClientError) {
         let is_refused = matches!(error, ClientError::Refused { .. });
-        self.is_rejected |= is_refused && error.fault() == Fault::Caller;
+        if is_refused && error.fault() == Fault::Caller {
+            (self.is_rejected, self.refusal) = (true, Some(error.clone()));
+        }
     }
 }
 
@@ -96,6 +100,10 @@ impl ClientCore {
     /// Returns whether the broker has rejected the client's identity, so that retrying will not help.
     pub(crate) const fn is_rejected(&self) -> bool {
         self.authenticator.is_rejected
+    }
+
+    pub(crate) fn login_refusal(&self) -> Option<ClientError> {
+        self.authenticator.refusal.clone()
     }
 
     /// Starts the handshake on a newly established connection.

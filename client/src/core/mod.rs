@@ -319,7 +319,10 @@ impl ClientCore {
             let handled = match connection_mut.poll_inbound() {
                 Ok(None) => return completed,
                 Ok(Some(Inbound::Requested)) => Ok(()),
-                Ok(Some(Inbound::HandshakeDone(hello))) => self.handle_handshake(lane, &hello),
+                Ok(Some(Inbound::HandshakeDone(hello))) => {
+                    self.authenticator.refusal = None;
+                    self.handle_handshake(lane, &hello)
+                }
                 Ok(Some(Inbound::Response(response))) => {
                     self.links.reset_backoff(lane);
                     self.handle_response(now, lane, response)

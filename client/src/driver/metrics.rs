@@ -7,11 +7,17 @@ use tokio::time::MissedTickBehavior;
 
 use super::{Client, Phase};
 use crate::core::ClientMetrics;
+use crate::error::ClientError;
 
 impl Client {
     /// Returns a snapshot of the client's counters and gauges.
     pub fn metrics(&self) -> ClientMetrics {
         self.shared().lock().core.metrics()
+    }
+
+    /// Returns why the broker refuses the client's new connections, such as an expired token. The client keeps trying, and its requests wait.
+    pub fn login_refusal(&self) -> Option<ClientError> {
+        self.shared().lock().core.login_refusal()
     }
 
     /// Calls `report` with the metrics now, then once every `period`, until the client ends. It runs on a task of the

@@ -4,7 +4,8 @@ use core::ops::Range;
 
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::backups::{BackupRequest, BackupResponse, FoundRecords};
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, MirrorStatus};
 use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
 
 use super::Client;
@@ -254,6 +255,27 @@ impl Client {
         match self.send_admin(AdminRequest::storage(StorageRequest::Mirror(Box::new(request)))).await? {
             StorageResponse::Mirrors(mirrors) => Ok(mirrors),
             _ => Err(UNEXPECTED),
+        }
+    }
+
+    /// Creates a mirror with further options, for the command line. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn create_mirror(
+        &self,
+        request: CreateMirrorRequest,
+    ) -> Result<Vec<MirrorStatus>, ClientError> {
+        match (self.send_admin(AdminRequest::create_mirror(request.clone())).await, request.without_options())
+        {
+            (Ok(StorageResponse::Mirrors(mirrors)), _) => Ok(mirrors),
+            (Ok(_), _) => Err(UNEXPECTED),
+            // Release 0.3.0 lacks the API, and always adopts ACLs.
+            (Err(error), Some(request)) if error.code() == ErrorCode::UnsupportedVersion => {
+                self.mirror(request).await
+            }
+            (Err(error), _) => Err(error),
         }
     }
 

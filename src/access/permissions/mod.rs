@@ -22,6 +22,9 @@ pub use self::resources::{CLUSTER, Kind, Operation, Resource};
 /// Maximum number of ACLs.
 pub const ACLS_MAX: usize = 100_000;
 
+/// Precedes a role that a token may or may not list. Only its deny ACLs apply. No name contains this character.
+pub const DENY_ONLY: char = '\u{1}';
+
 /// The client that requests an operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller<'a> {
@@ -316,9 +319,15 @@ impl Permissions {
 fn of<'a, 'c>(rules: &'a Rules, subject: Subject<'c>) -> impl Iterator<Item = &'a Acl> + use<'a, 'c> {
     let name = subject.caller.name();
     let own = if name == ANY { None } else { rules.users.get(name) };
-    let of_roles = subject.roles().filter_map(|role| rules.roles.get(role));
-    let all = own.into_iter().chain(rules.users.get(ANY)).chain(of_roles);
-    all.flatten().filter(move |acl| matches_host(acl, subject.caller))
+    let of_roles = subject.roles().flat_map(|role| {
+        let acls = rules.roles.get(role.trim_start_matches(DENY_ONLY)).into_iter().flatten();
+        acls.filter(|acl| !acl.is_allowed || !role.starts_with(DENY_ONLY))
+    });
+    own.into_iter()
+        .chain(rules.users.get(ANY))
+        .flatten()
+        .chain(of_roles)
+        .filter(move |acl| matches_host(acl, subject.caller))
 }
 
 fn matches_host(acl: &Acl, caller: Caller<'_>) -> bool {

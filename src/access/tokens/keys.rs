@@ -67,7 +67,7 @@ impl KeySet {
     /// Parses a key set. Keys for other purposes and algorithms are skipped.
     ///
     /// # Errors
-    /// Returns a message if the text is not a key set or has no usable key.
+    /// Returns a message if the text is not a key set.
     pub fn parse(json: &str) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Document {
@@ -75,12 +75,12 @@ impl KeySet {
         }
         let Document { keys } =
             serde_json::from_str(json).map_err(|error| format!("it is not a JSON Web Key Set: {error}"))?;
-        let keys: Vec<Key> =
-            keys.into_iter().filter_map(|key| Key::of(serde_json::from_value(key).ok()?)).collect();
-        if keys.is_empty() {
-            return Err("it has no key for RS256, PS256 or ES256".to_owned());
-        }
-        Ok(Self(keys))
+        Ok(Self(keys.into_iter().filter_map(|key| Key::of(serde_json::from_value(key).ok()?)).collect()))
+    }
+
+    /// Returns whether it has no usable key.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Verifies a signature with the key named `id`. Only the sole key of a set can be used without an id.

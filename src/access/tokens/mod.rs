@@ -1,5 +1,6 @@
 //! Verifies the tokens of an OpenID Connect provider: signed JSON Web Tokens (RFC 7519).
 
+mod claims;
 mod keys;
 pub mod sasl;
 #[cfg(any(test, feature = "testing"))]
@@ -8,6 +9,7 @@ pub mod testing;
 mod tests;
 
 use core::fmt;
+use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -16,9 +18,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ringmain_wire::ids::TimestampMs;
 use serde_json::Value;
 
+pub use self::claims::{Exceptions, TokenRules};
 use self::keys::Algorithm;
 pub use self::keys::KeySet;
-use crate::users::{ANONYMOUS, ANY, is_name};
 
 /// How far the provider's clock may differ from this host's, in seconds.
 const CLOCK_SKEW: f64 = 30.0;
@@ -27,25 +29,12 @@ const TOKEN_BYTES_MAX: usize = 16 * 1024;
 /// The longest session, whatever its token says, so that times stay in range.
 const LIFETIME_MAX: Duration = Duration::from_hours(24 * 365);
 
-/// Which tokens are accepted, and what their claims mean.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenRules {
-    /// The required `iss`.
-    pub issuer: String,
-    /// The required member of `aud`.
-    pub audience: String,
-    /// The claim with the user's name. Dots separate the names of nested claims.
-    pub user_claim: String,
-    /// The claim with the user's roles, as a list or a single name.
-    pub roles_claim: String,
-}
-
 /// The holder of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
     /// The user's name.
     pub user: Arc<str>,
-    /// The roles that the token lists.
+    /// The roles that the token lists. Some may be [for denials only](crate::permissions::DENY_ONLY).
     pub roles: Arc<[String]>,
     /// The time from which the token is refused.
     pub expires: TimestampMs,
@@ -86,6 +75,26 @@ pub enum TokenError {
     NoUser,
     OtherUser,
     Nonce,
+    IdToken,
+    EventToken,
+    UnverifiedEmail,
+    RolesOmitted,
+    RolesFormat,
+}
+
+/// A refused token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenRefusal {
+    /// Why it is refused.
+    pub error: TokenError,
+    /// The user that it names, if the provider has signed it.
+    pub user: Option<Arc<str>>,
+}
+
+impl From<TokenError> for TokenRefusal {
+    fn from(error: TokenError) -> Self {
+        Self { error, user: None }
+    }
 }
 
 impl TokenError {
@@ -110,6 +119,19 @@ impl TokenError {
             Self::NoUser => "the token has no valid user name in the broker's --oidc-user-claim",
             Self::OtherUser => "the token is for another user than the client claims to be, or was before",
             Self::Nonce => "the token belongs to another login",
+            Self::IdToken => {
+                "the token is an ID token; send an access token, or see the broker's --oidc-accept"
+            }
+            Self::EventToken => "the token reports a logout or another event; send an access token",
+            Self::UnverifiedEmail => {
+                "the token's user name is an unverified address (email_verified); verify it, or see the broker's --oidc-accept"
+            }
+            Self::RolesOmitted => {
+                "the provider has left the user's roles out of the token; have it send fewer groups, or see the broker's --oidc-accept"
+            }
+            Self::RolesFormat => {
+                "the token has no list of names in the broker's --oidc-roles-claim; that must select the names, as in groups.name"
+            }
         }
     }
 }
@@ -119,12 +141,32 @@ pub struct TokenVerifier {
     rules: TokenRules,
     keys: RwLock<Arc<KeySet>>,
     request_refresh: Box<dyn Fn() + Send + Sync>,
+    accepted: AtomicU64,
+    refused: AtomicU64,
+    /// The tokens that the provider has signed, and that were refused for a reason other than their age.
+    mismatched: AtomicU64,
 }
 
 impl TokenVerifier {
     /// Creates a verifier without keys. It calls `request_refresh`, which must not block, for each token that no key verifies.
     pub fn new(rules: TokenRules, request_refresh: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { rules, keys: RwLock::default(), request_refresh: Box::new(request_refresh) }
+        let (keys, accepted, refused, mismatched) = Default::default();
+        Self { rules, keys, request_refresh: Box::new(request_refresh), accepted, refused, mismatched }
+    }
+
+    /// Returns whether any token can be verified.
+    pub fn has_keys(&self) -> bool {
+        !self.keys.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Returns the node's counters for tokens.
+    pub fn counters(&self) -> [(&'static str, u64); 4] {
+        [
+            ("oidc_keys_missing", u64::from(!self.has_keys())),
+            ("tokens_accepted_total", self.accepted.load(Ordering::Relaxed)),
+            ("tokens_refused_total", self.refused.load(Ordering::Relaxed)),
+            ("tokens_mismatched_total", self.mismatched.load(Ordering::Relaxed)),
+        ]
     }
 
     /// Replaces the keys, and returns whether they have changed.
@@ -138,11 +180,11 @@ impl TokenVerifier {
     ///
     /// # Errors
     /// Returns why it is refused.
-    pub fn verify(&self, token: &str, now: TimestampMs) -> Result<Identity, TokenError> {
-        self.identity_of(&self.signed_claims(token)?, &self.rules.audience, now)
+    pub fn verify(&self, token: &str, now: TimestampMs) -> Result<Identity, TokenRefusal> {
+        self.verify_with(token, now, |header, claims| self.rules.check_access_token(header, claims))
     }
 
-    /// Verifies the ID token of a login that `client_id` began with `nonce`.
+    /// Verifies the ID token of a login that `client_id` began with `nonce`. That of a renewed login need not have one.
     ///
     /// # Errors
     /// Returns why it is refused.
@@ -150,18 +192,37 @@ impl TokenVerifier {
         &self,
         token: &str,
         client_id: &str,
-        nonce: &str,
+        nonce: Option<&str>,
         now: TimestampMs,
-    ) -> Result<Identity, TokenError> {
-        let claims = self.signed_claims(token)?;
-        if claims["nonce"] != nonce {
-            return Err(TokenError::Nonce);
-        }
-        self.identity_of(&claims, client_id, now)
+    ) -> Result<Identity, TokenRefusal> {
+        self.verify_with(token, now, |_, claims| {
+            if nonce.is_some_and(|nonce| claims["nonce"] != nonce) {
+                return Err(TokenError::Nonce);
+            }
+            claims::audiences(claims).any(|name| name == client_id).then_some(()).ok_or(TokenError::Audience)
+        })
     }
 
-    /// Returns the claims of a token that the issuer has signed.
-    fn signed_claims(&self, token: &str) -> Result<Value, TokenError> {
+    /// Verifies a token whose header and claims `check_purpose` accepts, and counts the result.
+    fn verify_with(
+        &self,
+        token: &str,
+        now: TimestampMs,
+        check_purpose: impl Fn(&Value, &Value) -> Result<(), TokenError>,
+    ) -> Result<Identity, TokenRefusal> {
+        let result = self.signed_claims(token).map_err(TokenRefusal::from).and_then(|(header, claims)| {
+            let identity = check_purpose(&header, &claims).and_then(|()| self.identity_of(&claims, now));
+            identity.map_err(|error| {
+                self.mismatched.fetch_add(u64::from(error != TokenError::Expired), Ordering::Relaxed);
+                TokenRefusal { error, user: self.rules.find_user(&claims).map(|(_, user)| user.into()) }
+            })
+        });
+        if result.is_ok() { &self.accepted } else { &self.refused }.fetch_add(1, Ordering::Relaxed);
+        result
+    }
+
+    /// Returns the header and the claims of a token that the issuer has signed.
+    fn signed_claims(&self, token: &str) -> Result<(Value, Value), TokenError> {
         let (signed, header, claims, signature) = split(token).ok_or(TokenError::Malformed)?;
         // No extension is understood.
         if header.get("crit").is_some() {
@@ -178,13 +239,10 @@ impl TokenVerifier {
         if verified.is_err() {
             (self.request_refresh)();
         }
-        verified.map(|()| claims)
+        verified.map(|()| (header, claims))
     }
 
-    fn identity_of(&self, claims: &Value, audience: &str, now: TimestampMs) -> Result<Identity, TokenError> {
-        if !strings(&claims["aud"]).any(|name| name == audience) {
-            return Err(TokenError::Audience);
-        }
+    fn identity_of(&self, claims: &Value, now: TimestampMs) -> Result<Identity, TokenError> {
         let time = |seconds: f64| TimestampMs((seconds * 1000.0) as i64);
         let expires = time(claims["exp"].as_f64().ok_or(TokenError::NoExpiry)? + CLOCK_SKEW);
         if expires <= now {
@@ -196,12 +254,11 @@ impl TokenVerifier {
         {
             return Err(TokenError::NotYetValid);
         }
-        let user = claim(claims, &self.rules.user_claim).as_str();
-        let user = user
-            .filter(|user| is_name(user) && ![ANY, ANONYMOUS].contains(user))
-            .ok_or(TokenError::NoUser)?;
-        let roles = strings(claim(claims, &self.rules.roles_claim)).filter(|role| is_name(role));
-        Ok(Identity { user: user.into(), roles: roles.map(str::to_owned).collect(), expires })
+        Ok(Identity {
+            user: self.rules.user(claims)?.into(),
+            roles: self.rules.roles(claims)?.into(),
+            expires,
+        })
     }
 }
 
@@ -221,14 +278,4 @@ fn split(token: &str) -> Option<(&str, Value, Value, Vec<u8>)> {
 
 fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
-}
-
-/// Looks up a claim by its whole name, which may be a URL, or else by a path such as `realm_access.roles`.
-fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
-    claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |parent, name| &parent[name]))
-}
-
-/// Iterates over a list of strings, or over a single one.
-fn strings(value: &Value) -> impl Iterator<Item = &str> {
-    value.as_array().map_or(core::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
 }

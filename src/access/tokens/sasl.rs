@@ -1,6 +1,6 @@
 //! The client's message of SASL OAUTHBEARER (RFC 7628).
 
-use super::{Identity, TokenError, TokenVerifier};
+use super::{Identity, TokenError, TokenRefusal, TokenVerifier};
 use ringmain_wire::ids::TimestampMs;
 
 /// The challenge that announces a refusal. The client acknowledges it, and is then refused.
@@ -14,11 +14,11 @@ pub fn authenticate(
     verifier: &TokenVerifier,
     message: &[u8],
     now: TimestampMs,
-) -> Result<Identity, TokenError> {
+) -> Result<Identity, TokenRefusal> {
     let (authorization_id, token) = parse(message).ok_or(TokenError::Malformed)?;
     let identity = verifier.verify(token, now)?;
     if !authorization_id.is_empty() && *authorization_id != *identity.user {
-        return Err(TokenError::OtherUser);
+        return Err(TokenRefusal { error: TokenError::OtherUser, user: Some(identity.user) });
     }
     Ok(identity)
 }

@@ -38,8 +38,10 @@ impl Signer {
     pub fn verifier(&self, request_refresh: impl Fn() + Send + Sync + 'static) -> TokenVerifier {
         let [issuer, audience, user_claim, roles_claim] =
             [ISSUER, "ringmain", "sub", "realm.roles"].map(str::to_owned);
-        let verifier =
-            TokenVerifier::new(TokenRules { issuer, audience, user_claim, roles_claim }, request_refresh);
+        let verifier = TokenVerifier::new(
+            TokenRules { issuer, audience, user_claim, roles_claim, ..TokenRules::default() },
+            request_refresh,
+        );
         verifier.set_keys(KeySet::parse(&self.key_set()).unwrap());
         verifier
     }

@@ -42,7 +42,11 @@ fn every_claim_is_checked() {
         (json!({ "sub": "*" }), Some(TokenError::NoUser)),
         (json!({ "sub": "ANONYMOUS" }), Some(TokenError::NoUser)),
     ] {
-        assert_eq!(verifier.verify(&signer.sign(&claims(changes.clone())), NOW).err(), expected, "{changes}");
+        assert_eq!(
+            verifier.verify(&signer.sign(&claims(changes.clone())), NOW).err().map(|refusal| refusal.error),
+            expected,
+            "{changes}"
+        );
     }
 }
 
@@ -50,7 +54,7 @@ fn every_claim_is_checked() {
 fn only_the_providers_signature_counts() {
     let (signer, claims) = (Signer::new("one"), claims(json!({})));
     let verifier = signer.verifier(|| {});
-    let error = |token: &str| verifier.verify(token, NOW).err();
+    let error = |token: &str| verifier.verify(token, NOW).err().map(|refusal| refusal.error);
     for (header, expected) in [
         (json!({ "alg": "ES256" }), None),
         (json!({ "alg": "none", "kid": "one" }), Some(TokenError::Algorithm)),
@@ -72,14 +76,19 @@ fn an_unknown_key_requests_a_refresh_and_a_withdrawn_key_is_unknown() {
     static REFRESHES: AtomicU32 = AtomicU32::new(0);
     let (old, new) = (Signer::new("old"), Signer::new("new"));
     let verifier = old.verifier(|| _ = REFRESHES.fetch_add(1, Ordering::Relaxed));
-    let errors = || [&old, &new].map(|signer| verifier.verify(&signer.token("ann", &[], 2_000), NOW).err());
+    let errors = || {
+        [&old, &new].map(|signer| {
+            verifier.verify(&signer.token("ann", &[], 2_000), NOW).err().map(|refusal| refusal.error)
+        })
+    };
     assert_eq!(errors(), [None, Some(TokenError::UnknownKey)]);
     assert_eq!(REFRESHES.load(Ordering::Relaxed), 1);
     assert!(verifier.verify(&Signer::new("old").token("ann", &[], 2_000), NOW).is_err());
     assert_eq!(REFRESHES.load(Ordering::Relaxed), 2, "the key may have been replaced under its id");
     assert!(verifier.set_keys(KeySet::parse(&new.key_set()).unwrap()));
     assert_eq!(errors(), [Some(TokenError::UnknownKey), None]);
-    assert!(KeySet::parse(r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#).is_err());
+    verifier.set_keys(KeySet::parse(r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#).unwrap());
+    assert_eq!((errors(), verifier.has_keys()), ([Some(TokenError::UnknownKey); 2], false));
 }
 
 #[test]
@@ -87,10 +96,17 @@ fn an_id_token_is_for_one_client_and_one_login() {
     let signer = Signer::new("one");
     let (verifier, token) =
         (signer.verifier(|| {}), signer.sign(&claims(json!({ "aud": "console", "nonce": "n" }))));
-    assert!(verifier.verify_id_token(&token, "console", "n", NOW).is_ok());
-    assert_eq!(verifier.verify_id_token(&token, "console", "m", NOW), Err(TokenError::Nonce));
-    assert_eq!(verifier.verify_id_token(&token, "other", "n", NOW), Err(TokenError::Audience));
-    assert_eq!(verifier.verify(&token, NOW), Err(TokenError::Audience));
+    let error = |client, nonce| {
+        verifier.verify_id_token(&token, client, Some(nonce), NOW).err().map(|refusal| refusal.error)
+    };
+    assert_eq!(
+        [error("console", "n"), error("console", "m"), error("other", "n")],
+        [None, Some(TokenError::Nonce), Some(TokenError::Audience)]
+    );
+    assert_eq!(
+        verifier.verify(&token, NOW),
+        Err(TokenRefusal { error: TokenError::Audience, user: Some("ann".into()) })
+    );
 }
 
 #[test]
@@ -104,6 +120,154 @@ fn a_sasl_message_may_name_only_the_tokens_user() {
         (format!("n,,\x01auth=Basic {token}\x01\x01"), Some(TokenError::Malformed)),
         (token.clone(), Some(TokenError::Malformed)),
     ] {
-        assert_eq!(sasl::authenticate(&verifier, message.as_bytes(), NOW).err(), expected, "{message:?}");
+        assert_eq!(
+            sasl::authenticate(&verifier, message.as_bytes(), NOW).err().map(|refusal| refusal.error),
+            expected,
+            "{message:?}"
+        );
     }
+}
+
+/// Verifies a token with these changes to its claims, under rules with these changes.
+fn verify(changes: Value, change_rules: impl Fn(&mut TokenRules)) -> Result<Identity, TokenError> {
+    let signer = Signer::new("one");
+    let mut verifier = signer.verifier(|| {});
+    verifier.rules.roles_claim = "groups".to_owned();
+    change_rules(&mut verifier.rules);
+    verifier.verify(&signer.sign(&claims(changes)), NOW).map_err(|refusal| refusal.error)
+}
+
+#[test]
+fn doubtful_tokens_are_refused_unless_there_is_an_exception() {
+    use TokenError::{IdToken, RolesFormat, RolesOmitted, UnverifiedEmail};
+    for (changes, error, exception) in [
+        (json!({ "_claim_names": { "groups": "src1" } }), RolesOmitted, "unknown-roles"),
+        (json!({ "hasgroups": true }), RolesOmitted, "unknown-roles"),
+        (json!({ "groups": [{ "name": "guests" }] }), RolesFormat, "unknown-roles"),
+        (json!({ "groups": { "guests": {} } }), RolesFormat, "unknown-roles"),
+        (json!({ "email": "a@b", "email_verified": false }), UnverifiedEmail, "unverified-email"),
+        (json!({ "email": "a@b", "email_verified": "false" }), UnverifiedEmail, "unverified-email"),
+        (json!({ "nonce": "n" }), IdToken, "id-tokens"),
+        (json!({ "at_hash": "h" }), IdToken, "id-tokens"),
+        (json!({ "typ": "ID" }), IdToken, "id-tokens"),
+        (json!({ "token_use": "id" }), IdToken, "id-tokens"),
+    ] {
+        let accepting = |names| {
+            verify(changes.clone(), |rules| {
+                (rules.user_claim, rules.exceptions) =
+                    ("email,sub".to_owned(), Exceptions::parse(names).unwrap());
+            })
+        };
+        assert_eq!([accepting("").err(), accepting(exception).err()], [Some(error), None], "{changes}");
+    }
+    for groups in [json!("guests"), json!(["guests"]), json!([{ "name": "a" }, { "id": "guests" }])] {
+        assert_eq!(
+            verify(json!({ "groups": groups }), |rules| rules.roles_claim.push_str(".name")),
+            Err(RolesFormat)
+        );
+    }
+    let logout = json!({ "events": { "http://schemas.openid.net/event/backchannel-logout": {} } });
+    assert_eq!(
+        verify(logout, |rules| rules.exceptions = Exceptions::parse("id-tokens").unwrap()),
+        Err(TokenError::EventToken)
+    );
+    for changes in [
+        json!({ "nonce": "n", "typ": "Bearer" }),
+        json!({ "email": "a@b", "email_verified": false }),
+        json!({ "_claim_names": { "group": "src1" } }),
+    ] {
+        assert!(verify(changes.clone(), |_| {}).is_ok(), "{changes}");
+    }
+}
+
+#[test]
+fn the_parts_of_a_string_of_roles_only_deny_unless_there_is_a_delimiter() {
+    use crate::permissions::{Acl, AlterAcls, Caller, Kind, Operation, Permissions, Resource};
+    let acl = |role: &str, name: &str, is_allowed| Acl {
+        kind: Kind::Topic,
+        is_allowed,
+        ..Acl::of_membership(role, name)
+    };
+    let (mut permissions, everybody) =
+        (Permissions::default(), Acl { principal: "User:*".to_owned(), ..acl("", "open", true) });
+    let add = vec![
+        everybody,
+        acl("day guests", "open", false),
+        acl("guests", "open", false),
+        acl("admins", "closed", true),
+    ];
+    permissions.alter(&AlterAcls { add, ..AlterAcls::default() });
+    for (groups, delimiter, expected) in [
+        ("admins", None, [true, true]),
+        ("junior admins", None, [true, false]),
+        ("admins guests", None, [false, false]),
+        ("[admins, day guests]", None, [false, false]),
+        ("admins, guests", Some(","), [false, true]),
+    ] {
+        let roles =
+            verify(json!({ "groups": groups }), |rules| rules.roles_delimiter = delimiter.map(str::to_owned))
+                .unwrap()
+                .roles;
+        let (roles, ann) =
+            (decode_roles(&encode_roles(&roles)).unwrap(), Caller { user: Some("ann"), address: None });
+        let may_read =
+            |topic| permissions.judge_with_roles(ann, &roles, Operation::Read, Resource::topic(topic)).0;
+        assert_eq!(["open", "closed"].map(may_read), expected, "{groups}");
+    }
+}
+
+#[test]
+fn claims_are_found_as_providers_write_them() {
+    let kubernetes =
+        json!({ "kubernetes.io": { "namespace": "shop", "serviceaccount": { "name": "billing" } } });
+    for (changes, user_claim, roles_claim, expected) in [
+        (kubernetes, "kubernetes.io.serviceaccount.name", "kubernetes.io.namespace", "billing shop"),
+        (json!({ "client_id": "job", "groups": [7] }), "preferred_username,client_id", "groups", "job 7"),
+        (json!({ "groups": [{ "name": "a" }, { "name": "b" }] }), "sub", "groups.name", "ann a b"),
+        (json!({ "urn:roles": { "a": {}, "b": {} } }), "sub", "urn:roles.*", "ann a b"),
+        (
+            json!({ "aud": null, "token_use": "access", "client_id": "ringmain", "cognito:groups": ["a"] }),
+            "sub",
+            "cognito:groups",
+            "ann a",
+        ),
+    ] {
+        let identity = verify(changes, |rules| {
+            (rules.user_claim, rules.roles_claim) = (user_claim.to_owned(), roles_claim.to_owned());
+        })
+        .unwrap();
+        assert_eq!(format!("{} {}", identity.user, identity.roles.join(" ")), expected);
+    }
+    assert_eq!(
+        verify(json!({ "aud": "other", "token_use": "access", "client_id": "ringmain" }), |_| {}),
+        Err(TokenError::Audience)
+    );
+}
+
+#[test]
+fn rsa_signatures_are_verified() {
+    use ring::signature::{
+        RSA_PKCS1_SHA256, RSA_PSS_SHA256, RsaEncoding, RsaKeyPair, RsaPublicKeyComponents,
+    };
+    let pem = include_str!("../../../tests/fixtures/tls/rsa.pkcs1.pem")
+        .lines()
+        .filter(|line| !line.starts_with('-'));
+    let key =
+        RsaKeyPair::from_der(&base64::prelude::BASE64_STANDARD.decode(pem.collect::<String>()).unwrap())
+            .unwrap();
+    let RsaPublicKeyComponents::<Vec<u8>> { n, e } = key.public().into();
+    let [n, e] = [n, e].map(|number| URL_SAFE_NO_PAD.encode(number));
+    let verifier = Signer::new("one").verifier(|| {});
+    verifier
+        .set_keys(KeySet::parse(&json!({ "keys": [{ "kty": "RSA", "n": n, "e": e }] }).to_string()).unwrap());
+    let is_accepted = |algorithm: &str, padding: &'static dyn RsaEncoding| {
+        let signed = [json!({ "alg": algorithm }), claims(json!({}))]
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        let mut signature = vec![0; key.public().modulus_len()];
+        key.sign(padding, &ring::rand::SystemRandom::new(), signed.as_bytes(), &mut signature).unwrap();
+        verifier.verify(&format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)), NOW).is_ok()
+    };
+    assert!(is_accepted("RS256", &RSA_PKCS1_SHA256) && is_accepted("PS256", &RSA_PSS_SHA256));
+    assert!(!is_accepted("RS256", &RSA_PSS_SHA256));
 }

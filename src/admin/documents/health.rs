@@ -1,7 +1,7 @@
 //! The JSON document for a node's health.
 
 use ringmain_client::TransactionDescription;
-use ringmain_metadata::health::CERTIFICATE_LACKS_PREFIX;
+use ringmain_metadata::health::{CERTIFICATE_LACKS_PREFIX, certificate_lacks};
 use ringmain_metadata::health::{
     catching_up_message, decode_lag_counter, full_disk_message, leaderless_message, under_replicated_message,
 };
@@ -86,7 +86,7 @@ impl HealthDocument {
             under_way: Vec::new(),
             hot: Vec::new(),
             mirrors: Vec::new(),
-            warnings: missing_hosts(stats).collect(),
+            warnings: missing_hosts(stats).chain(mismatched_tokens(stats)).collect(),
         }
     }
 }
@@ -130,15 +130,20 @@ fn certificate_problem(stats: &StatsResponse) -> Option<String> {
     }
 }
 
+/// Warns if the node has only ever refused the provider's tokens. Anybody at the provider can cause that, so it is not a problem.
+fn mismatched_tokens(stats: &StatsResponse) -> Option<String> {
+    let has = |name: &str| {
+        stats.shards.iter().flat_map(|shard| &shard.counters).any(|it| it.name == name && it.value > 0)
+    };
+    (has("tokens_mismatched_total") && !has("tokens_accepted_total")).then(|| {
+        "every token of the identity provider has been refused so far; the audit log says why".to_owned()
+    })
+}
+
 /// Describes the advertised hosts that the node's certificate lacks.
 fn missing_hosts(stats: &StatsResponse) -> impl Iterator<Item = String> {
     let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
-    counters.filter_map(|counter| counter.name.strip_prefix(CERTIFICATE_LACKS_PREFIX)).map(|host| {
-        format!(
-            "Kafka clients with TLS are sent to {host}, which the certificate does not name; add it there, or advertise one of its names \
-             with --advertise-tls"
-        )
-    })
+    counters.filter_map(|counter| counter.name.strip_prefix(CERTIFICATE_LACKS_PREFIX)).map(certificate_lacks)
 }
 
 /// Returns the problems that a shard's counters show. `is_reported` means that the cluster has already reported problems between nodes;
@@ -193,6 +198,10 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
             count("queue_dead_letters_stuck"),
             "a queue cannot write its dead letters; `ringmain group list` shows the queues, and `ringmain group explain GROUP` the cause"
                 .to_owned(),
+        ),
+        (
+            count("oidc_keys_missing"),
+            "all tokens are refused, because the node has no keys of the identity provider; its log says why".to_owned(),
         ),
         (
             count("inspections_held_up"),

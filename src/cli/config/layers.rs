@@ -293,10 +293,15 @@ mod tests {
                 assert!(reported.contains(word) || !key.unit.ends_with(word), "{}: {reported}", key.name);
             }
             let has_example = reported.contains(|envelope: char| envelope.is_ascii_digit());
-            let has_all =
-                ["true or false", "uring or epoll", "optional or required", "container or web-identity"]
-                    .iter()
-                    .any(|values| reported.contains(values));
+            let has_all = [
+                "true or false",
+                "uring or epoll",
+                "optional or required",
+                "container or web-identity",
+                "or unverified-email",
+            ]
+            .iter()
+            .any(|values| reported.contains(values));
             assert!(has_example || has_all, "{}: {reported}", key.name);
         }
     }

@@ -123,6 +123,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load its new certificate files, and still uses the old certificate"
           description: "Clients are unaffected until the old certificate expires, but a restart will fail. The broker's log names the invalid file and the reason. See docs/security.md#renew-certificates."
+      - alert: RingmainTokensRefused
+        expr: max by (instance) (ringmain_oidc_keys_missing) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no keys of the identity provider, and refuses all tokens"
+          description: "The node is not ready, so a load balancer may keep all clients away from it. The broker's log says why the keys cannot be loaded. See docs/oidc.md."
       - alert: RingmainUnderReplicated
         expr: sum(ringmain_partitions_under_replicated) > 0
         for: 5m
@@ -232,6 +240,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} have lost their replicas, and wait for their records from the bucket"
           description: "They accept no producers or consumers until then. `ringmain tier status` shows any error of the object store."
+      - alert: RingmainRestoreIncomplete
+        expr: max by (instance) (ringmain_restore_gaps) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} was restored without {{ $value }} ranges of records"
+          description: "`ringmain backup gaps` lists them, and its `--acknowledge` ends this alert."
       - alert: RingmainBackupOverdue
         expr: max by (instance) (ringmain_tier_backup_overdue) > 0
         for: 5m

@@ -1,7 +1,7 @@
 //! The flags and settings for an OpenID Connect provider.
 
 use clap::Args;
-use ringmain_access::tokens::TokenRules;
+use ringmain_access::tokens::{Exceptions, TokenRules};
 use ringmain_client::Tls;
 use ringmain_commands::failure::Failure;
 use ringmain_commands::password;
@@ -13,8 +13,8 @@ use super::logins::check_auth_enabled;
 use crate::cli::config::Values;
 use crate::cli::config::keys::Key;
 use crate::cli::config::keys::security::{
-    OIDC_AUDIENCE, OIDC_CA, OIDC_CLIENT_ID, OIDC_CLIENT_SECRET_FILE, OIDC_ISSUER, OIDC_JWKS,
-    OIDC_ROLES_CLAIM, OIDC_USER_CLAIM,
+    OIDC_ACCEPT, OIDC_AUDIENCE, OIDC_CA, OIDC_CLIENT_ID, OIDC_CLIENT_SECRET_FILE, OIDC_ISSUER, OIDC_JWKS,
+    OIDC_ROLES_CLAIM, OIDC_ROLES_DELIMITER, OIDC_TOKEN_FILE, OIDC_USER_CLAIM,
 };
 
 #[derive(Debug, Args)]
@@ -32,12 +32,21 @@ pub(super) struct OidcArguments {
     /// Certificate authorities for the provider's certificate, if not those that the host trusts.
     #[arg(long, value_name = "FILE", value_parser = checked(OIDC_CA.name))]
     oidc_ca: Option<String>,
-    /// The claim with the user's name [default: sub].
+    /// The claim with the user's name; commas separate fallbacks [default: sub].
     #[arg(long, value_name = "NAME", value_parser = checked(OIDC_USER_CLAIM.name))]
     oidc_user_claim: Option<String>,
     /// The claim with the user's roles; dots separate nested names [default: groups].
     #[arg(long, value_name = "NAME", value_parser = checked(OIDC_ROLES_CLAIM.name))]
     oidc_roles_claim: Option<String>,
+    /// What separates the roles if that claim is a string.
+    #[arg(long, value_name = "TEXT", value_parser = checked(OIDC_ROLES_DELIMITER.name))]
+    oidc_roles_delimiter: Option<String>,
+    /// Doubtful tokens to accept: id-tokens, unknown-roles, unverified-email.
+    #[arg(long, value_name = "LIST", value_parser = checked(OIDC_ACCEPT.name))]
+    oidc_accept: Option<String>,
+    /// File with a bearer token with which the provider's keys are fetched.
+    #[arg(long, value_name = "FILE", value_parser = checked(OIDC_TOKEN_FILE.name))]
+    oidc_token_file: Option<String>,
     /// The console's client id at the provider, which enables its single sign-on.
     #[arg(long, value_name = "ID", value_parser = checked(OIDC_CLIENT_ID.name))]
     oidc_client_id: Option<String>,
@@ -48,7 +57,7 @@ pub(super) struct OidcArguments {
 
 impl OidcArguments {
     /// Returns the flag values, each with the name of its setting.
-    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 8] {
+    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 11] {
         [
             (OIDC_ISSUER.name, &self.oidc_issuer),
             (OIDC_AUDIENCE.name, &self.oidc_audience),
@@ -56,6 +65,9 @@ impl OidcArguments {
             (OIDC_CA.name, &self.oidc_ca),
             (OIDC_USER_CLAIM.name, &self.oidc_user_claim),
             (OIDC_ROLES_CLAIM.name, &self.oidc_roles_claim),
+            (OIDC_ROLES_DELIMITER.name, &self.oidc_roles_delimiter),
+            (OIDC_ACCEPT.name, &self.oidc_accept),
+            (OIDC_TOKEN_FILE.name, &self.oidc_token_file),
             (OIDC_CLIENT_ID.name, &self.oidc_client_id),
             (OIDC_CLIENT_SECRET_FILE.name, &self.oidc_client_secret_file),
         ]
@@ -70,6 +82,7 @@ pub(super) fn of(values: &Values) -> Result<Option<Settings>, Failure> {
         (OIDC_AUDIENCE, OIDC_ISSUER),
         (OIDC_JWKS, OIDC_ISSUER),
         (OIDC_CA, OIDC_ISSUER),
+        (OIDC_TOKEN_FILE, OIDC_ISSUER),
         (OIDC_CLIENT_ID, OIDC_ISSUER),
         (OIDC_CLIENT_SECRET_FILE, OIDC_CLIENT_ID),
     ] {
@@ -87,8 +100,16 @@ pub(super) fn of(values: &Values) -> Result<Option<Settings>, Failure> {
             .map(|key| text(key).unwrap_or(key.default).to_owned());
     let wrong = |key: Key, problem: String| Failure::usage(format!("{}: {problem}", values.spoken(key.name)));
     let blamed = if text(OIDC_JWKS).is_some() { OIDC_JWKS } else { OIDC_ISSUER };
-    let settings = Settings::new(TokenRules { issuer, audience, user_claim, roles_claim }, text(OIDC_JWKS));
+    let exceptions = Exceptions::parse(text(OIDC_ACCEPT).unwrap_or_default())
+        .map_err(|problem| wrong(OIDC_ACCEPT, problem))?;
+    let roles_delimiter =
+        text(OIDC_ROLES_DELIMITER).filter(|delimiter| !delimiter.is_empty()).map(str::to_owned);
+    let settings = Settings::new(
+        TokenRules { issuer, audience, user_claim, roles_claim, roles_delimiter, exceptions },
+        text(OIDC_JWKS),
+    );
     let mut settings = settings.map_err(|problem| wrong(blamed, problem))?;
+    settings.token_file = text(OIDC_TOKEN_FILE).map(Into::into);
     settings.tls = text(OIDC_CA)
         .map(Tls::trusting_file)
         .transpose()

@@ -105,7 +105,7 @@ pub(super) fn run(verb: &ConfigVerb, format: Format) -> Result<(), Failure> {
 
 fn parse_value(setting: Setting, text: &str) -> Result<String, String> {
     match setting {
-        Setting::LogLevel => setting.validate(text),
+        Setting::LogLevel | Setting::AclInheritance | Setting::TopicEncryption => setting.validate(text),
         Setting::CatchUpRate | Setting::ScrubRate => setting.validate(&parse_byte_rate(text)?.to_string()),
     }
 }

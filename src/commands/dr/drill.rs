@@ -129,7 +129,10 @@ impl<'a> Drill<'a> {
                         topic.name
                     )));
                 }
-                if mirror.copies_access && !acls_only_in(&reversal.new, &reversal.old).await?.is_empty() {
+                if mirror.copies_access
+                    && !mirror.limits_acls()
+                    && !acls_only_in(&reversal.new, &reversal.old).await?.is_empty()
+                {
                     return Err(failed("this cluster has ACLs that the primary lacks".to_owned()));
                 }
                 Ok("the primary can reach this cluster".to_owned())

@@ -2,12 +2,13 @@
 
 use clap::Args;
 use ringmain_admin::documents::mirror::MirrorDocument;
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec};
+use ringmain_client::Client;
+use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorOptions, MirrorSpec};
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
 use super::source::{Brokers, SourceArguments, parse_brokers};
-use super::{labelled, request_once};
+use super::{escaped, labelled, single, with_long_request};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
@@ -37,6 +38,9 @@ pub struct CreateArguments {
     /// Do not copy ACLs and quotas.
     #[arg(long)]
     no_access: bool,
+    /// Copy all ACLs of the source, also those beyond --topics. Its administrators become this cluster's.
+    #[arg(long, conflicts_with = "no_access")]
+    all_acls: bool,
     /// Only show what would be copied and what would not.
     #[arg(long)]
     dry_run: bool,
@@ -69,8 +73,10 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
         throttle: arguments.throttle,
         copies_access: !arguments.no_access,
     };
-    let request = MirrorRequest::Create { spec, is_dry_run: arguments.dry_run, adopt: Vec::new() };
-    let mirror = MirrorDocument::new(&request_once(&arguments.broker, format, request)?);
+    let options = MirrorOptions { copies_all_acls: arguments.all_acls, adopts_acls: false };
+    let request = CreateMirrorRequest { spec, options, is_dry_run: arguments.dry_run, adopt: Vec::new() };
+    let create = async |client: &Client| client.create_mirror(request).await.map_err(escaped);
+    let mirror = MirrorDocument::new(&single(with_long_request(&arguments.broker, format, create)?)?);
     let created = CreatedDocument { mirror, dry_run: arguments.dry_run };
     match format {
         Format::Json => write_document(&created),

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use clap::Args;
+use ringmain_access::permissions::Kind;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_metadata::config::ENCRYPTION;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{
-    MirrorRequest, MirrorSpec, MirrorStatus, NAME_TAKEN, Source, TopicState, TopicStatus,
+    CreateMirrorRequest, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus, NAME_TAKEN, Source,
+    TopicState, TopicStatus, is_for_all_topics,
 };
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::plural::counted;
@@ -239,7 +241,10 @@ impl Reversal {
             throttle: status.throttle,
             copies_access: status.copies_access,
         };
-        let created = request(&self.old, MirrorRequest::Create { spec, is_dry_run, adopt }).await;
+        let copies_all_acls = !status.limits_acls() && !is_for_all_topics(&status.pattern);
+        let options = MirrorOptions { copies_all_acls, adopts_acls: status.copies_access };
+        let created = self.old.create_mirror(CreateMirrorRequest { spec, options, is_dry_run, adopt }).await;
+        let created = created.map_err(|error| super::escaped(error).into()).and_then(super::single);
         created.map_err(|failure| failure.followed_by(&format!(" (reverse mirror on {})", self.old_address)))
     }
 
@@ -288,8 +293,15 @@ impl Reversal {
             );
         }
         // The new mirror removes only ACLs that it has copied, so one that was revoked since the promotion would return.
-        let remove =
+        let mut remove =
             if status.copies_access { acls_only_in(&self.old, &self.new).await? } else { Vec::new() };
+        remove.retain(|acl| {
+            let names =
+                |topic: &String| acl.kind == Kind::Topic.number() && !acl.is_prefix && acl.name == *topic;
+            // The mirror has copied no others.
+            status.topics.iter().any(|topic| names(&topic.name))
+                || !status.limits_acls() && !existing.iter().any(|topic| names(&topic.name))
+        });
         if !remove.is_empty() {
             let message = format!("removed {} that only the old primary had", counted(remove.len(), "ACL"));
             self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;

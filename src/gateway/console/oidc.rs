@@ -17,7 +17,6 @@ use crate::App;
 use crate::body::command;
 use crate::clock::now_ms;
 use crate::guard::check_from_console;
-use crate::passwords::refusal;
 use crate::problem::Problem;
 use crate::response::json;
 use crate::server::Sender;
@@ -66,12 +65,16 @@ async fn step(
     let Some(Grant { code, verifier }) = grant else {
         return Ok(json(&provider.begin_login(&redirect_uri).await.map_err(Problem::unavailable)?));
     };
-    let token = provider.redeem(&redirect_uri, &code, &verifier).await;
-    let token = token.inspect_err(|why| app.logins.log_failure(&sender, why)).map_err(refusal)?;
-    let identity = provider.verify_login(&token, &verifier, TimestampMs(now_ms()));
-    let identity = identity.map_err(|error| app.logins.refuse_token(&sender, error))?;
-    let response = json(&json!({ "user": &*identity.user }));
-    let cookie =
-        app.logins.sessions.begin(now(), Arc::clone(&identity.user), Proof::Token(identity), is_encrypted);
+    let login = provider.complete_login(&redirect_uri, &code, &verifier, || TimestampMs(now_ms())).await;
+    let login = login.map_err(|error| app.logins.refuse_login(&sender, error))?;
+    let user = Arc::clone(&login.identity.user);
+    let response = json(&json!({ "user": &*user }));
+    let lifetime = (!login.is_renewable()).then(|| login.identity.lifetime(TimestampMs(now_ms())));
+    let cookie = app.logins.sessions.begin(
+        now(),
+        user,
+        Proof::Provider(Arc::new(login.into()), lifetime),
+        is_encrypted,
+    );
     Ok(([(SET_COOKIE, cookie)], response).into_response())
 }

@@ -7,12 +7,10 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
 use ringmain_access::gateway_auth::ImpersonationAuth;
-use ringmain_access::tokens::Identity;
-use ringmain_wire::ids::TimestampMs;
+use ringmain_oidc::ConsoleLogin;
 use ringmain_wire::scram::Nonces;
 use tokio::time::Instant;
 
-use crate::clock::now_ms;
 use crate::passwords::CacheSlot;
 
 /// The lifetime of a session.
@@ -50,8 +48,8 @@ pub(crate) struct Session {
 pub(crate) enum Proof {
     /// The cached password check, used to detect a password change.
     Password(CacheSlot),
-    /// An ID token. The session ends with it.
-    Token(Identity),
+    /// A login at the identity provider, with its lifetime unless it can be renewed.
+    Provider(Arc<tokio::sync::Mutex<ConsoleLogin>>, Option<Duration>),
 }
 
 impl Sessions {
@@ -68,8 +66,8 @@ impl Sessions {
     /// Starts a session and returns its cookie. With `is_encrypted`, the browser may send it only over TLS.
     pub(crate) fn begin(&self, now: Instant, user: Arc<str>, proof: Proof, is_encrypted: bool) -> String {
         let lifetime = match &proof {
-            Proof::Password(_) => SESSION_LIFETIME,
-            Proof::Token(identity) => SESSION_LIFETIME.min(identity.lifetime(TimestampMs(now_ms()))),
+            Proof::Password(_) | Proof::Provider(_, None) => SESSION_LIFETIME,
+            Proof::Provider(_, Some(lifetime)) => SESSION_LIFETIME.min(*lifetime),
         };
         let mut open = self.lock();
         open.sessions.retain(|_, session| now < session.until);

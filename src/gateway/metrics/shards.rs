@@ -117,6 +117,22 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "partitions_held_by_clock",
         "Partitions that lose records within an hour because the wall clock was set far ahead.",
     ),
+    ("oidc_keys_missing", "oidc_keys_missing", "1 while the node has no keys of the identity provider."),
+    (
+        "tokens_accepted_total",
+        "tokens_accepted_total",
+        "Tokens that were accepted; shard 0 counts them for all.",
+    ),
+    (
+        "tokens_refused_total",
+        "tokens_refused_total",
+        "Tokens that were refused; shard 0 counts them for all.",
+    ),
+    (
+        "tokens_mismatched_total",
+        "tokens_mismatched_total",
+        "Refused tokens that the provider has signed, and that had not expired.",
+    ),
     ("master_key_missing", "master_key_missing", "1 once the shard has needed a master key that it lacks."),
     ("certificate_days_left", "certificate_days_left", "Days for which the certificate in use is valid."),
     (

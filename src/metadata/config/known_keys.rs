@@ -36,6 +36,7 @@ const CODECS: &[(&str, Option<Codec>)] = &[
 
 /// The settings that have an effect.
 pub(super) const SETTINGS: &[Setting] = &[
+    Setting { key: super::ACL_INHERIT_FROM, read: |_, value| topic_names(value), show: |_| String::new() },
     Setting {
         key: CLEANUP_POLICY,
         read: |settings, value| {
@@ -270,6 +271,11 @@ fn flag(value: &str) -> Result<bool, Expected> {
 
 fn boolean(value: &str) -> Result<(), Expected> {
     flag(value).map(drop)
+}
+
+fn topic_names(value: &str) -> Result<(), Expected> {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"._-, ".contains(&byte);
+    if value.bytes().all(is_valid) { Ok(()) } else { Err(Expected("a list of topics".into())) }
 }
 
 /// Validates a list of throttled replicas in the format of Kafka's tools.

@@ -1,5 +1,6 @@
 //! The controller's decisions on [`MirrorChange`]s.
 
+use ringmain_access::permissions::Acl;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{MirrorSpec, TopicState};
@@ -8,7 +9,9 @@ use super::storage::check_free;
 use super::{Command, Decided, Refusal, check_partitions};
 use crate::catalog::{Catalog, Record};
 use crate::config::READ_ONLY;
+use crate::level::Level;
 use crate::mirror::{MirrorChange, Mirrors, unknown_mirror};
+use crate::mirror_acls::{AclState, SetMirrorOptions};
 use crate::storage::StorageChange;
 
 impl MirrorChange {
@@ -18,10 +21,33 @@ impl MirrorChange {
     }
 }
 
+pub(super) fn decide_options(
+    catalog: &Catalog,
+    change: SetMirrorOptions,
+    level: Level,
+) -> Result<(Decided, Option<Record>), Refusal> {
+    match catalog.mirrors().by_name.get(&change.mirror) {
+        None => Err(Refusal { reason: Reason::InvalidRequest, message: unknown_mirror(&change.mirror) }),
+        Some(mirror) if mirror.options == change.options => Ok((Decided::Valid, None)),
+        Some(_) if level < Level::COPIES => Err(crate::restores::too_early()),
+        Some(_) => Ok((Decided::Valid, Some(Record::MirrorOptions(change)))),
+    }
+}
+
 /// Decides on a change. Its sender may have had older metadata.
-pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided, Option<Record>), Refusal> {
+pub(crate) fn decide(
+    catalog: &Catalog,
+    mut change: MirrorChange,
+) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |message: String| Err(Refusal { reason: Reason::InvalidRequest, message });
-    let Mirrors { by_name, topics } = catalog.mirrors();
+    let Mirrors { by_name, topics, .. } = catalog.mirrors();
+    if let MirrorChange::TrackAcls { mirror, add, .. } = &mut change
+        && let Some(mirror) = by_name.get(mirror)
+    {
+        add.retain(|entry| {
+            Acl::parse(entry.clone()).is_ok_and(|acl| mirror.acls.get(&acl) != Some(&AclState::Removed))
+        });
+    }
     let is_in = |id: &TopicId, state| topics.get(id).is_some_and(|topic| topic.state == state);
     let is_needed = match &change {
         MirrorChange::Set { spec: MirrorSpec { name, .. }, cluster, scratch, .. } => {

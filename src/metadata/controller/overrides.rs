@@ -18,7 +18,8 @@ pub(crate) fn decide(
     updates: &[Update],
     level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
-    if level < Level::SETTINGS && updates.iter().any(|update| update.value.is_some()) {
+    let needed = |update: &Update| if update.setting.is_switch() { Level::COPIES } else { Level::SETTINGS };
+    if updates.iter().any(|update| update.value.is_some() && level < needed(update)) {
         return Err(too_early());
     }
     let is_new =

@@ -63,7 +63,9 @@ fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, Strin
     let is_new = |entry: &&ConfigEntry| topic.configs.get(&entry.key) != Some(&entry.value);
     request.set.iter().filter(is_new).try_for_each(|entry| check_config(&topic.name, entry))?;
     check_unset(topic, request)?;
-    let mut configs = if request.replaces_all { BTreeMap::new() } else { topic.configs.clone() };
+    let mut configs = topic.configs.clone();
+    // Tools that replace all settings do not know of the one that protects the records.
+    configs.retain(|key, _| !request.replaces_all || key == config::ACL_INHERIT_FROM);
     for key in &request.unset {
         configs.remove(key);
     }
@@ -113,6 +115,19 @@ fn bytes_of(configs: &[ConfigEntry]) -> usize {
 pub(super) fn check_config(topic: &str, entry: &ConfigEntry) -> Result<(), Refusal> {
     let of_group = find_stored(topic, &entry.key).map(|(setting, _)| setting.check(&entry.value));
     of_group.unwrap_or_else(|| config::check(entry)).map_err(refuse_config)
+}
+
+/// Adds encryption to the settings of a new topic, unless they ask for none.
+pub(super) fn require_encryption(configs: &mut Vec<ConfigEntry>) -> Result<(), Refusal> {
+    match configs.iter().rfind(|entry| entry.key == config::ENCRYPTION).map(normalized) {
+        None => configs.push(config::encrypted()),
+        Some(entry) if entry == config::encrypted() => {}
+        Some(_) => {
+            let message = "the cluster has topics.encryption=on, so every new topic is encrypted; leave out encryption=off";
+            return Err(refuse_config(message.to_owned()));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses settings for share groups while some member would ignore them.

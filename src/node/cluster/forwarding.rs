@@ -299,7 +299,14 @@ impl ShardState {
             Some(node) if node != self.identity.node => {
                 self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader)
             }
-            Some(_) if !ringmain_tier::shard::is_closed(self.tier_port(), &self.catalog, &self.store, id) => {
+            Some(_)
+                if !ringmain_tier::shard::is_closed(
+                    self.services.as_deref().map(crate::services::Services::tier_port),
+                    &self.catalog,
+                    &self.store,
+                    id,
+                ) =>
+            {
                 Ok(None)
             }
             _ => Err(Reason::NotLeader),

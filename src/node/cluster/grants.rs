@@ -9,6 +9,7 @@ use core::time::Duration;
 
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::restores::RestoreChange;
+use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
@@ -81,6 +82,8 @@ pub(super) fn is_revocation(change: &Record) -> bool {
             | Record::Storage(StorageChange::Trash { .. })
             | Record::Restore(RestoreChange::BeginResume { .. })
     ) || change.alters_groups()
+        || change.may_add_originals()
+        || matches!(change, Record::Settings(updates) if updates.iter().any(Update::changes_rights))
 }
 
 /// Returns the other members that may hold a lease. Older releases hold none; version 0 means that the node has not been heard from yet.

@@ -228,7 +228,11 @@ impl ShardHost {
                 self.state.missing_partition_error(partition)
             }));
         };
-        if ringmain_tier::shard::awaits_resume(self.state.tier_port(), &self.state.catalog, here) {
+        if ringmain_tier::shard::awaits_resume(
+            self.state.services.as_deref().map(crate::services::Services::tier_port),
+            &self.state.catalog,
+            here,
+        ) {
             return Some(Err(Reason::NotLeader));
         }
         if let Err(code) = check_epoch(here, leader_epoch) {

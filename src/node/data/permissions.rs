@@ -7,7 +7,6 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::PartitionId;
 
 use super::PartError;
-use crate::host::permissions::message;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -31,5 +30,7 @@ pub fn refuse_records(
     };
     let topic = Resource::topic(&topic.name);
     let is_permitted = authorizer.permits(from, api, operation, topic);
-    (!is_permitted).then(|| PartError::because(Reason::NotPermitted, message(from, operation, topic)))
+    (!is_permitted).then(|| {
+        PartError::because(Reason::NotPermitted, authorizer.evaluator().explain(from, operation, topic))
+    })
 }

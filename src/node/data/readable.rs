@@ -96,7 +96,11 @@ impl ShardState {
         // A client that specifies an epoch wants to read from its leader.
         let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
         if is_for_leader && !partition.is_led_here()
-            || ringmain_tier::shard::awaits_resume(self.tier_port(), &self.catalog, partition)
+            || ringmain_tier::shard::awaits_resume(
+                self.services.as_deref().map(crate::services::Services::tier_port),
+                &self.catalog,
+                partition,
+            )
         {
             return Err(Reason::NotLeader);
         }

@@ -8,6 +8,7 @@ pub(crate) mod testing;
 use core::cell::{Cell, RefCell};
 use core::net::IpAddr;
 use core::time::Duration;
+use std::sync::Arc;
 
 use ringmain_scheduling::timers::{Task, Timers};
 use ringmain_shard::time::Mono;
@@ -29,6 +30,8 @@ const PENDING_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Refused {
     pub(crate) action: Action,
+    /// The client's name in the log.
+    pub(crate) user: Option<Arc<str>>,
     pub(crate) address: Option<IpAddr>,
     /// The API of the request.
     pub(crate) api: String,
@@ -108,8 +111,8 @@ impl Audit {
 }
 
 fn write(refused: &Refused, repeats: u64) {
-    let Refused { action, address, api, by, is_trial } = refused;
-    let user = action.user.as_deref().unwrap_or(ANONYMOUS);
+    let Refused { action, user, address, api, by, is_trial } = refused;
+    let user = user.as_deref().unwrap_or(ANONYMOUS);
     let client = address_of(*address);
     let (operation, kind, name) = (action.operation, action.kind, action.name.as_str());
     let by = by.as_deref().unwrap_or("no permission");
@@ -136,7 +139,7 @@ mod tests {
 
     fn refused(topic: &str) -> Refused {
         let action = Action::new(Some("ann"), Operation::Read, Resource::topic(topic));
-        Refused { action, address: None, api: "Fetch".to_owned(), by: None, is_trial: false }
+        Refused { action, user: None, address: None, api: "Fetch".to_owned(), by: None, is_trial: false }
     }
 
     #[test]

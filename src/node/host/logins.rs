@@ -165,7 +165,8 @@ impl LoginManager {
     ) {
         self.failed += 1;
         self.timers.wake(Task::Logins);
-        if let Some(source) = self.failure_log.handle_failure(now, from.address(), user) {
+        let reason = if way == Some(Way::Token) { why } else { "" };
+        if let Some(source) = self.failure_log.handle_token_failure(now, from.address(), user, reason) {
             let (user, client) = user_and_address(&source);
             let way = way.map_or("-", Way::name);
             tracing::warn!(target: "ringmain::audit", user, %client, way, "a login has failed: {why}");
@@ -225,7 +226,12 @@ impl ShardHost {
             ("connections_logging_in", unauthenticated),
             ("connections_logging_in_max", UNAUTHENTICATED_MAX as u64),
         ];
-        let counters = counters.into_iter().filter(move |_| has_logins);
+        let tokens =
+            self.access.login_manager.logins.tokens.iter().filter(|_| self.state.identity.shard.get() == 0);
+        let counters = counters
+            .into_iter()
+            .filter(move |_| has_logins)
+            .chain(tokens.flat_map(|tokens| tokens.counters()));
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
+use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::health::CERTIFICATE_LACKS_PREFIX;
 use ringmain_shard::encryption::Keyring;
 use ringmain_shard::event::Listener;
 use ringmain_shard::store::{self, MemoryOwner};
 use ringmain_shard::tls::{TlsCounters, TlsMemory};
 use ringmain_tls::CertificateStatus;
-use ringmain_wire::ids::ShardId;
+use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::messages::Counter;
 
-use super::ShardHost;
+use super::{KafkaSettings, ShardHost};
 use crate::host::components::AccessControl;
 
 /// The certificate state and TLS statistics of a node that has a certificate.
@@ -24,6 +25,24 @@ pub struct EncryptionStats {
     pub handshakes: Arc<TlsCounters>,
     /// The TLS memory of this shard only.
     pub memory: Arc<TlsMemory>,
+}
+
+impl EncryptionStats {
+    /// Returns the host to which Kafka clients with TLS are sent for this node, if its certificate lacks that.
+    pub(crate) fn missing_host<'a>(
+        &self,
+        kafka: &'a KafkaSettings,
+        catalog: &'a Catalog,
+        node: NodeId,
+    ) -> Option<&'a str> {
+        let (host, port) = kafka.advertised_endpoint(Listener::KafkaTls);
+        // Without an advertised host, the other nodes send clients to the bound one, or else to where they reach this node.
+        let site = || catalog.layout().site(node).map(|site| site.host.as_str());
+        let host = host.or_else(|| {
+            kafka.bound_host_of(Listener::KafkaTls).or_else(site).filter(|_| catalog.members().len() > 1)
+        });
+        host.filter(|host| port > 0 && !host.is_empty() && !self.certificate.names(host))
+    }
 }
 
 /// Sets a shard's keys for encrypted topics.
@@ -63,9 +82,9 @@ impl ShardHost {
         let lacks_key = keyring.has_missed_key()
             || !keyring.can_encrypt() && topics.any(|topic| topic.settings_in_force().is_encrypted);
         let lacks_key = lacks_key.then(|| Counter { name: "master_key_missing".to_owned(), value: 1 });
-        let (host, port) = self.kafka.advertised_endpoint(Listener::KafkaTls);
-        let missing =
-            host.filter(|host| port > 0 && stats.clone().any(|stats| !stats.certificate.names(host)));
+        let missing = stats
+            .clone()
+            .find_map(|stats| stats.missing_host(&self.kafka, &self.state.catalog, self.state.identity.node));
         let missing =
             missing.map(|host| Counter { name: format!("{CERTIFICATE_LACKS_PREFIX}{host}"), value: 1 });
         counters.map(|(name, value)| Counter { name: name.to_owned(), value }).chain(missing).chain(lacks_key)

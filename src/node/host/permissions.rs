@@ -3,12 +3,14 @@
 pub mod internal_topics;
 
 use core::fmt::Display;
+use std::sync::Arc;
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::GrantedBy;
 use ringmain_access::login::Demand;
 use ringmain_access::permissions::{ANY, Acl, Action, Caller, Force, Kind, Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::native::errors::NOT_PERMITTED;
 
@@ -111,10 +113,76 @@ impl<'a> AclEvaluator<'a> {
             return (true, None);
         }
         let roles = token_roles.unwrap_or_default();
+        let own = self.evaluate(caller, roles, operation, resource);
+        let original = own.0.then(|| self.denied_original(caller, roles, operation, resource)).flatten();
+        original.map_or(own, |(_, by)| (false, by))
+    }
+
+    /// Decides by the ACLs on the resource's own name.
+    fn evaluate(
+        self,
+        caller: Caller<'_>,
+        roles: &[String],
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> (bool, Option<&'a Acl>) {
         match self.catalog.permissions().judge_with_roles(caller, roles, operation, resource) {
             (true, Some(acl)) if !GrantedBy::of(operation, resource).accepts(acl, resource) => (false, None),
             decided => decided,
         }
+    }
+
+    /// Returns an original of a topic that forbids the operation on its copy, and the deny ACL if there is one. Reading must be allowed on
+    /// every original. Describing, which producers need too, must only not be denied.
+    fn denied_original(
+        self,
+        caller: Caller<'_>,
+        roles: &[String],
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<(Resource<'a>, Option<&'a Acl>)> {
+        if resource.kind != Kind::Topic
+            || !matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
+        {
+            return None;
+        }
+        let originals =
+            self.catalog.by_name(resource.name)?.originals().filter(|_| self.catalog.inherits_acls());
+        originals.map(Resource::topic).find_map(|original| {
+            let (is_allowed, by) = self.evaluate(caller, roles, operation, original);
+            (!is_allowed && (operation == Operation::Read || by.is_some())).then_some((original, by))
+        })
+    }
+
+    /// Returns the original for which an operation is denied, if the resource's own ACLs allow it.
+    fn blocking_original(
+        self,
+        from: &Requester,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<Resource<'a>> {
+        let roles = from.roles.as_deref().unwrap_or_default();
+        let (original, _) = self.denied_original(caller(from), roles, operation, resource)?;
+        self.evaluate(caller(from), roles, operation, resource).0.then_some(original)
+    }
+
+    /// Returns the error message for a denied operation. It does not name an original, which the client may not be allowed to see.
+    pub fn explain(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
+        if self.blocking_original(from, operation, resource).is_none() {
+            return message(from, operation, resource);
+        }
+        let action = Action::new(from.user.as_deref(), operation, resource);
+        format!(
+            "{NOT_PERMITTED}{action}; it has copies of records, so this also needs rights on the topics in its {ACL_INHERIT_FROM}"
+        )
+    }
+
+    /// Returns the client's name for the audit log. A token that is only named like a super user must not appear as that user.
+    pub(crate) fn audit_name(self, from: &Requester) -> Option<Arc<str>> {
+        let is_namesake = from.roles.is_some()
+            && self.is_super_user(caller(from), false)
+            && !self.is_super_user(caller(from), true);
+        from.user.clone().map(|user| if is_namesake { format!("token:{user}").into() } else { user })
     }
 
     /// A token never stands for a super user that has a password: anybody who can choose a name at the provider could choose `admin`.
@@ -154,14 +222,16 @@ impl<'a> Authorizer<'a> {
             return true;
         }
         let (is_allowed, by) = evaluator.decide(from, operation, resource);
-        is_allowed
-            || self.access.audit_denial(
+        is_allowed || {
+            let denied = evaluator.blocking_original(from, operation, resource).unwrap_or(resource);
+            self.access.audit_denial(
                 evaluator,
                 from,
                 api,
-                Action::new(from.user.as_deref(), operation, resource),
+                Action::new(from.user.as_deref(), operation, denied),
                 by,
             )
+        }
     }
 
     /// Whether a client may perform an operation on at least one resource of a kind.
@@ -212,6 +282,7 @@ impl AccessControl {
         let is_trial = evaluator.force == Force::Trial;
         self.audit.note(|| Refused {
             action,
+            user: evaluator.audit_name(from),
             address: from.address(),
             api: api.to_string(),
             by: by.map(ToString::to_string),

@@ -165,10 +165,13 @@ impl Reply {
         self.context.encoder.respond(host, self.key, self.context.native, response);
     }
 
-    /// Drops the records of a fetch whose permission was revoked while it waited.
+    /// Drops the records of a fetch whose permission was revoked, or whose session has expired, while it waited.
     fn withhold_revoked(&self, host: &mut ShardHost, parts: &mut [(FetchedPart, Vec<Segment>)]) {
         let connection = host.clients.connections.get_mut(&self.key.connection);
-        if connection.is_some_and(|connection| core::mem::take(&mut connection.admission.is_fetch_revoked)) {
+        if connection.is_some_and(|connection| {
+            core::mem::take(&mut connection.admission.is_fetch_revoked)
+                || connection.admission.is_over(host.stages.event_began())
+        }) {
             let withheld = parts.iter_mut().flat_map(|(part, segments)| {
                 (part.bytes, part.aborted) = (0, Vec::new());
                 core::mem::take(segments)

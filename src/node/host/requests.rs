@@ -47,6 +47,8 @@ pub(crate) enum Waiting {
         /// The timestamp assigned to its records.
         append_time: Option<TimestampMs>,
     },
+    /// The controller's decision on the topic of these dead letters, with its audit line.
+    DeadLetters(Box<(crate::queues::Letters, Option<String>)>),
     /// The log entry of a metadata change.
     Change,
     /// A fetch from a client of this shard.

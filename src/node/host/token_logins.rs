@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ringmain_access::login::{Login, Way};
 use ringmain_access::session::Session;
-use ringmain_access::tokens::{Identity, TokenError, TokenVerifier, sasl};
+use ringmain_access::tokens::{Identity, TokenError, TokenRefusal, TokenVerifier, sasl};
 use ringmain_shard::time::Now;
 
 use super::connection::Protocol;
@@ -48,10 +48,12 @@ impl RequestContext<'_> {
         let begun = sasl::authenticate(&verifier, message, now.wall).and_then(|identity| {
             let (lifetime, Identity { user, roles, .. }) = (identity.lifetime(now.wall), identity);
             let lifetime = limit.map_or(lifetime, |limit| limit.min(lifetime));
-            let session = Session::new(user, Way::Token, now.mono, Some(lifetime));
-            connection.begin_session(session, Some(roles)).map_err(|_| TokenError::OtherUser)
+            let session = Session::new(Arc::clone(&user), Way::Token, now.mono, Some(lifetime));
+            connection
+                .begin_session(session, Some(roles))
+                .map_err(|_| TokenRefusal { error: TokenError::OtherUser, user: Some(user) })
         });
-        let Err(error) = begun else { return Some(TokenStep::Accepted) };
+        let Err(TokenRefusal { error, user }) = begun else { return Some(TokenStep::Accepted) };
         if error.is_transient()
             && connection.protocol() == Protocol::Kafka
             && now.mono < *connection.admission.key_deadline.get_or_insert(now.mono + KEY_TIMEOUT)
@@ -60,7 +62,12 @@ impl RequestContext<'_> {
             return Some(TokenStep::AwaitingKeys);
         }
         connection.admission.login = Login::TokenRefused(error);
-        self.access.login_manager.log_failure(now.mono, from, (Some(Way::Token), None), error.message());
+        self.access.login_manager.log_failure(
+            now.mono,
+            from,
+            (Some(Way::Token), user.as_deref()),
+            error.message(),
+        );
         Some(TokenStep::Refused(error))
     }
 }

@@ -2,6 +2,7 @@
 
 use ringmain_access::login::Demand;
 use ringmain_metadata::catalog::Record;
+use ringmain_metadata::runtime_settings::Update;
 use ringmain_shard::effect::Effects;
 
 use crate::host::ShardHost;
@@ -27,6 +28,12 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Record, effects: &mut Effect
             if !only_permits && host.access.login_manager.logins.demand != Demand::Off {
                 cancel_fetches(host, None, effects);
             }
+        }
+        Record::Settings(updates) if updates.iter().any(Update::changes_rights) => {
+            cancel_fetches(host, None, effects);
+        }
+        _ if change.may_add_originals() && host.access.login_manager.logins.demand != Demand::Off => {
+            cancel_fetches(host, None, effects);
         }
         _ => {}
     }

@@ -39,6 +39,8 @@ impl RuntimeSettings {
         match setting {
             Setting::CatchUpRate => Some(self.catch_up_rate.to_string()),
             Setting::LogLevel => self.log.as_ref().map(|log| log.startup.clone()),
+            Setting::AclInheritance => Some("on".to_owned()),
+            Setting::TopicEncryption => Some("off".to_owned()),
             Setting::ScrubRate => Some(self.scrub_rate.to_string()),
         }
     }
@@ -74,6 +76,8 @@ pub(super) fn apply(state: &mut ShardState) {
                     (log.set)(value);
                 }
             }
+            // These are read from the catalog.
+            Setting::AclInheritance | Setting::TopicEncryption => {}
             Setting::ScrubRate => set_scrub_rate(&mut state.store, rate()),
         }
     }

@@ -104,6 +104,7 @@ impl ShardHost {
             }
             Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
             Some(Waiting::ServiceDecision(reply)) => drop(reply.send(decision)),
+            Some(Waiting::DeadLetters(letters)) => self.data.queues.handle_protected(*letters, decision),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
             Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
             Some(Waiting::FirstUser(name)) => super::first_user::handle_decision(&name, &decision),
@@ -213,6 +214,13 @@ impl ShardHost {
         }
         revoke(self, change, effects);
         let changes = self.state.catalog.apply(change);
+        if matches!(change, Record::Members { .. })
+            && let Some(tls) =
+                self.access.encryption.as_ref().filter(|_| self.state.identity.shard == ShardId(0))
+            && let Some(host) = tls.missing_host(&self.kafka, &self.state.catalog, self.state.identity.node)
+        {
+            tracing::warn!("{}", ringmain_metadata::health::certificate_lacks(host));
+        }
         trash::end_waiting_fetches(self, change, effects);
         self.data.queues.note_moved();
         self.state.require_catalog_level();

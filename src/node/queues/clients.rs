@@ -131,7 +131,7 @@ pub(super) fn finish_fetch(host: &mut ShardHost, now: Mono, ticket: u64, fetched
     let mut segments = Vec::new();
     for (mut result, mut batches) in fetched.unwrap_or_default() {
         if !result.acquired.is_empty()
-            && let Err(error) = check_recipient(host, connection, &group, result.partition)
+            && let Err(error) = check_recipient(host, now, connection, &group, result.partition)
         {
             let key = Key { partition: result.partition, group: group.clone() };
             host.data.queues.notify(key, LeaderOperation::GiveBack(ticket));
@@ -150,12 +150,16 @@ pub(super) fn finish_fetch(host: &mut ShardHost, now: Mono, ticket: u64, fetched
 /// Checks that a client is still connected and may still read a partition. Its session may have added that long ago.
 fn check_recipient(
     host: &ShardHost,
+    now: Mono,
     id: ConnectionId,
     group: &str,
     partition: PartitionId,
 ) -> Result<(), QueueError> {
-    let connection =
-        host.clients.connections.get(&id).filter(|connection| connection.phase() != Phase::Closing);
+    let connection = host
+        .clients
+        .connections
+        .get(&id)
+        .filter(|connection| connection.phase() != Phase::Closing && !connection.admission.is_over(now));
     let (from, authorizer) = (connection.ok_or(QueueError::NotLeader)?.client(), host.authorizer());
     let topic =
         host.state.catalog.visible_topic_of(partition).filter(|_| !authorizer.withholds_records(from));

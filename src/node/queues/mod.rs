@@ -6,6 +6,7 @@
 //! appends and deliveries).
 
 mod clients;
+mod dead_letters;
 mod partitions;
 mod routing;
 
@@ -19,13 +20,14 @@ use ringmain_queues::{
 use ringmain_shard::effect::Effects;
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::ShardId;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{ShardId, TopicId};
 use ringmain_wire::peer::queues::{LeaderOperation, ShareOperation, ShareReply};
 
 use self::clients::ClientRequests;
 pub(crate) use self::clients::handle_disconnect;
 pub use self::clients::{fetch, group_requests};
+pub(crate) use self::dead_letters::Letters;
 use self::partitions::{Held, Partitions};
 pub(crate) use self::partitions::{handle_appended, handle_found_time, handle_read};
 pub(crate) use self::routing::{handle_peer_request, handle_peer_response};
@@ -90,6 +92,8 @@ pub(crate) struct Queues {
     /// The replies of local coordinators that wait for their records to be committed, by ticket.
     uncommitted: SortedMap<u64, ShareReply>,
     unconfirmed: AwaitingConfirmation<Held>,
+    /// The queues' topics and their dead-letter topics, if the controller has confirmed that the latter inherit the former's ACLs.
+    protected: SortedSet<(TopicId, TopicId)>,
     is_closing: bool,
 }
 
@@ -105,6 +109,7 @@ impl Queues {
             last_ticket: (seed ^ u64::from(shard.get()) << 48) >> 1,
             uncommitted: SortedMap::new(),
             unconfirmed: AwaitingConfirmation::default(),
+            protected: SortedSet::new(),
             is_closing: false,
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringmain_access::login::Demand;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_queues::{Effect, Environment, Event, Handle, Key, LogState, ReadResult};
 use ringmain_shard::effect::Effects;
@@ -10,11 +11,12 @@ use ringmain_shard::partition::Isolation;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::native::queues::{AcquiredRange, QueueError};
-use ringmain_wire::peer::queues::{LeaderOperation, ShareOperation, ShareReply};
+use ringmain_wire::peer::queues::{LeaderOperation, ShareReply};
 
-use super::{Origin, Queues, Request, Task, routing};
+use super::dead_letters::Conditions;
+use super::{Letters, Origin, Queues, Task, routing};
 use crate::cluster::leader_confirmation::Released;
 use crate::data::list_offsets::Listed;
 use crate::data::{Acks, FetchPart, FetchedPart, OffsetLookup, Order, PartError, Position};
@@ -22,6 +24,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::{Mail, RequestNumber};
+use crate::host::peers::RequestKind;
 use crate::host::requests::{self, LocalFetch, RequestSender, Waiting};
 
 /// How long a read waits at the end of the log before it is started again.
@@ -110,9 +113,19 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
             routing::send_to_coordinator(host, Origin::Store(handle), group, operation, true);
         }
         Effect::Append(handle, partition, batch) => {
-            let key = Key { partition, group: handle.key.group.clone() };
-            let request = Request { key, operation: ShareOperation::Append, batch, may_forward: true };
-            queues.tasks.push_back(Task::Route(Origin::Append(handle), request));
+            let conditions = Conditions {
+                catalog: &host.state.catalog,
+                level: host.state.metadata_level(),
+                has_logins: host.access.login_manager.logins.demand != Demand::Off,
+                has_room: host.state.identity.shard == ShardId(0)
+                    || host.peers.has_room(ShardId(0), RequestKind::Request),
+            };
+            if let Some((command, waiting)) =
+                queues.append_letters(Letters { handle, partition, batch }, conditions)
+            {
+                let number = host.requests.insert(waiting);
+                host.send_command(number, command, effects);
+            }
         }
         Effect::Read { handle, from, bytes_max, read_committed } => {
             let (partition, isolation) = (handle.key.partition, isolation(read_committed));

@@ -18,7 +18,7 @@ pub(crate) use self::calls::{PendingCall, call};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::services::respond;
+use crate::services::{Services, respond};
 
 /// A shard's state for the tier.
 #[derive(Debug)]
@@ -34,6 +34,13 @@ impl Tier {
     }
 }
 
+impl Services {
+    /// Returns the connection to the service, even if the node has no bucket.
+    pub(crate) const fn tier_port(&self) -> &ShardPort {
+        &self.tier.port
+    }
+}
+
 impl ShardState {
     pub(crate) fn tier_mut(&mut self) -> Option<&mut Tier> {
         self.services.as_mut().map(|services| &mut services.tier)
@@ -41,7 +48,7 @@ impl ShardState {
 
     /// Returns the connection to the service, if the node has a bucket.
     pub(crate) fn tier_port(&self) -> Option<&ShardPort> {
-        self.services.as_ref().map(|services| &services.tier.port).filter(|port| port.has_bucket())
+        self.services.as_deref().map(Services::tier_port).filter(|port| port.has_bucket())
     }
 
     /// Returns until when the shard starts no write, because a backup takes a cut.

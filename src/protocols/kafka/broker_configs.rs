@@ -26,6 +26,10 @@ pub(super) fn describe(
                 (Kind::Long, "Bytes per second that a shard reads for replicas that are catching up.")
             }
             Setting::LogLevel => (Kind::Text, "What the broker logs."),
+            Setting::AclInheritance => {
+                (Kind::Text, "Whether the ACLs of a topic also protect copies of its records.")
+            }
+            Setting::TopicEncryption => (Kind::Text, "Whether every new topic is encrypted."),
             Setting::ScrubRate => (Kind::Long, "Bytes per second that a shard reads to detect corruption."),
         };
         Some(DescribedSetting::dynamic(setting.key(), value.to_owned(), kind, source, about))

@@ -2,6 +2,7 @@
 
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
@@ -82,11 +83,11 @@ pub(super) fn kafka_metadata(
         return Ok(Flow::Wait);
     }
     let partitions = host.kafka.partitions;
-    let create = |name: &String| {
-        let (name, replication_factor) = (name.clone(), 0);
-        Command::Create(CreateTopic { name, partitions, replication_factor, ..Default::default() })
-    };
     let mut mutations = host.mutations(context.now.mono, context.from, false);
+    let create = |name: &String| {
+        let configs = host.state.catalog.hides_encrypted(name).then(config::encrypted).into_iter().collect();
+        Command::Create(CreateTopic { name: name.clone(), partitions, configs, ..Default::default() })
+    };
     let commands = wanted
         .created
         .iter()

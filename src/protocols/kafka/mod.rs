@@ -222,8 +222,9 @@ fn handle_kafka_frame(
         return Ok(handle_raw_sasl(&mut host.context(), now, from, frame, effects));
     }
     let is_unauthenticated = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
-    let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
     let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
+    let is_over =
+        connection.is_some_and(|connection| connection.is_session_over(now.mono, header.api == Api::Produce));
     if is_unauthenticated && !sasl::is_allowed_unauthenticated(header.api) {
         host.access.log_missing_login(now.mono, from);
         return Err(Closing::NotLoggedIn);

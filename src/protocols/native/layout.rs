@@ -118,7 +118,7 @@ fn native_recover(
             );
             return Flow::Next;
         }
-        Some(Ok(())) => log_change(from, "loss of replaced disks accepted"),
+        Some(Ok(())) => log_change(host.authorizer().evaluator(), from, "loss of replaced disks accepted"),
         None => {}
     }
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
@@ -146,6 +146,7 @@ fn native_drain(
         is_drained.filter(|_| node == host.state.identity.node && matches!(flow, Flow::Next))
     {
         log_change(
+            host.authorizer().evaluator(),
             from,
             &format!("drain of node {node} {}", if is_drained { "started" } else { "canceled" }),
         );

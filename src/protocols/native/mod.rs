@@ -86,7 +86,9 @@ fn handle_native_frame(
     let header = frame.header;
     let api = Api::from_number(header.api);
     let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-    if connection.admission.is_over(connection.arrived()) {
+    if connection
+        .is_session_over(now.mono, matches!(api, Some(Api::Produce | Api::ProduceToLeader | Api::Login)))
+    {
         // Its token has expired without being replaced. The client learns that when it reconnects.
         connection.close();
         return Flow::Next;

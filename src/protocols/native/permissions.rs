@@ -54,7 +54,8 @@ pub(super) fn may(
 ) -> bool {
     let is_permitted = context.authorizer().permits(from, &name_of(frame), operation, resource);
     if !is_permitted {
-        refuse_unauthorized(context.clients, from, frame, &message(from, operation, resource));
+        let message = context.authorizer().evaluator().explain(from, operation, resource);
+        refuse_unauthorized(context.clients, from, frame, &message);
     }
     is_permitted
 }

@@ -28,6 +28,7 @@ use ringmain_wire::native::messages::{
     MetadataRequest, MetadataResponse, ProducePart, ProduceRequest, ProduceResponse, StatsRequest,
     TIMESTAMP_END, TopicDescription, TopicSizesResponse,
 };
+use ringmain_wire::native::mirror::CreateMirrorRequest;
 use ringmain_wire::native::queues::{
     QueueAction, QueueFetchRequest, QueueGroupRequest, QueueGroupResponse, QueueHeartbeat,
 };
@@ -347,6 +348,11 @@ fn about_the_cluster() -> Vec<Case> {
         cluster(
             Api::AlterBackups,
             request(Api::AlterBackups, &BackupRequest::BackUpFully, &[]),
+            Operation::Alter,
+        ),
+        cluster(
+            Api::CreateMirror,
+            request(Api::CreateMirror, &CreateMirrorRequest::default(), &[]),
             Operation::Alter,
         ),
         cluster(Api::Drain, request(Api::Drain, &DrainRequest::default(), &[]), Operation::Alter),

@@ -20,12 +20,15 @@ apis! {
     AlterStorage => Cluster(Alter), Audited, |host, call| native_storage(host, call.from, call.frame, call.api);
     DescribeBackups => Cluster(Describe), ReadOnly, |host, call| native_storage(host, call.from, call.frame, call.api);
     AlterBackups => Cluster(Alter), Audited, |host, call| native_storage(host, call.from, call.frame, call.api);
+    CreateMirror => Cluster(Alter), Audited, |host, call| native_storage(host, call.from, call.frame, call.api);
 }
 
 fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> Flow {
     let request = if matches!(api, Api::DescribeStorage | Api::AlterStorage) {
         decode(&mut host.clients, from, frame)
             .map(|it: StorageRequest| (it.alters(), Api::AlterStorage, AdminRequest::Storage(it)))
+    } else if api == Api::CreateMirror {
+        decode(&mut host.clients, from, frame).map(|it| (true, api, AdminRequest::CreateMirror(Box::new(it))))
     } else {
         decode(&mut host.clients, from, frame)
             .map(|it: BackupRequest| (it.alters(), Api::AlterBackups, AdminRequest::Backup(it)))
@@ -65,6 +68,7 @@ fn describe(request: &AdminRequest) -> Option<String> {
             format!("topic {topic:?} restored as {name:?}")
         }
         Storage(StorageRequest::Claim) => "tier claimed".to_owned(),
+        AdminRequest::CreateMirror(request) => request.describe()?,
         Storage(StorageRequest::Mirror(request)) => request.describe()?,
         Backup(BackupRequest::AcknowledgeGaps) => "gaps of restored topics acknowledged".to_owned(),
         Backup(BackupRequest::ResumeMirror(name)) => format!("mirror {name:?} resumed"),

@@ -75,6 +75,8 @@ enum Trial {
     Logins,
     /// Clients authenticate with tokens, while their provider rotates its keys and goes down.
     Tokens,
+    /// Tokens and console logins with Keycloak as the identity provider.
+    Keycloak,
     /// Clients produce and consume above their quotas.
     Quotas,
     /// Every HTTP path, as `/openapi.json` describes it.
@@ -116,8 +118,9 @@ fn run(
     Arguments { trials, clients, broker, kills, seconds, network }: Arguments,
 ) -> Result<bool, Box<dyn Error>> {
     let trials = if trials.is_empty() { Trial::value_variants().to_vec() } else { trials };
-    // The HTTP and trace trials need none of these clients.
-    let are_needed = trials.iter().any(|trial| !matches!(trial, Trial::Http | Trial::Traces));
+    // These trials need none of these clients.
+    let are_needed =
+        trials.iter().any(|trial| !matches!(trial, Trial::Http | Trial::Keycloak | Trial::Traces));
     let clients = if clients.is_empty() && are_needed { CLIENTS.iter().collect() } else { clients };
     let logs = tempfile::tempdir()?;
     let programs = Programs::install(clients, logs.path())?;
@@ -147,6 +150,7 @@ fn run(
                 network.clone().map(Network::named),
             ),
             Trial::Logins => interop::logins(&programs),
+            Trial::Keycloak => interop::keycloak(),
             Trial::Tokens => interop::tokens(&programs),
             Trial::Quotas => interop::quotas(&programs),
             Trial::Http => interop::http(&programs),

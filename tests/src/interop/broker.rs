@@ -127,7 +127,10 @@ impl Ours {
         let mut serve = command()?;
         serve.args(["serve", "--ends-with", &std::process::id().to_string()]);
         serve.arg("--data-dir").arg(self.directory.path().join("data"));
-        serve.args(["--shards", "2", "--native", "127.0.0.1:0", "--http", "off"]);
+        serve.args(["--shards", "2", "--native", "127.0.0.1:0"]);
+        if !self.arguments.iter().any(|argument| argument == "--http") {
+            serve.args(["--http", "off"]);
+        }
         serve.args(["--kafka", &self.kafka.to_string()]).args(&self.arguments);
         if self.starts % 2 == 1 {
             container::request_container(&mut serve);

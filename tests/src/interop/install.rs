@@ -58,6 +58,14 @@ impl Package {
         made_of: &["provider/package.json", "provider/package-lock.json", "provider/provider.js"],
         script: "cp \"$sources\"/provider/* . && npm ci --no-audit --no-fund --loglevel=error",
     };
+    const KEYCLOAK: Self = Self {
+        name: "keycloak",
+        has: "bin/kc.sh",
+        made_of: &["keycloak/artifact.txt", "keycloak/shop-realm.json"],
+        script: "mvn --quiet --batch-mode dependency:copy -Dartifact=\"$(cat \"$sources/keycloak/artifact.txt\")\" -DoutputDirectory=.
+            tar --extract --strip-components=1 --file ./*.tar.gz && rm ./*.tar.gz
+            mkdir -p data/import && cp \"$sources/keycloak/shop-realm.json\" data/import",
+    };
     const AZURITE: Self = Self {
         name: "azurite",
         has: "start.js",
@@ -231,6 +239,13 @@ pub(super) fn provider() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::PROVIDER.install(&packages)?;
     Ok(packages.join(Package::PROVIDER.name).join(Package::PROVIDER.has))
+}
+
+/// Returns the script that starts Keycloak, and installs it first if necessary.
+pub(super) fn keycloak() -> Result<PathBuf, InteropError> {
+    let packages = packages()?;
+    Package::KEYCLOAK.install(&packages)?;
+    Ok(packages.join(Package::KEYCLOAK.name).join(Package::KEYCLOAK.has))
 }
 
 /// Returns the path of the script that starts Azurite, and installs it first if necessary.

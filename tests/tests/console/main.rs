@@ -271,8 +271,11 @@ fn a_user_logs_in_through_the_identity_provider() {
     let provider = interop::IdentityProvider::start(directory.path()).unwrap();
     let [issuer, audience, user_claim, roles_claim] =
         [&provider.url, "ringmain", "sub", "groups"].map(str::to_owned);
-    let mut oidc =
-        ringmain_oidc::Settings::new(TokenRules { issuer, audience, user_claim, roles_claim }, None).unwrap();
+    let mut oidc = ringmain_oidc::Settings::new(
+        TokenRules { issuer, audience, user_claim, roles_claim, ..TokenRules::default() },
+        None,
+    )
+    .unwrap();
     oidc.console = Some(ringmain_oidc::ConsoleClient { id: "console".to_owned(), secret: None });
     let setup =
         Setup::new(ServeOptions::small(directory.path().join("data"), 1)).with_logins(Demand::Required);

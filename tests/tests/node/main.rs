@@ -9,6 +9,7 @@ mod buckets;
 mod cluster;
 mod cluster_logins;
 mod compatibility;
+mod copies;
 mod deployment;
 mod disaster_recovery;
 mod encrypted_topics;
@@ -30,12 +31,14 @@ mod openapi;
 mod outages;
 mod partners;
 mod peers;
+mod providers;
 mod queues;
 mod ranges;
 mod released_api;
 mod released_data;
 mod restores;
 mod resumes;
+mod served;
 mod store_faults;
 mod stores;
 mod test_broker;
@@ -83,13 +86,24 @@ fn kafka_request<'a>(
     version: i16,
     request: &impl ringmain_wire::kafka::Request<'a>,
 ) -> Vec<u8> {
-    let mut connection = TcpStream::connect(node.kafka().unwrap()).unwrap();
+    exchange(&mut TcpStream::connect(node.kafka().unwrap()).unwrap(), version, request)
+}
+
+/// Like [`kafka_request`], on an open connection.
+fn exchange<'a>(
+    connection: &mut TcpStream,
+    version: i16,
+    request: &impl ringmain_wire::kafka::Request<'a>,
+) -> Vec<u8> {
     connection.write_all(&request.encode(1, "test", version).into_bytes()).unwrap();
+    receive(connection).unwrap()
+}
+
+fn receive(connection: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     let mut size = [0; 4];
-    connection.read_exact(&mut size).unwrap();
+    connection.read_exact(&mut size)?;
     let mut response = vec![0; u32::from_be_bytes(size) as usize];
-    connection.read_exact(&mut response).unwrap();
-    response
+    connection.read_exact(&mut response).map(|()| response)
 }
 
 fn directory() -> tempfile::TempDir {

@@ -17,7 +17,7 @@ use super::deployment::ringmain;
 use super::directory;
 
 #[expect(clippy::disallowed_methods, reason = "the broker reads the same clock")]
-fn seconds() -> i64 {
+pub(super) fn seconds() -> i64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs().cast_signed()
 }
 
@@ -35,8 +35,10 @@ fn start(files: &Path, signer: &Signer) -> Beside {
     std::fs::write(files.join("root"), signer.token("root", &[], seconds() + 600)).unwrap();
     let [issuer, audience, user_claim, roles_claim] =
         [ISSUER, "ringmain", "sub", "realm.roles"].map(str::to_owned);
-    let oidc =
-        ringmain_oidc::Settings::new(TokenRules { issuer, audience, user_claim, roles_claim }, keys.to_str());
+    let oidc = ringmain_oidc::Settings::new(
+        TokenRules { issuer, audience, user_claim, roles_claim, ..TokenRules::default() },
+        keys.to_str(),
+    );
     let setup = Setup::new(ServeOptions::small(files.join("data"), 2)).with_logins(Demand::Optional);
     let node =
         setup.with_oidc(Some(oidc.unwrap())).with_http("127.0.0.1:0".parse().unwrap()).start().unwrap();

@@ -158,6 +158,8 @@ apis! {
     63 DescribeBackups "describe_backups";
     /// Makes a full backup, restores a topic without gaps, acknowledges gaps, or resumes a restored mirror.
     64 AlterBackups "alter_backups";
+    /// Creates a mirror with options that `AlterStorage` lacks.
+    65 CreateMirror "create_mirror";
 }
 
 impl Api {

@@ -66,9 +66,40 @@ impl MirrorRequest {
     }
 }
 
+impl CreateMirrorRequest {
+    /// Returns the request for nodes that know no further options, unless it would copy less than was asked for.
+    pub fn without_options(self) -> Option<MirrorRequest> {
+        let Self { spec, options, is_dry_run, adopt } = self;
+        (!options.copies_all_acls).then_some(MirrorRequest::Create { spec, is_dry_run, adopt })
+    }
+
+    /// Returns the request's line in the audit log, if it changes something.
+    pub fn describe(&self) -> Option<String> {
+        let Self { spec, options, is_dry_run, .. } = self;
+        let acls = if options.copies_all_acls { ", with all ACLs" } else { "" };
+        (!is_dry_run).then(|| format!("mirror {:?} of {:?} created{acls}", spec.name, spec.source.brokers))
+    }
+}
+
+impl MirrorStatus {
+    /// Returns whether the mirror copies only the ACLs that concern its topics.
+    #[doc(hidden)]
+    pub fn limits_acls(&self) -> bool {
+        !is_for_all_topics(&self.pattern) && !self.notes.iter().any(|note| note == ALL_ACLS)
+    }
+}
+
 /// The problem of a source's topic whose name is in use here.
 pub const NAME_TAKEN: &str =
     "this cluster has another topic of that name; delete it, or leave it out with --topics";
+
+/// The note of a mirror that has [`MirrorOptions::copies_all_acls`].
+pub const ALL_ACLS: &str = "all ACLs of the source are copied, also those beyond the mirror's topics";
+
+/// Returns whether a value of [`MirrorSpec::topics`] stands for all topics.
+pub fn is_for_all_topics(pattern: &str) -> bool {
+    pattern.split(',').any(|part| ["*", ".*", ".+"].contains(&part.trim()))
+}
 
 /// Text that is left out of debug output.
 #[derive(Clone, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -105,6 +136,26 @@ bodies! {
         pub throttle: Option<u64>,
         /// Whether ACLs and quotas are copied.
         pub copies_access: bool,
+    }
+
+    /// The options of a mirror that [`MirrorSpec`] lacks.
+    pub struct MirrorOptions {
+        /// It copies all ACLs of its source, even if it copies only some topics.
+        pub copies_all_acls: bool,
+        /// It also removes ACLs that were here before, once its source does. A reversed mirror continues the ACLs of its predecessor.
+        pub adopts_acls: bool,
+    }
+
+    /// Like [`MirrorRequest::Create`], with further options. It has an API of its own, and the same response.
+    pub struct CreateMirrorRequest {
+        /// The mirror.
+        pub spec: MirrorSpec,
+        /// Its further options.
+        pub options: MirrorOptions,
+        /// Only reports what would be copied.
+        pub is_dry_run: bool,
+        /// Existing topics to continue.
+        pub adopt: Vec<TopicId>,
     }
 
     /// The Kafka listeners of a source cluster.

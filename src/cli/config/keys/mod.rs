@@ -441,6 +441,9 @@ pub(in crate::cli) const KEYS: &[Key] = &[
     security::OIDC_CA,
     security::OIDC_USER_CLAIM,
     security::OIDC_ROLES_CLAIM,
+    security::OIDC_ROLES_DELIMITER,
+    security::OIDC_ACCEPT,
+    security::OIDC_TOKEN_FILE,
     security::OIDC_CLIENT_ID,
     security::OIDC_CLIENT_SECRET_FILE,
 ];

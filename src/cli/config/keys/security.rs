@@ -32,8 +32,12 @@ pub(in crate::cli) const OIDC_CA: Key = file(
     "certificate authorities for the provider's certificate, if not those that the host trusts",
 );
 
-pub(in crate::cli) const OIDC_USER_CLAIM: Key =
-    text("oidc.user_claim", "--oidc-user-claim", "sub", "the claim with the user's name");
+pub(in crate::cli) const OIDC_USER_CLAIM: Key = text(
+    "oidc.user_claim",
+    "--oidc-user-claim",
+    "sub",
+    "the claim with the user's name; commas separate fallbacks",
+);
 
 pub(in crate::cli) const OIDC_ROLES_CLAIM: Key = text(
     "oidc.roles_claim",
@@ -41,6 +45,26 @@ pub(in crate::cli) const OIDC_ROLES_CLAIM: Key = text(
     "groups",
     "the claim with the user's roles; dots separate nested names",
 );
+
+pub(in crate::cli) const OIDC_ROLES_DELIMITER: Key = text(
+    "oidc.roles_delimiter",
+    "--oidc-roles-delimiter",
+    "",
+    "what separates the roles if that claim is a string",
+);
+
+pub(in crate::cli) const OIDC_ACCEPT: Key = Key {
+    check: |text| ringmain_access::tokens::Exceptions::parse(text).map(drop),
+    ..text(
+        "oidc.accept",
+        "--oidc-accept",
+        "",
+        "doubtful tokens to accept: id-tokens, unknown-roles, unverified-email",
+    )
+};
+
+pub(in crate::cli) const OIDC_TOKEN_FILE: Key =
+    file("oidc.token_file", "--oidc-token-file", "a bearer token with which the provider's keys are fetched");
 
 pub(in crate::cli) const OIDC_CLIENT_ID: Key = text(
     "oidc.client_id",

@@ -307,6 +307,9 @@ impl Consumption {
         tokio::time::sleep(record_timeout - last_moments).await;
         let (is_responsive, ()) =
             tokio::join!(responds(&self.client, last_moments), tokio::time::sleep(last_moments));
+        if let Some(refusal) = self.client.login_refusal() {
+            return refusal.into();
+        }
         if is_responsive {
             let waited_for = format!("a record of topic {:?}", self.topic.name);
             return ClientError::TimedOut { waited_for }.into();

@@ -18,6 +18,7 @@ use tracing::Level;
 
 use super::{Audit, address_of};
 use crate::host::ShardHost;
+use crate::host::permissions::AclEvaluator;
 use crate::host::requester::Requester;
 
 /// A longer list continues on further lines.
@@ -84,7 +85,7 @@ impl PendingChange {
             return Self(None);
         }
         Self(describe().map(|description| {
-            let entry = Entry::new(from, description);
+            let entry = Entry::new(host.authorizer().evaluator(), from, description);
             // Leaves a trace of the requests that were in progress if the node crashes.
             if tracing::enabled!(target: "ringmain::audit", Level::DEBUG) {
                 let (user, client) = (&*entry.user, &entry.client);
@@ -103,8 +104,8 @@ impl PendingChange {
 }
 
 /// Logs a change that a client has made just now. Use a [`PendingChange`] if the result comes later.
-pub fn log_change(from: &Requester, message: &str) {
-    Entry::new(from, Description::new(message.to_owned())).outcomes.fill(Outcome::Done);
+pub fn log_change(evaluator: AclEvaluator<'_>, from: &Requester, message: &str) {
+    Entry::new(evaluator, from, Description::new(message.to_owned())).outcomes.fill(Outcome::Done);
 }
 
 /// Quotes a client-chosen name and limits its length.
@@ -145,9 +146,9 @@ struct Entry {
 }
 
 impl Entry {
-    fn new(from: &Requester, description: Description) -> Self {
+    fn new(evaluator: AclEvaluator<'_>, from: &Requester, description: Description) -> Self {
         Self {
-            user: from.user.clone().unwrap_or_else(|| ANONYMOUS.into()),
+            user: evaluator.audit_name(from).unwrap_or_else(|| ANONYMOUS.into()),
             client: address_of(from.address()),
             outcomes: vec![Outcome::Unknown; description.items.len()],
             description,

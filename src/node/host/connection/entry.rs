@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ringmain_access::scram::Refusal;
 use ringmain_access::session::Session;
+use ringmain_shard::time::Mono;
 
 use super::{Connection, Phase, Requester};
 
@@ -37,6 +38,12 @@ impl Connection {
         self.client.roles = roles;
         self.log_in(user);
         Ok(())
+    }
+
+    /// Returns whether the next request comes too late for the session. One that `only_writes` need only have arrived in time. Any other
+    /// would return what the broker has now, however early it was sent.
+    pub fn is_session_over(&self, now: Mono, only_writes: bool) -> bool {
+        self.admission.is_over(if only_writes { self.arrived() } else { now })
     }
 
     /// Marks the client as authenticated as `user`.

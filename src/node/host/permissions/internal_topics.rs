@@ -1,8 +1,10 @@
-//! Guards for the settings of internal topics, shared by all protocols. Consumer group settings are stored among those of
+//! Guards for settings that decide who gets records, shared by all protocols. Consumer group settings are stored among those of
 //! `__consumer_offsets`, and require the group's ACL however a client accesses them.
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::config::DEAD_LETTER_TOPIC;
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::runtime_settings::Update;
@@ -16,6 +18,13 @@ use crate::host::views::Authorizer;
 pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Command) -> Option<Refusal> {
     if let Some(refusal) = command.reject_if_internal() {
         return Some(refusal);
+    }
+    let is_denied =
+        |&(operation, resource): &_| !authorizer.permits(from, &"AlterConfigs", operation, resource);
+    if let Some((operation, resource)) =
+        further_permissions(&authorizer.state.catalog, command).into_iter().find(is_denied)
+    {
+        return Some(Refusal { reason: Reason::NotPermitted, message: message(from, operation, resource) });
     }
     if let Command::Settings(updates) = command {
         // The controller cannot check this: the catalog of a standalone node lists no members.
@@ -34,15 +43,32 @@ pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Co
                 "topic {KEYS_TOPIC:?} is internal and is created by the broker when needed; use another name"
             ),
         }),
+        _ => None,
+    }
+}
+
+/// Returns the permissions that a change of settings needs besides that of its API.
+fn further_permissions<'a>(catalog: &'a Catalog, command: &'a Command) -> Vec<(Operation, Resource<'a>)> {
+    match command {
+        Command::Settings(updates) if updates.iter().any(Update::changes_rights) => {
+            vec![(Operation::Alter, Resource::CLUSTER)]
+        }
         Command::Alter(alter) => {
             let keys = alter.set.iter().map(|entry| &entry.key).chain(&alter.unset);
-            let mut groups = keys.filter_map(|key| group_of_key(&alter.name, key)).map(Resource::group);
-            let operation = Operation::AlterConfigs;
-            let denied =
-                groups.find(|&group| !authorizer.permits(from, &"AlterConfigs", operation, group))?;
-            Some(Refusal { reason: Reason::NotPermitted, message: message(from, operation, denied) })
+            let groups = keys.filter_map(|key| group_of_key(&alter.name, key));
+            let dead_letters = alter
+                .set
+                .iter()
+                .filter(|entry| entry.key.starts_with(DEAD_LETTER_TOPIC) && catalog.inherits_acls());
+            let dead_letters = dead_letters
+                .map(|entry| entry.value.trim_matches(|it| it <= ' '))
+                .filter(|name| !name.is_empty());
+            (groups.map(|group| (Operation::AlterConfigs, Resource::group(group))))
+                .chain(dead_letters.map(|name| (Operation::Write, Resource::topic(name))))
+                .chain(alter.changes_originals().then_some((Operation::Alter, Resource::CLUSTER)))
+                .collect()
         }
-        _ => None,
+        _ => Vec::new(),
     }
 }
 

@@ -13,6 +13,7 @@ use ringmain_wire::native::layout::{DecommissionRequest, PartitionMove, Reassign
 use ringmain_wire::native::messages::{
     AddPartitionsRequest, AlterTopicRequest, ConfigEntry, CreateTopicRequest, DeleteTopicRequest,
 };
+use ringmain_wire::native::mirror::CreateMirrorRequest;
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::queues::{QueueAction, QueueGroupRequest};
 use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject};
@@ -165,6 +166,11 @@ impl Audited {
         let lines = ringmain_node::host::audit::testing::take_lines();
         assert!(lines.iter().any(|line| line.starts_with("may have changed: full backup made")));
         self.tried.insert(Api::AlterBackups);
+        assert_eq!(self.lines(Api::CreateMirror, &CreateMirrorRequest::default()), [""; 0]);
+        ringmain_node::services::fail_admin_requests(self.node.shard_mut(1));
+        let lines = ringmain_node::host::audit::testing::take_lines();
+        assert!(lines.iter().any(|line| line.starts_with("may have changed: mirror")));
+        self.tried.insert(Api::CreateMirror);
     }
 
     fn layout(&mut self) {

@@ -292,6 +292,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::AlterStorage
         | Api::DescribeBackups
         | Api::AlterBackups
+        | Api::CreateMirror
         | Api::ListDeletedTopics
         | Api::UndeleteTopic
         | Api::PurgeTopic

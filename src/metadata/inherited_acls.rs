@@ -1,0 +1,57 @@
+//! Topics that hold copies of other topics' records. ACLs go by name, so a copy lists the names of its originals in a setting, and its
+//! readers need rights on those too. As a setting, the list follows the records into backups and mirrors.
+
+use ringmain_wire::peer::ListChange;
+
+use crate::catalog::{Catalog, Record, Topic};
+use crate::config::ACL_INHERIT_FROM;
+use crate::config::originals::names;
+use crate::controller::AlterTopic;
+use crate::runtime_settings::Setting;
+
+impl Topic {
+    /// Returns the names of the topics whose records this one has copies of.
+    pub fn originals(&self) -> impl Iterator<Item = &str> {
+        names(self.configs.get(ACL_INHERIT_FROM))
+    }
+
+    /// Returns the names whose ACLs protect this topic's records.
+    fn acl_names(&self) -> impl Iterator<Item = &str> {
+        self.originals().chain([&*self.name])
+    }
+
+    /// Returns whether this topic is ready for copies of the records of `original`.
+    pub fn inherits_from(&self, original: &Self) -> bool {
+        original.acl_names().all(|name| self.acl_names().any(|known| known == name))
+    }
+
+    /// Returns the change that makes it so.
+    pub fn inherit_from(&self, original: &Self) -> AlterTopic {
+        let values = original.acl_names().filter(|&name| name != self.name).collect::<Vec<_>>().join(",");
+        let change =
+            ListChange { key: ACL_INHERIT_FROM.to_owned(), values, adds: true, default: String::new() };
+        AlterTopic { name: self.name.clone(), lists: vec![change], ..AlterTopic::default() }
+    }
+}
+
+impl AlterTopic {
+    /// Returns whether this names the setting with the topic's originals.
+    pub fn changes_originals(&self) -> bool {
+        let keys = self.set.iter().map(|entry| &entry.key).chain(self.lists.iter().map(|change| &change.key));
+        keys.chain(&self.unset).any(|key| key == ACL_INHERIT_FROM)
+    }
+}
+
+impl Record {
+    /// Returns whether this may give an existing topic further originals, and so take rights away.
+    pub fn may_add_originals(&self) -> bool {
+        matches!(self, Self::AlterTopic { configs, .. } if configs.iter().any(|entry| entry.key == ACL_INHERIT_FROM))
+    }
+}
+
+impl Catalog {
+    /// Returns whether copies of records are protected by the ACLs of their originals.
+    pub fn inherits_acls(&self) -> bool {
+        self.overrides().get(Setting::AclInheritance, None) != Some("off")
+    }
+}

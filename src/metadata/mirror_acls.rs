@@ -1,0 +1,89 @@
+//! Which ACLs come from mirrors. It follows from the order of the records: a mirror tracks an ACL, and then adds it.
+
+use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
+use ringmain_wire::native::mirror::MirrorOptions;
+use ringmain_wire::native::permissions::AclEntry;
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::mirror::Mirrors;
+
+/// What has become of an ACL that concerns a mirror.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AclState {
+    /// The mirror is about to add it.
+    Pending,
+    /// It exists here, whoever has added it.
+    Present,
+    /// It was removed here. That is remembered even if the source lacks it, because the source may be about to copy it from here.
+    Removed,
+}
+
+/// Replaces a mirror's [`MirrorOptions`]. This is version 1 of its record: the type must not change once it is released.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names say it all")]
+pub struct SetMirrorOptions {
+    pub mirror: String,
+    pub options: MirrorOptions,
+}
+
+impl Mirrors {
+    /// Returns whether a mirror other than `name` still needs an ACL.
+    pub fn is_shared(&self, name: &str, acl: &Acl) -> bool {
+        let mut others = self.by_name.iter().filter(|(other, mirror)| *other != name && !mirror.is_promoted);
+        others.any(|(_, mirror)| mirror.acls.get(acl) == Some(&AclState::Present))
+    }
+
+    pub(crate) fn track_acls(
+        &mut self,
+        name: &str,
+        add: Vec<AclEntry>,
+        remove: Vec<AclEntry>,
+        existing: &Permissions,
+    ) {
+        let Some(mirror) = self.by_name.get_mut(name) else { return };
+        for acl in add.into_iter().flat_map(Acl::parse) {
+            let exists = existing.has(&acl);
+            self.copied_acls.extend((exists && mirror.options.adopts_acls).then(|| acl.clone()));
+            mirror.acls.insert(acl, if exists { AclState::Present } else { AclState::Pending });
+        }
+        for acl in remove.into_iter().flat_map(Acl::parse) {
+            mirror.acls.remove(&acl);
+        }
+    }
+
+    pub(crate) fn handle_altered_acls(&mut self, alter: &AlterAcls) {
+        for acl in &alter.remove {
+            self.copied_acls.remove(acl);
+        }
+        for mirror in
+            self.by_name.values_mut().filter(|mirror| mirror.spec.copies_access && !mirror.is_promoted)
+        {
+            mirror.acls.extend(alter.remove.iter().map(|acl| (acl.clone(), AclState::Removed)));
+            for acl in &alter.add {
+                let before =
+                    mirror.acls.get_mut(acl).map(|state| core::mem::replace(state, AclState::Present));
+                self.copied_acls.extend((before == Some(AclState::Pending)).then(|| acl.clone()));
+            }
+        }
+    }
+
+    pub(crate) fn set_options(&mut self, change: &SetMirrorOptions) {
+        let Some(mirror) = self.by_name.get_mut(&change.mirror) else { return };
+        mirror.options.clone_from(&change.options);
+        let adopted = mirror
+            .acls
+            .iter()
+            .filter(|(_, state)| **state == AclState::Present && change.options.adopts_acls);
+        self.copied_acls.extend(adopted.map(|(acl, _)| acl.clone()));
+    }
+
+    /// Makes the ACLs of a promoted mirror the cluster's own.
+    pub(crate) fn release_acls(&mut self, name: &str) {
+        let tracked = self.by_name.get_mut(name).map(|mirror| core::mem::take(&mut mirror.acls));
+        for acl in tracked.unwrap_or_default().keys() {
+            if !self.is_shared(name, acl) {
+                self.copied_acls.remove(acl);
+            }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Plans the changes that bring a mirror's ACLs up to date. It removes only ACLs that mirrors have added, and never adds one that was
+//! removed here.
+
+use core::time::Duration;
+
+use ringmain_access::permissions::{Acl, AlterAcls, Kind};
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::controller::Command;
+use ringmain_metadata::mirror::MirrorChange;
+use ringmain_metadata::mirror_acls::AclState;
+use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+
+use crate::admin::some_of;
+use crate::scope::{Scope, implies, without_memberships};
+
+const ACLS_PER_COMMAND: usize = 200;
+/// The number of ACLs that a dry run lists.
+const LISTED_MAX: usize = 5_000;
+/// A removal is forgotten once the source has lacked the ACL for this long. A source that mirrors this cluster may copy it until then.
+const REMOVAL_RETENTION: Duration = Duration::from_secs(60);
+
+/// What the controller remembers between two plans.
+#[derive(Default)]
+pub(crate) struct AclMemory {
+    /// An operator has changed what the mirror copies, so the ACLs outside its scope are to be removed. An upgrade removes none.
+    pub(crate) has_new_scope: bool,
+    /// Since when the source has lacked each ACL that was removed here.
+    absent_since: SortedMap<Acl, Mono>,
+}
+
+#[derive(Default)]
+struct Changes {
+    add: Vec<Acl>,
+    remove: Vec<Acl>,
+    /// ACLs that exist already.
+    track: Vec<Acl>,
+    /// ACLs that stay as they are.
+    forget: Vec<Acl>,
+}
+
+impl AclMemory {
+    /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ.
+    pub(crate) fn plan(
+        &mut self,
+        catalog: &Catalog,
+        name: &str,
+        source: &SortedSet<Acl>,
+        scope: &Scope,
+        now: Mono,
+        notes: &mut Vec<String>,
+    ) -> Vec<Command> {
+        let (mirrors, none) = (catalog.mirrors(), SortedMap::new());
+        let tracked = mirrors.by_name.get(name).map_or(&none, |mirror| &mirror.acls);
+        let (wanted, expanded) = (scope.narrow(source), without_memberships(source));
+        let (mut changes, absent_before) = (Changes::default(), core::mem::take(&mut self.absent_since));
+        for acl in wanted.iter().filter(|acl| matches!(tracked.get(acl), None | Some(AclState::Pending))) {
+            if catalog.permissions().has(acl) { &mut changes.track } else { &mut changes.add }
+                .push(acl.clone());
+        }
+        let (mut removed, mut outside, mut revoked) = (Vec::new(), Vec::new(), Vec::new());
+        for (acl, state) in tracked {
+            let is_copied = mirrors.copied_acls.contains(acl);
+            // A group's offsets may expire, and a deleted topic may be undeleted.
+            let is_implied = || {
+                (!acl.is_allowed || acl.kind == Kind::Group) && expanded.iter().any(|wide| implies(wide, acl))
+            };
+            match state {
+                AclState::Removed if wanted.contains(acl) => removed.push(acl),
+                AclState::Removed
+                    if source.contains(acl) || expanded.iter().any(|wide| implies(wide, acl)) => {}
+                AclState::Removed => {
+                    let since = absent_before.get(acl).copied().unwrap_or(now);
+                    self.absent_since.insert(acl.clone(), since);
+                    changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
+                }
+                _ if wanted.contains(acl) => {}
+                AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
+                    outside.push(acl);
+                }
+                AclState::Present if !self.has_new_scope && is_implied() => {}
+                AclState::Present if is_copied && !mirrors.is_shared(name, acl) => {
+                    changes.remove.push(acl.clone());
+                }
+                AclState::Present if !is_copied && acl.is_allowed && !source.contains(acl) => {
+                    revoked.push(acl);
+                }
+                _ => changes.forget.push(acl.clone()),
+            }
+        }
+        let left_out: Vec<&Acl> = source
+            .difference(&wanted)
+            .filter(|acl| acl.is_allowed && !catalog.permissions().has(acl))
+            .collect();
+        let lists = [
+            (removed, "these ACLs of the source were removed here, and are not copied again"),
+            (
+                outside,
+                "these copied ACLs reach beyond the mirror's topics; remove those that are not needed with `ringmain acl remove`",
+            ),
+            (revoked, "the source no longer has these ACLs, but the mirror has not added them, so they stay"),
+            (
+                left_out,
+                "without --all-acls, these ACLs apply here only as far as they concern the mirror's topics",
+            ),
+        ];
+        notes.extend(
+            lists
+                .iter()
+                .filter(|(acls, _)| !acls.is_empty())
+                .map(|(acls, what)| format!("{what}: {}", some_of(acls))),
+        );
+        changes.into_commands(name)
+    }
+}
+
+impl Changes {
+    /// Each step is recorded before it is made, or undone before that is recorded, so that an interruption leaves nothing behind.
+    fn into_commands(mut self, name: &str) -> Vec<Command> {
+        // No state in between may allow more than the source does.
+        self.add.sort_by_key(|acl| acl.is_allowed);
+        self.remove.sort_by_key(|acl| !acl.is_allowed);
+        let (denials, grants) = self.add.split_at(self.add.partition_point(|acl| !acl.is_allowed));
+        let track = |add: &[Acl], remove: &[Acl]| {
+            let [add, remove] = [add, remove].map(|acls| acls.iter().map(Acl::entry).collect());
+            MirrorChange::TrackAcls { mirror: name.to_owned(), add, remove }.into_command()
+        };
+        let alter = |add: &[Acl], remove: &[Acl]| {
+            Command::AlterAcls(AlterAcls { add: add.to_vec(), remove: remove.to_vec(), trial: None })
+        };
+        let add = |acls: &[Acl]| [track(acls, &[]), alter(acls, &[])];
+        (denials.chunks(ACLS_PER_COMMAND).flat_map(add))
+            .chain(self.remove.chunks(ACLS_PER_COMMAND).flat_map(|acls| [alter(&[], acls), track(&[], acls)]))
+            .chain(grants.chunks(ACLS_PER_COMMAND).flat_map(add))
+            .chain(self.track.chunks(ACLS_PER_COMMAND).map(|acls| track(acls, &[])))
+            .chain(self.forget.chunks(ACLS_PER_COMMAND).map(|acls| track(&[], acls)))
+            .collect()
+    }
+}
+
+/// Returns a dry run's note for each ACL that `commands` add.
+pub(crate) fn describe_additions(commands: &[Command]) -> Vec<String> {
+    let mut added = commands.iter().flat_map(|command| match command {
+        Command::AlterAcls(alter) => &alter.add[..],
+        _ => &[],
+    });
+    let mut notes: Vec<String> =
+        added.by_ref().take(LISTED_MAX).map(|acl| format!("it would add the ACL: {acl}")).collect();
+    notes.extend(
+        Some(added.count()).filter(|&more| more > 0).map(|more| format!("it would add {more} more ACLs")),
+    );
+    notes
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+use ringmain_access::permissions::{ANY, CLUSTER, Operation};
+use ringmain_metadata::controller::{Controller, Origin, Step};
+use ringmain_metadata::mirror_acls::SetMirrorOptions;
+use ringmain_wire::ids::{ProducerId, ShardId};
+use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec};
+
+use super::*;
+
+/// Parses an ACL such as `allow User:ann read topic orders`, with `orders*` for a prefix.
+fn acl(words: &str) -> Acl {
+    let [verb, principal, operation, kind, name] = words.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("{words}")
+    };
+    let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+    Acl {
+        principal: principal.to_owned(),
+        kind: Kind::of_name(kind).unwrap(),
+        name: prefix.unwrap_or(name).to_owned(),
+        is_prefix: prefix.is_some(),
+        operation: Operation::of_name(operation).unwrap(),
+        is_allowed: verb == "allow",
+        host: ANY.to_owned(),
+    }
+}
+
+fn acls(all: &[&str]) -> SortedSet<Acl> {
+    all.iter().copied().map(acl).collect()
+}
+
+fn feed() -> Scope {
+    Scope::Limited {
+        topics: ["feed".to_owned()].into(),
+        originals: ["jobs".to_owned()].into(),
+        groups: ["readers".to_owned(), ANY.to_owned()].into(),
+    }
+}
+
+/// A cluster with the mirror `m`.
+struct Site {
+    catalog: Catalog,
+    memory: AclMemory,
+    notes: Vec<String>,
+}
+
+impl Site {
+    fn new(own: &[&str]) -> Self {
+        let mut site = Self { catalog: Catalog::default(), memory: AclMemory::default(), notes: Vec::new() };
+        site.alter(own, &[]);
+        let spec = MirrorSpec { name: "m".to_owned(), copies_access: true, ..MirrorSpec::default() };
+        site.run(vec![
+            MirrorChange::Set { spec, cluster: String::new(), scratch: None, producers_from: ProducerId(0) }
+                .into_command(),
+        ]);
+        site
+    }
+
+    fn run(&mut self, commands: Vec<Command>) {
+        for command in commands {
+            let mut controller = Controller::new(0);
+            controller.handle_command(Origin { shard: ShardId(0), request: 0 }, command);
+            match controller.poll(&self.catalog).unwrap() {
+                Step::Log(record) => drop(self.catalog.apply(&record)),
+                Step::Respond(_, decision) => drop(decision.unwrap()),
+            }
+        }
+    }
+
+    fn alter(&mut self, add: &[&str], remove: &[&str]) {
+        let [add, remove] = [add, remove].map(|all| acls(all).into_iter().collect());
+        self.run(vec![Command::AlterAcls(AlterAcls { add, remove, trial: None })]);
+    }
+
+    fn plan(&mut self, source: &SortedSet<Acl>, scope: &Scope, seconds: u64) -> Vec<Command> {
+        self.notes.clear();
+        self.memory.plan(
+            &self.catalog,
+            "m",
+            source,
+            scope,
+            Mono(0) + Duration::from_secs(seconds),
+            &mut self.notes,
+        )
+    }
+
+    fn copy(&mut self, source: &SortedSet<Acl>, scope: &Scope, seconds: u64) -> SortedSet<Acl> {
+        let commands = self.plan(source, scope, seconds);
+        self.run(commands);
+        self.acls()
+    }
+
+    fn acls(&self) -> SortedSet<Acl> {
+        self.catalog.permissions().iter().cloned().collect()
+    }
+}
+
+const READ: &str = "allow User:ann read topic feed";
+const WILDCARD: &str = "allow User:ann read topic *";
+
+#[test]
+fn a_limited_mirror_grants_nothing_beyond_its_topics_their_groups_and_their_writers_ids() {
+    let mut source = acls(&[
+        WILDCARD,
+        &format!("allow User:ann alter cluster {CLUSTER}"),
+        "allow User:ann read topic payroll",
+        "allow User:ann all group *",
+        "allow User:ann write transactional-id ann",
+        "deny User:eve all topic fe*",
+        "deny User:ann read topic jo*",
+        "allow Role:writers write topic f*",
+        "allow Role:writers write transactional-id feed-*",
+        "allow User:bob write transactional-id *",
+        "deny User:eve write transactional-id *",
+    ]);
+    source.insert(Acl::of_membership("writers", "bob"));
+    let expected = acls(&[
+        READ,
+        "allow User:ann all group readers",
+        "deny User:eve all topic feed",
+        "deny User:ann read topic jobs",
+        "allow Role:writers write topic feed",
+        "allow User:bob write topic feed",
+        "allow Role:writers write transactional-id feed-*",
+        "allow User:bob write transactional-id feed-*",
+        "deny User:eve write transactional-id feed-*",
+    ]);
+    let mut site = Site::new(&[]);
+    assert_eq!(describe_additions(&site.plan(&source, &feed(), 0)).len(), expected.len());
+    assert_eq!(site.copy(&source, &feed(), 0), expected);
+    assert!(site.plan(&source, &feed(), 5).is_empty());
+    assert_eq!(site.copy(&acls(&[]), &feed(), 10), acls(&[]));
+}
+
+#[test]
+fn acls_outside_the_scope_stay_and_are_named_until_the_scope_is_changed() {
+    let (mut site, source) = (Site::new(&[]), acls(&[WILDCARD]));
+    site.copy(&source, &Scope::Everything, 0);
+    assert_eq!(site.copy(&source, &feed(), 5), acls(&[WILDCARD, READ]));
+    assert!(
+        site.notes[0].contains("reach beyond") && site.notes[0].ends_with("read on each topic"),
+        "{:?}",
+        site.notes
+    );
+    site.memory.has_new_scope = true;
+    assert_eq!(site.copy(&source, &feed(), 10), acls(&[READ]));
+}
+
+#[test]
+fn an_acl_that_was_here_before_is_removed_only_by_a_reversed_mirror() {
+    let (mut site, own) = (Site::new(&[READ]), acls(&[READ]));
+    site.copy(&own, &feed(), 0);
+    assert_eq!(site.copy(&acls(&[]), &feed(), 5), own);
+    assert!(site.notes[0].ends_with("they stay: allow User:ann read on topic \"feed\""), "{:?}", site.notes);
+    let options = MirrorOptions { adopts_acls: true, ..MirrorOptions::default() };
+    site.run(vec![Command::MirrorOptions(SetMirrorOptions { mirror: "m".to_owned(), options })]);
+    assert_eq!(site.copy(&acls(&[]), &feed(), 10), acls(&[]));
+}
+
+#[test]
+fn an_acl_that_was_removed_here_returns_only_if_the_source_grants_it_again() {
+    let (mut site, source, none) = (Site::new(&[]), acls(&[READ]), acls(&[]));
+    site.copy(&source, &feed(), 0);
+    site.alter(&[], &[READ]);
+    for (source, seconds) in
+        [(&source, 5), (&source, 500), (&none, 505), (&source, 510), (&none, 515), (&none, 600)]
+    {
+        assert_eq!(site.copy(source, &feed(), seconds), none, "at {seconds}");
+    }
+    assert_eq!(site.copy(&source, &feed(), 605), source);
+}
+
+#[test]
+fn a_removal_holds_between_clusters_that_mirror_each_other_in_every_order() {
+    for order in 0..1 << 8 {
+        let mut sites = [Site::new(&[]), Site::new(&[])];
+        sites[0].alter(&[READ], &[]);
+        // Each site alternately reads the other, and applies what it has planned.
+        let mut planned = [None, None];
+        let turns = (0..8).map(|step| order >> step & 1).chain([0, 1].repeat(6));
+        for (step, turn) in turns.enumerate() {
+            if step == 4 {
+                sites[0].alter(&[], &[READ]);
+            }
+            let source = sites[1 - turn].acls();
+            match planned[turn].take() {
+                None => planned[turn] = Some(sites[turn].plan(&source, &Scope::Everything, step as u64)),
+                Some(commands) => sites[turn].run(commands),
+            }
+        }
+        assert_eq!(sites.each_ref().map(Site::acls), [acls(&[]), acls(&[])], "order {order:08b}");
+    }
+}

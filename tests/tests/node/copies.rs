@@ -1,0 +1,237 @@
+//! Tests the table in `docs/security.md` of all that copies records or changes rights.
+
+use ringmain_access::tokens::testing::Signer;
+use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic};
+
+use super::cluster::wait;
+use super::providers::{flags_for, log_in};
+use super::served::Served;
+use super::tokens::seconds;
+use super::{directory, exchange};
+
+const SECRET: &str = "salary";
+
+/// Starts a node with the topic `payroll`. `ann` may do everything with all other topics and all groups, `bob` only with topics that
+/// begin with `copy`, and `cy` may read all topics.
+fn start(flags: &str) -> Served {
+    let node = Served::start(flags);
+    node.run(
+        "user create ann --password-file password
+         user create bob --password-file password
+         user create cy --password-file password
+         topic create payroll
+         acl allow --user ann --operation all --topic *
+         acl allow --user ann --operation all --group *
+         acl deny --user ann --operation read --topic payroll
+         acl allow --user bob --operation all --topic copy --prefix
+         acl allow --user cy --operation read --topic *",
+    );
+    node.produce("payroll", SECRET);
+    node
+}
+
+fn readers(node: &Served, topic: &str) -> Vec<&'static str> {
+    let read = |user| node.run_as(user, &format!("topic consume {topic} -e"));
+    wait(|| read("root"), |read| read.as_ref().is_ok_and(|records| records.contains(SECRET))).unwrap();
+    ["ann", "bob", "cy"]
+        .into_iter()
+        .filter(|user| read(user).is_ok_and(|records| records.contains(SECRET)))
+        .collect()
+}
+
+fn assert_denied(node: &Served, user: &str, line: &str) {
+    let error = node.run_as(user, line).unwrap_err();
+    assert!(error.contains("not permitted"), "{line}: {error}");
+}
+
+fn mirror_of(source: &Served) -> String {
+    format!(
+        "mirror create m --from kafka://{} --source-user root --source-password-file password",
+        source.address("kafka")
+    )
+}
+
+#[test]
+fn undeleted_and_restored_topics_keep_the_acls_of_their_former_names() {
+    let bucket = directory();
+    let tier = format!("file://{}", bucket.path().display());
+    let node = start(&format!("--tier {tier}"));
+    assert_denied(&node, "ann", "backup now");
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    assert_denied(&node, "ann", "backup restore payroll --as copy-1");
+    node.run("backup restore payroll --as copy-1\ntopic delete payroll");
+    assert_denied(&node, "ann", "topic undelete payroll --as copy-2");
+    node.run("topic undelete payroll --as copy-2\ntopic delete copy-2\ntopic undelete copy-2 --as copy-3\nbackup now");
+    assert_eq!([readers(&node, "copy-1"), readers(&node, "copy-3")], [["cy"]; 2]);
+    node.wait_for_line(&["refused", "user=\"ann\"", "name=\"payroll\""]);
+    node.wait_for_line(&["changed:", "undeleted as \"copy-3\"", "user=\"root\""]);
+
+    let restored = Served::start(&format!("--restore {tier}"));
+    assert_eq!(readers(&restored, "copy-3"), ["cy"]);
+    restored.wait_for_line(&["changed: 4 users and 5 ACLs restored", "user=\"(restore)\""]);
+
+    assert!(node.run_as("bob", "topic consume copy-1 -e").unwrap_err().contains("acl.inherit.from"));
+    assert_denied(&node, "ann", "topic alter copy-1 --unset acl.inherit.from");
+    assert_denied(&node, "ann", "topic alter copy-1 --set acl.inherit.from=other");
+    node.run("topic alter copy-1 --unset acl.inherit.from");
+    assert_eq!(readers(&node, "copy-1"), ["ann", "bob", "cy"]);
+    node.run("acl allow --user ann --operation alter-configs --cluster");
+    assert_denied(&node, "ann", "cluster config set security.acl_inheritance off");
+    node.run("cluster config set security.acl_inheritance off");
+    assert_eq!(readers(&node, "copy-3"), ["ann", "bob", "cy"]);
+}
+
+#[test]
+fn dead_letters_are_written_and_read_only_with_the_rights_for_both_topics() {
+    let node = start("");
+    node.run("topic create other.dead --config errors.deadletterqueue.group.enable=true\nacl deny --user ann --operation write --topic other.dead");
+    assert_denied(&node, "ann", "group configure own --set errors.deadletterqueue.topic.name=other.dead");
+    // The queue reads nothing yet, so its topics cannot be checked now.
+    node.run_as("ann", "group configure billing --dead-letter-topic copy.dead").unwrap();
+    node.run("topic consume payroll --queue billing -n 1 --ack reject");
+    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
+    node.wait_for_line(&["changed: topic \"copy.dead\" inherits the ACLs of \"payroll\""]);
+    assert_denied(&node, "ann", "group redrive billing");
+
+    node.run("group configure review --dead-letter-topic copy.again\ntopic consume copy.dead --queue review -n 1 --ack reject");
+    assert_eq!(readers(&node, "copy.again"), ["cy"], "the letters of letters");
+}
+
+#[test]
+fn a_drill_shows_no_records_that_their_topic_denies() {
+    let (source, node) = (start(""), Served::start(""));
+    node.run(&format!("user create ann --password-file password\n{}", mirror_of(&source)));
+    assert_denied(&node, "ann", "dr drill m");
+    let script = format!(
+        "for user in ann root; do RINGMAIN_USER=$user bash -c 'exec -a ringmain \"$@\"' - {} topic consume ${{RINGMAIN_DRILL_PREFIX}}payroll -e >$user; done",
+        env!("CARGO_BIN_EXE_commands")
+    );
+    std::fs::write(node.files.path().join("switch"), script).unwrap();
+    let seen = |user| std::fs::read_to_string(node.files.path().join(user)).unwrap_or_default();
+    // A drill is refused until the mirror is current.
+    let mut drill = node.command("dr drill m --on-switch");
+    drill.arg("sh switch").envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
+    wait(|| drill.output().unwrap(), |_| seen("root").contains(SECRET));
+    assert_eq!(seen("ann"), "");
+}
+
+#[test]
+fn a_mirror_of_one_topic_grants_rights_only_on_that_and_audits_them() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("topic create feed\nacl allow --user ann --operation alter --cluster\nacl allow --user ann --operation read --topic feed");
+    source.produce("feed", SECRET);
+    source.run("topic consume feed --group readers -n 1\nquota set --user ann --produce 1MB");
+    node.run("user create ann --password-file password\ntopic create own");
+    node.produce("own", SECRET);
+    let create = format!("{} --topics feed", mirror_of(&source));
+    assert_denied(&node, "ann", &create);
+    let planned = node.run(&format!("{create} --dry-run"));
+    assert!(planned.contains("would add the ACL: allow User:ann all on group \"readers\""), "{planned}");
+    node.run(&create);
+    assert_eq!((readers(&node, "feed"), readers(&node, "own")), (vec!["ann"], vec![]));
+    assert_denied(&node, "ann", "user create extra --super --password-file password");
+    node.wait_for_line(&[
+        "changed: permissions: added allow User:ann all on topic \"feed\"",
+        "user=\"(mirror m)\"",
+    ]);
+    node.wait_for_line(&["changed: quotas of user \"ann\"", "user=\"(mirror m)\""]);
+
+    node.run("acl remove --user ann --operation read --topic feed");
+    source.run("acl remove --user ann --operation all --topic *");
+    node.wait_for_line(&[
+        "changed: permissions: removed allow User:ann all on topic \"feed\"",
+        "user=\"(mirror m)\"",
+    ]);
+    wait(|| node.run("mirror status m"), |status| status.contains("were removed here"));
+    assert_eq!(readers(&node, "feed"), [""; 0]);
+
+    let may_administer = || node.run_as("ann", "user list").is_ok();
+    node.run(&format!("{create} --all-acls"));
+    wait(may_administer, |may| *may);
+    node.run(&create);
+    wait(may_administer, |may| !*may);
+}
+
+#[test]
+fn mirrored_dead_letters_arrive_after_what_protects_them() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("group configure billing --dead-letter-topic copy.dead");
+    node.run(&format!("user create ann --password-file password\nuser create cy --password-file password\nacl allow --user * --operation read --topic *\n{} --topics copy.dead", mirror_of(&source)));
+    source.run("topic consume payroll --queue billing -n 1 --ack reject");
+    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
+    node.wait_for_line(&["changed: settings of topic \"copy.dead\": acl.inherit.from", "(mirror m)"]);
+}
+
+#[test]
+fn no_topic_is_mirrored_without_its_acls_if_this_cluster_would_grant_it() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("topic create feed\nacl allow --user cy --operation describe-configs --topic *");
+    node.run("acl allow --user ann --operation read --topic pay --prefix");
+    let created = node.run(&mirror_of(&source).replace("root", "cy"));
+    assert!(
+        created.contains("copies 1 topic") && created.contains("topic \"payroll\" is not copied"),
+        "{created}"
+    );
+}
+
+#[test]
+fn a_reversal_keeps_the_acls_beyond_its_topics_and_follows_revocations() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run("topic create feed\nacl allow --user bob --operation read --topic feed");
+    new.run(&format!("{} --topics feed\nmirror promote m --force", mirror_of(&old)));
+    let before = old.run("acl list");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    let after = old.run("acl list");
+    let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(
+        before.lines().all(|line| after.lines().any(|kept| words(kept) == words(line))),
+        "{before}{after}"
+    );
+    new.run("acl remove --user bob --operation read --topic feed");
+    old.wait_for_line(&["changed: permissions: removed allow User:bob read on topic \"feed\""]);
+}
+
+#[test]
+fn new_topics_are_encrypted_if_their_predecessor_was_or_the_cluster_says_so() {
+    let keys = directory();
+    std::fs::write(keys.path().join("key"), "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=").unwrap();
+    let signer = Signer::new("one");
+    let node = Served::start(&format!(
+        "--master-key-file {} {}",
+        keys.path().join("key").display(),
+        flags_for(&signer, keys.path())
+    ));
+    node.run("topic create cards --config encryption=on\ntopic delete cards\nacl allow --user ann --operation all --topic *");
+    let is_encrypted = |topic: &str| {
+        node.run(&format!("topic describe {topic} --format json")).contains(r#""encryption":"on""#)
+    };
+    let mut connection = log_in(&node, &signer.token("ann", &[], seconds() + 600));
+    let topics =
+        ["cards", "plain"].map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+    exchange(
+        &mut connection,
+        9,
+        &MetadataRequest {
+            topics: Some(topics.into()),
+            allow_auto_topic_creation: true,
+            ..Default::default()
+        },
+    );
+    assert_eq!(["cards", "plain"].map(is_encrypted), [true, false]);
+
+    let source = start("");
+    assert!(
+        source
+            .run_as("root", "cluster config set topics.encryption on")
+            .unwrap_err()
+            .contains("--master-key-file")
+    );
+    node.run(&format!("cluster config set topics.encryption on\ntopic create later\n{}", mirror_of(&source)));
+    assert_eq!(["later", "payroll"].map(is_encrypted), [true; 2]);
+    assert!(
+        node.run_as("root", "topic create open --config encryption=off")
+            .unwrap_err()
+            .contains("topics.encryption")
+    );
+}
