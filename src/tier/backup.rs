@@ -38,6 +38,8 @@ type Waiter = oneshot::Sender<Result<BackupReport>>;
 
 #[derive(Default)]
 pub(crate) struct State {
+    /// The damage that has stopped the last cleanup on this node.
+    pub(crate) cleanup_problem: RefCell<Option<String>>,
     requests: RefCell<Vec<Waiter>>,
     wake: Notify,
     /// A time at which the latest backup was current.

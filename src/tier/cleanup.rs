@@ -66,6 +66,9 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         };
         let result: Result<()> = cleaned.await;
         service.backup.is_blocked.set(false);
+        let damage = result.as_ref().err().filter(|error| matches!(error, Error::Damaged(_)));
+        let remedy = "nothing is deleted until that backup expires, or its object is put back or removed";
+        service.backup.cleanup_problem.replace(damage.map(|error| format!("{error}; {remedy}")));
         if let Err(error) = result {
             tracing::warn!("unneeded objects are deleted later: {error}");
             if matches!(

@@ -175,6 +175,16 @@ impl<'a> Backups<'a> {
         Ok(Selected { key: key.to_owned(), cut, later_tokens })
     }
 
+    /// Returns the tokens of the prefix's only owner, if its history continues that of `catalog`.
+    pub(crate) fn tokens_after(&self, catalog: &Catalog) -> Vec<u64> {
+        match &self.lineages[..] {
+            [owner] if catalog.storage().tokens.iter().all(|&token| owner.knows(token)) => {
+                owner.tokens.clone()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the last cut that has one of the cluster's tokens.
     pub(crate) fn last_own(&self) -> Option<&CutName> {
         self.cuts.iter().rfind(|cut| self.lineages.iter().all(|lineage| lineage.knows(cut.token)))

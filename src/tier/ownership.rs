@@ -120,6 +120,8 @@ pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
     }
     match checked {
         Ok(()) | Err(Error::Retry(_)) => Ok(()),
+        // Somebody may be emptying the bucket.
+        Err(Error::Damaged(_)) if used().is_some_and(|used| used == url) => Ok(()),
         // A new URL that the store rejects is probably mistyped.
         Err(Error::Store(error))
             if used().is_some_and(|used| used == url || error.kind == ErrorKind::Unavailable) =>
@@ -162,7 +164,7 @@ async fn probe(service: &Service, tier: &Remote) -> Result<()> {
         (false, _) => "reads of byte ranges",
         (_, false) => "sorted listings that start after a key and show new objects at once",
     };
-    Err(Error::Invalid(format!("the store lacks {lacks}; use a general-purpose bucket")))
+    Err(Error::Damaged(format!("the store lacks {lacks}; use a general-purpose bucket")))
 }
 
 /// Keeps checking. Returns only if the first check finds that the prefix belongs to another cluster.

@@ -10,14 +10,17 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::lock::{Mutex, MutexGuard};
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::{RestoreChange, Resume};
 use ringmain_service::port::{Request, Status};
+use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::partition::epochs::next_generation;
 use ringmain_wire::batch::blanks;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs};
 use ringmain_wire::native::backups::{FoundEnds, FoundRecords};
+use ringmain_wire::native::storage::NodeTier;
 
 use crate::convert::with_final_marker;
 use crate::cut::{Cut, Entry, Location, Selected};
@@ -29,6 +32,8 @@ use crate::verify::CONCURRENT_PARTITIONS;
 use crate::{object, ownership, port};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a node without a tier looks whether its cluster has one.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Begins the problem in the status.
 pub(crate) const RESUMING: &str =
     "partitions that have lost their replicas are closed until they have their records back from the bucket";
@@ -58,21 +63,21 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         }
     };
     let scans = futures_util::stream::repeat(()).then(async |()| {
-        service.node.sleep(SCAN_INTERVAL).await;
+        service.node.sleep(if service.tier().is_ok() { SCAN_INTERVAL } else { IDLE_INTERVAL }).await;
         futures_util::stream::iter(scan(service).await.map_err(report).unwrap_or_default())
     });
-    let job = async |(id, latest): (PartitionId, Rc<Option<Cut>>)| {
-        resume(service, Option::as_ref(&latest), id).await.unwrap_or_else(report);
+    let job = async |(id, bucket): (PartitionId, Rc<Bucket>)| {
+        resume(service, &bucket, id).await.unwrap_or_else(report);
         state.running.borrow_mut().remove(&id);
     };
     scans.flatten().for_each_concurrent(None, job).await;
     core::future::pending().await
 }
 
-/// Returns the partitions that have to begin to resume, with the latest cut.
-async fn scan(service: &Service) -> Result<Vec<(PartitionId, Rc<Option<Cut>>)>> {
+/// Returns the partitions that have to begin to resume, with what is known of the bucket.
+async fn scan(service: &Service) -> Result<Vec<(PartitionId, Rc<Bucket>)>> {
     // A node that has never had a peer loses its metadata with its records.
-    if service.node.catalog().cluster().is_none() {
+    if service.node.catalog().cluster().is_none() || service.node.catalog().storage().claim.is_none() {
         return Ok(Vec::new());
     }
     let shards = service.node.shard_ids().map(|shard| service.call(shard, port::Request::AwaitingResume));
@@ -89,27 +94,76 @@ async fn scan(service: &Service) -> Result<Vec<(PartitionId, Rc<Option<Cut>>)>> 
     if service.node.role().await.controller.is_none() {
         return Err(Error::Retry("this node does not have the current metadata".to_owned()));
     }
+    if service.tier().is_err() {
+        return open_without_tier(service, &partitions).await.map(|()| Vec::new());
+    }
     ownership::check_is_used(service).await?;
-    let latest = Rc::new(latest(&Backups::of_cluster(service).await?).await?);
+    let bucket = Rc::new(Bucket::read(service, &Backups::of_cluster(service).await?).await?);
     service.resume.running.borrow_mut().extend(&partitions);
-    Ok(partitions.into_iter().map(|id| (id, Rc::clone(&latest))).collect())
+    Ok(partitions.into_iter().map(|id| (id, Rc::clone(&bucket))).collect())
 }
 
-/// Loads the cluster's latest cut, unless it has none or that is corrupt.
-async fn latest(backups: &Backups<'_>) -> Result<Option<Cut>> {
-    let Some(last) = backups.last_own() else { return Ok(None) };
-    match backups.load(&last.key).await {
-        Err(Error::Damaged(_)) => Ok(None),
-        loaded => Ok(Some(loaded?.cut)),
+/// Opens partitions as they are, if the whole cluster has given up its tier.
+async fn open_without_tier(service: &Service, partitions: &[PartitionId]) -> Result<()> {
+    let count = service.node.catalog().members().len();
+    let nodes = rpc::call_all::<NodeTier>(&service.node, &Rpc::Status, rpc::TIMEOUT).await;
+    let needs_tier = nodes.len() < count || nodes.values().any(|node| !node.url.is_empty());
+    if needs_tier || partitions.iter().any(|id| service.node.catalog().restores().resuming.contains_key(id)) {
+        let url = service.node.catalog().storage().claim.clone().unwrap_or_default().1;
+        return Err(Error::Retry(format!("this node has no tier; start it with --tier {url}")));
+    }
+    for status in service.node.all_statuses(partitions).await {
+        service.send(
+            service.node.owner(status.partition),
+            port::Request::Resumed(status.partition, status.epoch),
+        );
+    }
+    Ok(())
+}
+
+/// What the partitions that resume have in common.
+struct Bucket {
+    /// The cluster's latest cut, unless it has none or that is corrupt.
+    latest: Option<Cut>,
+    /// The tokens of the prefix's owner, if that is this cluster as it was before it lost its latest metadata.
+    lost_tokens: Vec<u64>,
+}
+
+impl Bucket {
+    async fn read(service: &Service, backups: &Backups<'_>) -> Result<Self> {
+        let latest = match backups.last_own() {
+            Some(last) => match backups.load(&last.key).await {
+                Err(Error::Damaged(_)) => None,
+                loaded => Some(loaded?.cut),
+            },
+            None => None,
+        };
+        let owner = Backups::of_prefix(backups.remote).await?;
+        Ok(Self { latest, lost_tokens: owner.tokens_after(&service.node.catalog()) })
+    }
+
+    /// Returns the tokens of the objects that a partition gets back. Only a recovery, which a replicated one needs, can lose metadata.
+    fn tokens(&self, catalog: &Catalog, id: PartitionId) -> SortedSet<u64> {
+        let is_recovered = catalog.is_replicated(id) || !catalog.layout().recoveries().is_empty();
+        catalog
+            .storage()
+            .tokens
+            .iter()
+            .chain(self.lost_tokens.iter().filter(|_| is_recovered))
+            .copied()
+            .collect()
     }
 }
 
-/// Returns what the bucket has of a partition, as an entry of a cut. Its epoch is the highest that was used.
-async fn find(service: &Service, latest: Option<&Cut>, partition: PartitionId) -> Result<Entry> {
+/// Returns what the bucket has of a partition, as an entry of a cut. Its epoch is the highest that was used. Also returns whether
+/// the tier can serve all those objects.
+async fn find(service: &Service, bucket: &Bucket, partition: PartitionId) -> Result<(Entry, bool)> {
     let listed = Partitions::new(service.tier()?, &object::directory(partition, None)).next().await?;
     let (catalog, mut objects) =
         (service.node.catalog(), listed.map(|(_, objects)| objects).unwrap_or_default());
-    objects.retain(|object| catalog.storage().tokens.contains(&object.token));
+    let (latest, tokens) = (bucket.latest.as_ref(), bucket.tokens(&catalog, partition));
+    objects.retain(|object| tokens.contains(&object.token));
+    let is_servable = objects.iter().all(|object| catalog.storage().tokens.contains(&object.token));
     let (entry, tier) =
         (latest.and_then(|cut| cut.entry(partition)), catalog.storage().starts.get(&partition));
     let epochs = objects.iter().map(|object| object.leader_epoch).chain(tier.map(|start| start.epoch));
@@ -127,16 +181,16 @@ async fn find(service: &Service, latest: Option<&Cut>, partition: PartitionId) -
         .chain(entry.map(|entry| entry.end))
         .fold(start, Offset::max);
     let location = Some(Location { chain, leader_epoch: LeaderEpoch(i32::MAX) });
-    Ok(Entry { partition, start, end, epoch, open: Vec::new(), location })
+    Ok((Entry { partition, start, end, epoch, open: Vec::new(), location }, is_servable))
 }
 
-async fn resume(service: &Service, latest: Option<&Cut>, id: PartitionId) -> Result<()> {
+async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<()> {
     let (shard, listing) = (service.node.owner(id), slot(service, &service.resume.listings).await);
     let Some(status) = service.node.all_statuses(&[id]).await.pop().filter(|status| status.awaits_resume)
     else {
         return Ok(());
     };
-    let mut entry = find(service, latest, id).await?;
+    let (mut entry, is_servable) = find(service, bucket, id).await?;
     let has_level = service.node.role().await.level >= Level::RESTORES;
     let (begun, is_replicated, has_start, name) = {
         let catalog = service.node.catalog();
@@ -152,7 +206,7 @@ async fn resume(service: &Service, latest: Option<&Cut>, id: PartitionId) -> Res
     let now = service.node.runtime.now().wall;
     let plan = begun.unwrap_or(Resume {
         end: entry.end.max(status.end),
-        stays_in_tier: status.end == Offset::ZERO && has_start,
+        stays_in_tier: status.end == Offset::ZERO && has_start && is_servable,
     });
     if begun.is_none() {
         service.submit_restore(RestoreChange::BeginResume { partition: id, plan, at: now }).await?;
@@ -167,7 +221,7 @@ async fn resume(service: &Service, latest: Option<&Cut>, id: PartitionId) -> Res
     if plan.stays_in_tier {
         skip_to(service, status, plan.end, is_replicated.then_some(now)).await?;
     } else {
-        let tokens = service.node.catalog().storage().tokens.iter().copied().collect();
+        let tokens = bucket.tokens(&service.node.catalog(), id).into_iter().collect();
         let cut = Cut { at: now, pause_us: 0, entries: Vec::new(), tokens, warnings: Vec::new() };
         let backup = Selected { key: String::new(), cut, later_tokens: SortedSet::new() };
         let _download = slot(service, &service.resume.downloads).await;
@@ -212,7 +266,7 @@ pub(crate) async fn find_records(
     partitions: &[(String, PartitionIndex)],
 ) -> Result<FoundRecords> {
     let backups = Backups::of_cluster(service).await?;
-    let own = latest(&backups).await?;
+    let bucket = Bucket::read(service, &backups).await?;
     // The lost disks may have had tokens that this node does not know.
     let last = match backups.last() {
         Some(last) => Some(backups.load(&last.key).await?.cut),
@@ -226,7 +280,7 @@ pub(crate) async fn find_records(
             .map(|topic| (PartitionId::new(topic.id, *index), topic.is_internal()));
         let Some((id, is_internal)) = topic else { return Ok(FoundEnds::default()) };
         let backup_end = last.as_ref().and_then(|cut| cut.entry(id)).map_or(Offset::ZERO, |entry| entry.end);
-        let resume_end = if is_internal { Offset::ZERO } else { find(service, own.as_ref(), id).await?.end };
+        let resume_end = if is_internal { Offset::ZERO } else { find(service, &bucket, id).await?.0.end };
         let mut ends = FoundEnds::default();
         (ends.backup_end, ends.resume_end) = (backup_end, resume_end);
         Ok(ends)

@@ -89,15 +89,24 @@ pub(crate) async fn verify(
         losses.extend(lost);
         damaged.extend(objects);
     }
-    if !losses.is_empty() {
-        let catalog = match cut_reader::read_metadata(remote, backup).await {
-            Err(Error::Damaged(_) | Error::Invalid(_)) => names(),
-            read => read?.0,
-        };
-        let losses = losses.iter().take(PROBLEMS_MAX);
-        report.problems = losses
-            .map(|(id, offsets, problem)| cut_reader::describe_loss(&catalog.name_of(*id), offsets, problem))
-            .collect();
-    }
+    let catalog = match cut_reader::read_metadata(remote, backup).await {
+        Err(Error::Damaged(_) | Error::Invalid(_)) => names(),
+        read => read?.0,
+    };
+    let describe = |id, offsets, problem| cut_reader::describe_loss(&catalog.name_of(id), offsets, problem);
+    report.problems = losses
+        .iter()
+        .take(PROBLEMS_MAX)
+        .map(|(id, offsets, problem)| describe(*id, offsets, &**problem))
+        .collect();
+    let gaps =
+        catalog.restores().gaps.iter().flat_map(|(&id, gaps)| gaps.iter().map(move |gap| (id, &gap.offsets)));
+    let gaps = gaps.filter(|(id, gap)| {
+        backup.cut.entry(*id).is_some_and(|entry| gap.end > entry.start && gap.start < entry.end)
+    });
+    report.warnings.extend(
+        gaps.take(PROBLEMS_MAX)
+            .map(|(id, gap)| describe(id, gap, "the cluster itself was restored without them")),
+    );
     Ok((report, damaged))
 }

@@ -138,7 +138,8 @@ pub fn awaits_start(port: Option<&ShardPort>, catalog: &Catalog, id: PartitionId
 /// Returns whether clients are turned away from a partition, because it may have lost records that the bucket has. New records must not get
 /// their offsets.
 pub fn awaits_resume(port: Option<&ShardPort>, catalog: &Catalog, partition: &Partition) -> bool {
-    let Some(port) = port.filter(|port| port.has_tier) else { return false };
+    // A node that lacks the tier may only have been started without the flag.
+    let Some(port) = port.filter(|_| catalog.storage().claim.is_some()) else { return false };
     let (id, epoch, end) = (partition.id(), partition.leader_epoch(), partition.end());
     let last = || partition.epochs().at(Offset(end.get() - 1)).unwrap_or_default();
     let is_recovered = partition.is_replicated()
@@ -148,8 +149,7 @@ pub fn awaits_resume(port: Option<&ShardPort>, catalog: &Catalog, partition: &Pa
         (is_recovered || end == Offset::ZERO && catalog.has_lost_sole_disk(id)) && partition.is_led_here();
     // Coordinators and restores write to their partitions without asking.
     let may_resume = || {
-        catalog.storage().claim.is_some()
-            && catalog.topic_of(id).is_some_and(|topic| !topic.is_internal())
+        catalog.topic_of(id).is_some_and(|topic| !topic.is_internal())
             && !matches!(catalog.storage().hidden.get(&id.topic), Some(Hidden::Restoring(_)))
     };
     catalog.restores().resuming.contains_key(&id)
@@ -158,7 +158,8 @@ pub fn awaits_resume(port: Option<&ShardPort>, catalog: &Catalog, partition: &Pa
 
 /// Like [`awaits_resume`], for a partition that the shard may not have.
 pub fn is_closed(port: Option<&ShardPort>, catalog: &Catalog, store: &Store, id: PartitionId) -> bool {
-    port.is_some() && store.partition(id).is_some_and(|partition| awaits_resume(port, catalog, partition))
+    catalog.storage().claim.is_some()
+        && store.partition(id).is_some_and(|partition| awaits_resume(port, catalog, partition))
 }
 
 /// Returns the limits for a partition's local records. A tiered partition keeps them all until the service says otherwise.

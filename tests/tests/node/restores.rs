@@ -43,6 +43,7 @@ fn a_restore_stops_at_missing_records_and_remembers_those_that_were_accepted() {
     let directory = directory();
     let [data, new, tier] = ["data", "new", "tier"].map(|name| directory.path().join(name));
     let (node, client, _) = three_backups(data, quiet(&tier));
+    let first = client.list_backups().unwrap()[0];
     fs::remove_file(&objects(&tier, &client, "orders")[1]).unwrap();
     let refused = client.restore_whole_topic("orders", "whole", None).unwrap_err().to_string();
     assert!(
@@ -53,10 +54,17 @@ fn a_restore_stops_at_missing_records_and_remembers_those_that_were_accepted() {
     node.stop().unwrap();
 
     assert!(refusal(&new, restoring(&tier)).contains("orders/0: offsets 2 to 3 are lost"));
+    let restore = Some(Restore { at: Some(first), ..Restore::latest(bucket(&tier)) });
+    assert!(
+        refusal(&new, Settings { restore, ..Settings::default() })
+            .contains("for another --at, empty the data directories")
+    );
     let restore = Some(Restore { accepts_gaps: true, ..Restore::latest(bucket(&tier)) });
     start(new.clone(), Settings { restore, ..Settings::default() }).0.stop().unwrap();
-    let (node, client) = start(new, Settings::default());
+    let (node, client) = start(new, quiet(&directory.path().join("second")));
     assert_eq!(read(&client, "orders"), [0, 1, 4, 5]);
+    wait(|| client.back_up(), Result::is_ok).unwrap();
+    assert!(run(Some(node.native()), "backup verify").1["warnings"].to_string().contains("offsets 2 to 3"));
     let run = |line| run(Some(node.native()), line);
     let (is_healthy, health, _) = run("cluster health");
     assert!(

@@ -2,13 +2,15 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ringmain_client::{ConfigEntry, CreateTopicRequest, PartitionIndex, Start};
 
 use super::backups::{problems, quiet};
 use super::cluster::{Cluster, wait};
 use super::directory;
-use super::restores::run;
+use super::restores::{restoring, run};
 use super::tier::{TIERED, read, write};
 
 fn start(tier: &Path) -> Cluster {
@@ -87,8 +89,42 @@ fn a_group_that_has_read_lost_records_skips_none_of_the_new_ones() {
     write(&cluster.client(0), "orders", 2..6);
     let committed = |group| cluster.client(0).group_lag(group).unwrap()[0].offset.get();
     assert_eq!([committed("ahead"), committed("behind")], [2, 1]);
+    cluster.client(0).back_up().unwrap();
+    let new = super::directory();
+    let (node, restored) = super::tier::start(new.path().to_owned(), restoring(directory.path()));
+    assert_eq!(restored.group_lag("ahead").unwrap()[0].offset.get(), 2);
+    node.stop().unwrap();
     assert!(run(broker, "group seek ahead --topic orders --to 5").0);
     assert_eq!(committed("ahead"), 5);
+}
+
+#[test]
+fn a_replacement_without_the_tier_takes_no_records_unless_the_whole_cluster_has_given_that_up() {
+    let (directory, has_tier) = (directory(), Arc::new(AtomicBool::new(true)));
+    let (settings, uses_tier) = (quiet(directory.path()), Arc::clone(&has_tier));
+    let mut cluster = Cluster::start_configured(move |setup| {
+        if uses_tier.load(Ordering::SeqCst) { setup.with_tier(settings.clone()) } else { setup }
+    });
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    write(&cluster.client(0), "orders", 0..2);
+    cluster.client(0).back_up().unwrap();
+    let replace = |cluster: &mut Cluster, with_tier| {
+        cluster.stop_node(2);
+        empty_disk(cluster, 2);
+        has_tier.store(with_tier, Ordering::SeqCst);
+        cluster.start_node(2);
+    };
+    replace(&mut cluster, false);
+    wait(|| problems(&cluster.client(0)), |problems| problems.contains("start it with --tier"));
+    replace(&mut cluster, true);
+    write(&cluster.client(0), "orders", 2..3);
+    assert_eq!(read(&cluster.client(0), "orders"), [0, 1, 2]);
+
+    has_tier.store(false, Ordering::SeqCst);
+    (0..3).for_each(|node| cluster.stop_node(node));
+    cluster.start_all();
+    replace(&mut cluster, false);
+    write(&cluster.client(0), "orders", 0..1);
 }
 
 #[test]
@@ -156,7 +192,7 @@ fn a_partition_that_has_lost_all_its_replicas_twice_keeps_its_history() {
 }
 
 #[test]
-fn a_recovery_names_the_backup_with_the_lost_records_and_that_stays_listed() {
+fn a_recovery_gets_back_what_the_lost_nodes_have_uploaded_and_their_backup_stays_listed() {
     let directory = directory();
     let mut cluster = start(directory.path());
     create(&cluster, "orders", "1:2:3", TIERED);
@@ -171,8 +207,17 @@ fn a_recovery_names_the_backup_with_the_lost_records_and_that_stays_listed() {
     (0..3).for_each(|node| cluster.start_node(node));
 
     let notes = recover(&cluster);
-    assert!(notes.contains("has records that would be given up: orders/0 up to offset 5"), "{notes}");
+    assert!(
+        notes.contains("will get records back") && notes.contains("may have metadata that would be given up"),
+        "{notes}"
+    );
     let client = cluster.client(0);
+    wait(
+        || client.offset_of("orders", PartitionIndex(0), Start::End),
+        |end| end.as_ref().is_ok_and(|end| end.get() >= 5),
+    )
+    .unwrap();
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..5));
     wait(|| client.list_backups().unwrap(), |backups| backups.last() == Some(&last));
     assert_eq!(client.restore_whole_topic("orders", "restored", None).unwrap().at, last);
     assert_eq!(read(&client, "restored"), Vec::from_iter(0..5));
