@@ -24,6 +24,9 @@ pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control)
 }
 
+/// Precedes a role that a token may or may not list. Only its deny ACLs apply. No name contains this character.
+pub const DENY_ONLY: char = '\u{1}';
+
 /// A user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {

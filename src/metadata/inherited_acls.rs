@@ -1,6 +1,7 @@
 //! Topics that hold copies of other topics' records. ACLs go by name, so a copy lists the names of its originals in a setting, and its
 //! readers need rights on those too. As a setting, the list follows the records into backups and mirrors.
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::peer::ListChange;
 
 use crate::catalog::{Catalog, Record, Topic};
@@ -50,6 +51,19 @@ impl Record {
 }
 
 impl Catalog {
+    /// Returns the names whose ACLs a topic inherits, including those that its originals have gained since it was copied.
+    pub fn inherited_names(&self, topic: &str) -> SortedSet<&str> {
+        let originals = |name: &str| self.by_name(name).into_iter().flat_map(Topic::originals);
+        let (mut found, mut next) =
+            (SortedSet::new(), Vec::from_iter(originals(topic).filter(|_| self.inherits_acls())));
+        while let Some(name) = next.pop() {
+            if found.insert(name) {
+                next.extend(originals(name));
+            }
+        }
+        found
+    }
+
     /// Returns whether copies of records are protected by the ACLs of their originals.
     pub fn inherits_acls(&self) -> bool {
         self.overrides().get(Setting::AclInheritance, None) != Some("off")

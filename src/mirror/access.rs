@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use ringmain_access::permissions::{Acl, Kind};
 use ringmain_access::quotas::{AlterQuota, Entity, Quotas};
-use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::Command;
-use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror::{Mirror, MirrorChange, MirroredTopic};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::PartitionId;
+use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use ringmain_wire::kafka::describe_client_quotas::{
@@ -17,13 +17,13 @@ use ringmain_wire::kafka::describe_client_quotas::{
 use ringmain_wire::kafka::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use ringmain_wire::native::mirror::is_for_all_topics;
+use ringmain_wire::native::mirror::{TopicState, is_for_all_topics};
 use ringmain_wire::native::permissions::AclEntry;
 
 use crate::acls::AclMemory;
 use crate::admin::some_of;
 use crate::connection::check;
-use crate::scope::Scope;
+use crate::scope::{Limits, Scope};
 use crate::source::{Client, Metadata};
 use crate::topics::Plan;
 use crate::{Result, Service};
@@ -59,7 +59,12 @@ impl Service<'_> {
                     Err(error) => notes.push(format!("the ACLs of new groups are not copied: {error}")),
                 }
             }
-            Scope::Limited { topics, groups, originals: plan.originals.clone() }
+            Scope::Limited(Limits {
+                topics,
+                groups,
+                originals: plan.originals.clone(),
+                is_reversed: mirror.options.adopts_acls,
+            })
         };
         let quotas = self.source_quotas(client, metadata, notes).await?;
         let request = DescribeUserScramCredentialsRequest { users: None };
@@ -78,7 +83,18 @@ impl Service<'_> {
                 .then(|| format!("passwords are not copied; create these users here: {}", some_of(&users))),
         );
         let mirror = catalog.mirrors().by_name.get(name).unwrap_or(&none);
-        let plan = |source| memory.plan(&catalog, name, &source, &scope, self.host.now().mono, notes);
+        let is_attached = |(topic, mirrored): &(&Topic, &MirroredTopic)| {
+            let source = metadata.topics.get(&*topic.name);
+            mirrored.state == TopicState::Mirroring
+                && source.is_some_and(|it| [it.id, TopicId::default()].contains(&mirrored.source))
+        };
+        let detached = catalog
+            .topics_of_mirror(name)
+            .filter(|it| !is_attached(it))
+            .map(|(topic, _)| topic.name.clone())
+            .collect();
+        let plan =
+            |source| memory.plan(&catalog, name, &source, (&scope, &detached), self.host.now().mono, notes);
         let mut commands = acls.map(plan).unwrap_or_default();
         commands.extend(plan_quotas(&catalog, name, &mirror.quotas, &quotas));
         Ok(commands)

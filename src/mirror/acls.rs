@@ -12,7 +12,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use crate::admin::some_of;
-use crate::scope::{Scope, implies, without_memberships};
+use crate::scope::{Scope, for_each_of, implies, without_memberships};
 
 const ACLS_PER_COMMAND: usize = 200;
 /// The number of ACLs that a dry run lists.
@@ -40,19 +40,27 @@ struct Changes {
 }
 
 impl AclMemory {
-    /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ.
+    /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ. The `detached` topics no
+    /// longer follow a topic of the source, so what happens to their names there neither grants them nor takes their ACLs away.
     pub(crate) fn plan(
         &mut self,
         catalog: &Catalog,
         name: &str,
         source: &SortedSet<Acl>,
-        scope: &Scope,
+        (scope, detached): (&Scope, &SortedSet<String>),
         now: Mono,
         notes: &mut Vec<String>,
     ) -> Vec<Command> {
         let (mirrors, none) = (catalog.mirrors(), SortedMap::new());
         let tracked = mirrors.by_name.get(name).map_or(&none, |mirror| &mirror.acls);
-        let (wanted, expanded) = (scope.narrow(source), without_memberships(source));
+        let (mut wanted, expanded) = (scope.narrow(source, catalog), without_memberships(source));
+        let is_detached =
+            |acl: &Acl| acl.kind == Kind::Topic && !acl.is_prefix && detached.contains(&acl.name);
+        wanted.retain(|acl| !acl.is_allowed || !is_detached(acl));
+        let dropped =
+            tracked.iter().filter(|&(acl, state)| *state == AclState::Present && !source.contains(acl));
+        let denials = dropped.filter(|(acl, _)| !acl.is_allowed && acl.kind == Kind::Topic);
+        wanted.extend(denials.flat_map(|(acl, _)| for_each_of(acl, detached)));
         let (mut changes, absent_before) = (Changes::default(), core::mem::take(&mut self.absent_since));
         for acl in wanted.iter().filter(|acl| matches!(tracked.get(acl), None | Some(AclState::Pending))) {
             if catalog.permissions().has(acl) { &mut changes.track } else { &mut changes.add }
@@ -74,7 +82,7 @@ impl AclMemory {
                     self.absent_since.insert(acl.clone(), since);
                     changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
                 }
-                _ if wanted.contains(acl) => {}
+                _ if wanted.contains(acl) || is_detached(acl) => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
                     outside.push(acl);
                 }
@@ -90,7 +98,7 @@ impl AclMemory {
         }
         let left_out: Vec<&Acl> = source
             .difference(&wanted)
-            .filter(|acl| acl.is_allowed && !catalog.permissions().has(acl))
+            .filter(|acl| acl.is_allowed && !catalog.permissions().has(acl) && !is_detached(acl))
             .collect();
         let lists = [
             (removed, "these ACLs of the source were removed here, and are not copied again"),
@@ -101,7 +109,7 @@ impl AclMemory {
             (revoked, "the source no longer has these ACLs, but the mirror has not added them, so they stay"),
             (
                 left_out,
-                "without --all-acls, these ACLs apply here only as far as they concern the mirror's topics",
+                "without --all-acls, these ACLs of the source are narrowed to the mirror's topics, or left out",
             ),
         ];
         notes.extend(

@@ -109,7 +109,9 @@ impl Service<'_> {
         request: CreateMirrorRequest,
         scratch: Option<Scratch>,
     ) -> Result<MirrorStatus> {
-        let CreateMirrorRequest { spec, options, is_dry_run, adopt } = request;
+        let CreateMirrorRequest { spec, mut options, is_dry_run, adopt } = request;
+        let before = self.mirror(&spec.name).ok();
+        options.adopts_acls |= before.as_ref().is_some_and(|before| before.options.adopts_acls);
         check_spec(&spec)?;
         let mut client = Client::new(spec.source.clone());
         let metadata = client.metadata(self.host, None).await?;
@@ -136,7 +138,6 @@ impl Service<'_> {
         };
         let adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
         let range = if mirror.scratch.is_some() { 0 } else { 1 + self.host.random() % PRODUCER_RANGES };
-        let before = self.mirror(&mirror.spec.name).ok();
         let Mirror { spec, options, cluster, scratch, .. } = mirror.clone();
         let set = MirrorChange::Set {
             spec,

@@ -12,12 +12,17 @@ pub(crate) enum Scope {
     /// Everything but these topics, which only share their names with those of the source.
     Except(SortedSet<String>),
     /// These topics and groups, and the transactional ids of the topics' writers.
-    Limited {
-        topics: SortedSet<String>,
-        groups: SortedSet<String>,
-        /// The names whose ACLs the topics inherit. Only their deny ACLs are copied.
-        originals: SortedSet<String>,
-    },
+    Limited(Limits),
+}
+
+#[derive(Default)]
+pub(crate) struct Limits {
+    pub(crate) topics: SortedSet<String>,
+    pub(crate) groups: SortedSet<String>,
+    /// The names whose ACLs the topics inherit. Only their deny ACLs are copied.
+    pub(crate) originals: SortedSet<String>,
+    /// The source's ACLs were narrowed from this cluster's.
+    pub(crate) is_reversed: bool,
 }
 
 impl Scope {
@@ -29,31 +34,38 @@ impl Scope {
     }
 
     /// Returns the ACLs that have the effect of `source` within the scope, and none beyond it.
-    pub(crate) fn narrow(&self, source: &SortedSet<Acl>) -> SortedSet<Acl> {
-        let (topics, groups, originals) = match self {
-            Self::Everything => return source.clone(),
+    pub(crate) fn narrow(&self, source: &SortedSet<Acl>, catalog: &Catalog) -> SortedSet<Acl> {
+        match self {
+            Self::Everything => source.clone(),
             Self::Except(own) => {
                 let grants_own = |acl: &&Acl| {
                     acl.is_allowed && acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name)
                 };
-                return source.iter().filter(|acl| !grants_own(acl)).cloned().collect();
+                source.iter().filter(|acl| !grants_own(acl)).cloned().collect()
             }
-            Self::Limited { topics, groups, originals } => (topics, groups, originals),
-        };
-        let source = without_memberships(source);
+            Self::Limited(limits) => {
+                let mut narrowed = limits.narrow(source);
+                add_members(&mut narrowed, source, catalog);
+                if limits.is_reversed { limits.reconcile(narrowed, source, catalog) } else { narrowed }
+            }
+        }
+    }
+}
+
+impl Limits {
+    fn narrow(&self, source: &SortedSet<Acl>) -> SortedSet<Acl> {
         let of_kind = |kind| source.iter().filter(move |acl| acl.kind == kind);
         let mut narrowed: SortedSet<Acl> =
-            of_kind(Kind::Topic).flat_map(|acl| for_each_of(acl, topics)).collect();
-        let writes =
-            |acl: &&Acl| acl.is_allowed && matches!(acl.operation, Operation::Write | Operation::All);
+            of_kind(Kind::Topic).flat_map(|acl| for_each_of(acl, &self.topics)).collect();
+        let expanded = without_memberships(source);
         let writers: SortedSet<String> =
-            narrowed.iter().filter(writes).map(|acl| acl.principal.clone()).collect();
+            self.grants(&expanded, Operation::Write).map(|acl| acl.principal).collect();
         let is_writer =
             |acl: &Acl| writers.contains(&acl.principal) || writers.contains(&format!("{USER}{ANY}"));
         // A wildcard would let them fence this cluster's own producers.
-        let ids = of_kind(Kind::TransactionalId)
-            .filter(|acl| acl.is_allowed && is_writer(acl) && !is_wildcard(acl));
-        for allowed in ids {
+        for allowed in
+            of_kind(Kind::TransactionalId).filter(|acl| acl.is_allowed && is_writer(acl) && !is_wildcard(acl))
+        {
             for denied in of_kind(Kind::TransactionalId).filter(|acl| !acl.is_allowed) {
                 let within =
                     Acl { name: allowed.name.clone(), is_prefix: allowed.is_prefix, ..denied.clone() };
@@ -63,14 +75,84 @@ impl Scope {
             narrowed.insert(allowed.clone());
         }
         narrowed.extend(
-            of_kind(Kind::Topic).filter(|acl| !acl.is_allowed).flat_map(|acl| for_each_of(acl, originals)),
+            of_kind(Kind::Topic)
+                .filter(|acl| !acl.is_allowed)
+                .flat_map(|acl| for_each_of(acl, &self.originals)),
         );
-        narrowed.extend(of_kind(Kind::Group).flat_map(|acl| for_each_of(acl, groups)));
+        // A group of the same name may read this cluster's own topics, so nobody gets to delete or configure it.
+        let for_consumers = |acl: Acl| match acl.operation {
+            Operation::All if acl.is_allowed => Some(Acl { operation: Operation::Read, ..acl }),
+            operation => (!acl.is_allowed || !operation.is_administrative()).then_some(acl),
+        };
+        narrowed.extend(
+            of_kind(Kind::Group).flat_map(|acl| for_each_of(acl, &self.groups)).filter_map(for_consumers),
+        );
+        narrowed
+    }
+
+    /// Returns an ACL for exactly this operation for each topic on which one of `acls` allows it.
+    fn grants<'a>(&'a self, acls: &'a SortedSet<Acl>, operation: Operation) -> impl Iterator<Item = Acl> {
+        let allows = move |acl: &&Acl| {
+            acl.is_allowed && acl.kind == Kind::Topic && [operation, Operation::All].contains(&acl.operation)
+        };
+        acls.iter()
+            .filter(allows)
+            .flat_map(|acl| for_each_of(acl, &self.topics))
+            .map(move |acl| Acl { operation, ..acl })
+    }
+
+    /// Leaves out what this cluster's wider ACLs imply, which would outlive them. Denies those readers of theirs that the source has dropped.
+    fn reconcile(
+        &self,
+        mut narrowed: SortedSet<Acl>,
+        source: &SortedSet<Acl>,
+        catalog: &Catalog,
+    ) -> SortedSet<Acl> {
+        let local = catalog.permissions();
+        let mut wider = without_memberships(&local.iter().cloned().collect());
+        wider.retain(|acl| acl.is_prefix || is_wildcard(acl) || !local.has(acl));
+        let source = without_memberships(source);
+        let readers: SortedSet<_> =
+            self.grants(&source, Operation::Read).map(|acl| (acl.principal, acl.name)).collect();
+        let everybody = format!("{USER}{ANY}");
+        // Denying a role, or everybody, would also lock out those who have rights of their own.
+        let is_dropped = |acl: &Acl| {
+            acl.principal.starts_with(USER)
+                && acl.principal != everybody
+                && [&acl.principal, &everybody]
+                    .iter()
+                    .all(|&principal| !readers.contains(&(principal.clone(), acl.name.clone())))
+        };
+        narrowed.extend(
+            self.grants(&wider, Operation::Read)
+                .filter(is_dropped)
+                .map(|acl| Acl { is_allowed: false, ..acl }),
+        );
+        narrowed.retain(|acl| local.has(acl) || !wider.iter().any(|wide| implies(wide, acl)));
         narrowed
     }
 }
 
-/// Gives the members of roles the ACLs of those roles. A membership would also give them what the role may do in this cluster.
+/// Adds the members of the roles that `narrowed` names. If a role has rights of its own here, its members get only its denials.
+fn add_members(narrowed: &mut SortedSet<Acl>, source: &SortedSet<Acl>, catalog: &Catalog) {
+    let is_own = |acl: &&Acl| {
+        acl.is_allowed
+            && acl.membership().is_none()
+            && !narrowed.contains(acl)
+            && !catalog.mirrors().copied_acls.contains(acl)
+    };
+    let with_own_rights: SortedSet<&String> =
+        catalog.permissions().iter().filter(is_own).map(|acl| &acl.principal).collect();
+    let named: SortedSet<String> = narrowed.iter().map(|acl| acl.principal.clone()).collect();
+    let memberships =
+        source.iter().filter(|acl| acl.membership().is_some() && named.contains(&acl.principal)).cloned();
+    let (refused, copied): (Vec<Acl>, Vec<Acl>) =
+        memberships.partition(|acl| with_own_rights.contains(&acl.principal));
+    let denials = narrowed.iter().filter(|acl| !acl.is_allowed).cloned().chain(refused).collect();
+    narrowed.extend(without_memberships(&denials).into_iter().chain(copied));
+}
+
+/// Replaces memberships by the ACLs of their roles, for each member.
 pub(crate) fn without_memberships(source: &SortedSet<Acl>) -> SortedSet<Acl> {
     let mut members = SortedMap::<_, Vec<_>>::new();
     for (role, user) in source.iter().filter_map(Acl::membership) {
@@ -86,10 +168,11 @@ pub(crate) fn without_memberships(source: &SortedSet<Acl>) -> SortedSet<Acl> {
     acls
 }
 
-/// Returns whether `wide` is `narrow`, apart from matching more names.
+/// Returns whether `wide` has the effect of `narrow`, and perhaps more.
 pub(crate) fn implies(wide: &Acl, narrow: &Acl) -> bool {
-    (&wide.principal, wide.kind, wide.operation, wide.is_allowed, &wide.host)
-        == (&narrow.principal, narrow.kind, narrow.operation, narrow.is_allowed, &narrow.host)
+    (&wide.principal, wide.kind, wide.is_allowed, &wide.host)
+        == (&narrow.principal, narrow.kind, narrow.is_allowed, &narrow.host)
+        && [narrow.operation, Operation::All].contains(&wide.operation)
         && covers(wide, narrow)
 }
 
@@ -114,7 +197,7 @@ fn covers(wide: &Acl, narrow: &Acl) -> bool {
 }
 
 /// Returns `acl` for each of `names` that it matches.
-fn for_each_of<'a>(acl: &'a Acl, names: &'a SortedSet<String>) -> impl Iterator<Item = Acl> {
+pub(crate) fn for_each_of<'a>(acl: &'a Acl, names: &'a SortedSet<String>) -> impl Iterator<Item = Acl> {
     let first = if is_wildcard(acl) { "" } else { &acl.name };
     let literal = |name: &String| Acl { name: name.clone(), is_prefix: false, ..acl.clone() };
     let candidates = names.range::<str, _>((Bound::Included(first), Bound::Unbounded)).map(literal);

@@ -129,9 +129,10 @@ impl Client {
         addresses.sort_by_key(|address| !self.connections.contains_key(address));
         let mut first_error = None;
         for address in addresses {
-            let request =
-                MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-            match self.send(host, &address, &request).await.and_then(|reply| parse_metadata(&reply, &address))
+            match self
+                .send(host, &address, &all_topics())
+                .await
+                .and_then(|reply| parse_metadata(&reply, &address))
             {
                 Ok(metadata) if expected.is_none_or(|cluster| cluster == metadata.cluster) => {
                     self.known.clone_from(&metadata.brokers);
@@ -159,7 +160,18 @@ impl Client {
             by_broker.entry(address).or_default().insert(name, *epoch);
         }
         let mut offsets = SortedMap::new();
-        for (address, epochs) in by_broker {
+        for (address, mut epochs) in by_broker {
+            // Only its own node knows the epoch of a partition with one replica.
+            if matches!(position, Position::LogEnd) && epochs.values().any(|&epoch| epoch < 0) {
+                let reply = self.send(host, address, &all_topics()).await;
+                let metadata = reply.and_then(|reply| parse_metadata(&reply, address)).ok();
+                for (name, epoch) in epochs.iter_mut().filter(|(_, epoch)| **epoch < 0) {
+                    *epoch = metadata
+                        .as_ref()
+                        .and_then(|it| it.leader(name).ok())
+                        .map_or(*epoch, |leader| leader.epoch);
+                }
+            }
             let found = self.offsets_at(host, address, &epochs, position).await;
             for name in epochs.into_keys() {
                 let offset = found.as_ref().map_err(Clone::clone).and_then(|found| {
@@ -243,6 +255,10 @@ impl Client {
         }
         Ok(found)
     }
+}
+
+fn all_topics() -> MetadataRequest<'static> {
+    MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() }
 }
 
 fn parse_metadata(reply: &Reply, origin: &Rc<str>) -> Result<Metadata> {

@@ -104,10 +104,7 @@ fn entries(settings: Settings) -> Vec<ConfigEntry> {
 /// Returns the command that gives a topic these settings, unless it has them.
 fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
     let is_stale = |key: &&String| {
-        !is_copied_once(key)
-            && *key != ACL_INHERIT_FROM
-            && !key.ends_with(".throttled.replicas")
-            && !settings.contains_key(*key)
+        !is_copied_once(key) && !key.ends_with(".throttled.replicas") && !settings.contains_key(*key)
     };
     let unset: Vec<String> = topic.configs.keys().filter(is_stale).cloned().collect();
     settings.retain(|key, value| !is_copied_once(key) && topic.configs.get(key) != Some(value));
@@ -203,6 +200,10 @@ impl Service<'_> {
         if let Some(names) = settings.get(ACL_INHERIT_FROM) {
             plan.originals.extend(originals::names(Some(names)).map(str::to_owned));
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
+        }
+        // Only an operator of this cluster takes names out.
+        for original in local.into_iter().flat_map(Topic::originals) {
+            originals::inherit(&mut settings, original);
         }
         if mirror.scratch.is_some() {
             originals::inherit(&mut settings, name);

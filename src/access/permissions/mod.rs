@@ -18,12 +18,10 @@ pub use self::action::Action;
 pub use self::enforcement::Force;
 pub use self::filter::{AclFilter, NamedBy};
 pub use self::resources::{CLUSTER, Kind, Operation, Resource};
+use crate::users::DENY_ONLY;
 
 /// Maximum number of ACLs.
 pub const ACLS_MAX: usize = 100_000;
-
-/// Precedes a role that a token may or may not list. Only its deny ACLs apply. No name contains this character.
-pub const DENY_ONLY: char = '\u{1}';
 
 /// The client that requests an operation.
 #[derive(Clone, Copy, Debug)]

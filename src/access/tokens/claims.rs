@@ -4,8 +4,7 @@
 use serde_json::Value;
 
 use super::TokenError;
-use crate::permissions::DENY_ONLY;
-use crate::users::{ANONYMOUS, ANY, is_name};
+use crate::users::{ANONYMOUS, ANY, DENY_ONLY, is_name};
 
 /// The characters with which providers join roles into one string.
 const DELIMITERS: [char; 7] = [',', ';', '|', ' ', '\t', '\r', '\n'];
@@ -94,7 +93,9 @@ impl TokenRules {
         let found =
             self.find_user(claims).filter(|(_, user)| is_name(user) && ![ANY, ANONYMOUS].contains(user));
         let (claim, user) = found.ok_or(TokenError::NoUser)?;
-        let is_unverified = claims["email_verified"] == false || claims["email_verified"] == "false";
+        let verified = &claims["email_verified"];
+        let is_unverified =
+            !verified.is_null() && !verified.to_string().trim_matches('"').eq_ignore_ascii_case("true");
         let is_address =
             claim != "sub" && claims["email"].as_str().is_some_and(|email| email.eq_ignore_ascii_case(user));
         if is_unverified && is_address && !self.exceptions.unverified_email {

@@ -34,7 +34,7 @@ const LIFETIME_MAX: Duration = Duration::from_hours(24 * 365);
 pub struct Identity {
     /// The user's name.
     pub user: Arc<str>,
-    /// The roles that the token lists. Some may be [for denials only](crate::permissions::DENY_ONLY).
+    /// The roles that the token lists. Some may be [for denials only](crate::users::DENY_ONLY).
     pub roles: Arc<[String]>,
     /// The time from which the token is refused.
     pub expires: TimestampMs,

@@ -146,7 +146,7 @@ fn doubtful_tokens_are_refused_unless_there_is_an_exception() {
         (json!({ "groups": [{ "name": "guests" }] }), RolesFormat, "unknown-roles"),
         (json!({ "groups": { "guests": {} } }), RolesFormat, "unknown-roles"),
         (json!({ "email": "a@b", "email_verified": false }), UnverifiedEmail, "unverified-email"),
-        (json!({ "email": "a@b", "email_verified": "false" }), UnverifiedEmail, "unverified-email"),
+        (json!({ "email": "a@b", "email_verified": "False" }), UnverifiedEmail, "unverified-email"),
         (json!({ "nonce": "n" }), IdToken, "id-tokens"),
         (json!({ "at_hash": "h" }), IdToken, "id-tokens"),
         (json!({ "typ": "ID" }), IdToken, "id-tokens"),

@@ -298,9 +298,13 @@ impl Reversal {
         remove.retain(|acl| {
             let names =
                 |topic: &String| acl.kind == Kind::Topic.number() && !acl.is_prefix && acl.name == *topic;
-            // The mirror has copied no others.
-            status.topics.iter().any(|topic| names(&topic.name))
-                || !status.limits_acls() && !existing.iter().any(|topic| names(&topic.name))
+            let is_mirrored = status.topics.iter().any(|topic| names(&topic.name));
+            // The mirror has copied no others. The wider ACLs that stay must not lose the denials that limit them.
+            if status.limits_acls() {
+                is_mirrored && acl.is_allowed
+            } else {
+                is_mirrored || !existing.iter().any(|topic| names(&topic.name))
+            }
         });
         if !remove.is_empty() {
             let message = format!("removed {} that only the old primary had", counted(remove.len(), "ACL"));

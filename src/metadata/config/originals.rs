@@ -1,6 +1,6 @@
 //! The value of [`ACL_INHERIT_FROM`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ACL_INHERIT_FROM;
 
@@ -11,7 +11,6 @@ pub fn names(list: Option<&String>) -> impl Iterator<Item = &str> {
 
 /// Adds `original` to the settings of its copy.
 pub fn inherit(configs: &mut BTreeMap<String, String>, original: &str) {
-    let mut all: Vec<&str> = names(configs.get(ACL_INHERIT_FROM)).filter(|&name| name != original).collect();
-    all.push(original);
-    configs.insert(ACL_INHERIT_FROM.to_owned(), all.join(","));
+    let all: BTreeSet<&str> = names(configs.get(ACL_INHERIT_FROM)).chain([original]).collect();
+    configs.insert(ACL_INHERIT_FROM.to_owned(), Vec::from_iter(all).join(","));
 }

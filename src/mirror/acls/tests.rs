@@ -5,6 +5,7 @@ use ringmain_wire::ids::{ProducerId, ShardId};
 use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec};
 
 use super::*;
+use crate::scope::Limits;
 
 /// Parses an ACL such as `allow User:ann read topic orders`, with `orders*` for a prefix.
 fn acl(words: &str) -> Acl {
@@ -28,10 +29,16 @@ fn acls(all: &[&str]) -> SortedSet<Acl> {
 }
 
 fn feed() -> Scope {
-    Scope::Limited {
-        topics: ["feed".to_owned()].into(),
-        originals: ["jobs".to_owned()].into(),
-        groups: ["readers".to_owned(), ANY.to_owned()].into(),
+    Scope::Limited(limits())
+}
+
+fn limits() -> Limits {
+    let names = |names: &[&str]| names.iter().map(ToString::to_string).collect();
+    Limits {
+        topics: names(&["feed"]),
+        groups: names(&["readers", ANY]),
+        originals: names(&["jobs"]),
+        is_reversed: false,
     }
 }
 
@@ -40,11 +47,17 @@ struct Site {
     catalog: Catalog,
     memory: AclMemory,
     notes: Vec<String>,
+    detached: SortedSet<String>,
 }
 
 impl Site {
     fn new(own: &[&str]) -> Self {
-        let mut site = Self { catalog: Catalog::default(), memory: AclMemory::default(), notes: Vec::new() };
+        let mut site = Self {
+            catalog: Catalog::default(),
+            memory: AclMemory::default(),
+            notes: Vec::new(),
+            detached: SortedSet::new(),
+        };
         site.alter(own, &[]);
         let spec = MirrorSpec { name: "m".to_owned(), copies_access: true, ..MirrorSpec::default() };
         site.run(vec![
@@ -76,7 +89,7 @@ impl Site {
             &self.catalog,
             "m",
             source,
-            scope,
+            (scope, &self.detached),
             Mono(0) + Duration::from_secs(seconds),
             &mut self.notes,
         )
@@ -112,17 +125,16 @@ fn a_limited_mirror_grants_nothing_beyond_its_topics_their_groups_and_their_writ
         "deny User:eve write transactional-id *",
     ]);
     source.insert(Acl::of_membership("writers", "bob"));
-    let expected = acls(&[
+    let mut expected = acls(&[
         READ,
-        "allow User:ann all group readers",
+        "allow User:ann read group readers",
         "deny User:eve all topic feed",
         "deny User:ann read topic jobs",
         "allow Role:writers write topic feed",
-        "allow User:bob write topic feed",
         "allow Role:writers write transactional-id feed-*",
-        "allow User:bob write transactional-id feed-*",
         "deny User:eve write transactional-id feed-*",
     ]);
+    expected.insert(Acl::of_membership("writers", "bob"));
     let mut site = Site::new(&[]);
     assert_eq!(describe_additions(&site.plan(&source, &feed(), 0)).len(), expected.len());
     assert_eq!(site.copy(&source, &feed(), 0), expected);
@@ -188,4 +200,39 @@ fn a_removal_holds_between_clusters_that_mirror_each_other_in_every_order() {
         }
         assert_eq!(sites.each_ref().map(Site::acls), [acls(&[]), acls(&[])], "order {order:08b}");
     }
+}
+
+#[test]
+fn the_members_of_a_role_that_has_rights_here_get_only_its_denials() {
+    let (own, denial) = ("allow Role:ops read topic own", "deny Role:ops read topic feed");
+    let mut source = acls(&[denial]);
+    source.insert(Acl::of_membership("ops", "ann"));
+    assert_eq!(
+        Site::new(&[own]).copy(&source, &feed(), 0),
+        acls(&[own, denial, "deny User:ann read topic feed"])
+    );
+}
+
+#[test]
+fn a_topic_that_no_longer_follows_the_source_keeps_its_acls_and_gets_no_new_readers() {
+    for scope in [feed(), Scope::Everything] {
+        let mut site = Site::new(&[]);
+        site.copy(&acls(&[READ, "deny User:eve read topic fe*"]), &scope, 0);
+        site.detached.insert("feed".to_owned());
+        for seconds in [5, 10] {
+            let kept = site.copy(&acls(&["allow User:bob read topic feed"]), &scope, seconds);
+            assert_eq!(kept, acls(&[READ, "deny User:eve read topic feed"]));
+        }
+    }
+}
+
+#[test]
+fn a_reversed_mirror_repeats_no_wider_acl_and_denies_whom_its_source_has_dropped() {
+    let own = [WILDCARD, "allow User:bob all topic fe*"];
+    let (mut site, scope) = (Site::new(&own), Scope::Limited(Limits { is_reversed: true, ..limits() }));
+    assert_eq!(
+        site.copy(&acls(&[READ]), &scope, 0),
+        acls(&[own[0], own[1], "deny User:bob read topic feed"])
+    );
+    assert_eq!(site.copy(&acls(&[READ, "allow User:bob read topic feed"]), &scope, 5), acls(&own));
 }

@@ -146,9 +146,7 @@ impl<'a> AclEvaluator<'a> {
         {
             return None;
         }
-        let originals =
-            self.catalog.by_name(resource.name)?.originals().filter(|_| self.catalog.inherits_acls());
-        originals.map(Resource::topic).find_map(|original| {
+        self.catalog.inherited_names(resource.name).into_iter().map(Resource::topic).find_map(|original| {
             let (is_allowed, by) = self.evaluate(caller, roles, operation, original);
             (!is_allowed && (operation == Operation::Read || by.is_some())).then_some((original, by))
         })

@@ -66,8 +66,8 @@ fn try_keycloak() -> Result<String, InteropError> {
         "user create root --super --no-password",
         "topic create orders",
         "acl allow --role ops --operation describe --topic orders",
-        "acl trial off",
         "cluster health --wait 60",
+        "acl trial off",
     ] {
         ringmain(&format!("{line} --broker {}", broker.native_address()).split(' ').collect::<Vec<_>>())?;
     }

@@ -126,7 +126,7 @@ fn a_mirror_of_one_topic_grants_rights_only_on_that_and_audits_them() {
     let create = format!("{} --topics feed", mirror_of(&source));
     assert_denied(&node, "ann", &create);
     let planned = node.run(&format!("{create} --dry-run"));
-    assert!(planned.contains("would add the ACL: allow User:ann all on group \"readers\""), "{planned}");
+    assert!(planned.contains("would add the ACL: allow User:ann read on group \"readers\""), "{planned}");
     node.run(&create);
     assert_eq!((readers(&node, "feed"), readers(&node, "own")), (vec!["ann"], vec![]));
     assert_denied(&node, "ann", "user create extra --super --password-file password");

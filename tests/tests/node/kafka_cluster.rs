@@ -41,7 +41,7 @@ fn wait_for<T>(what: &str, mut request: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Starts three nodes that know each other.
-fn start(scratch: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
+pub(super) fn start(scratch: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
     let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
         node: NodeId(node),
         host: rpc.ip().to_string(),

@@ -250,3 +250,18 @@ fn a_restored_mirror_is_paused_and_continues_when_it_is_resumed() {
     new.stop().unwrap();
     node.stop().unwrap();
 }
+
+#[test]
+fn sole_replicas_are_copied_from_every_node_of_the_source() {
+    let (directory, ports) = (directory(), [3, 1].map(|count| LoopbackPorts::reserve(count).unwrap()));
+    let nodes = super::kafka_cluster::start(directory.path(), &ports[0]);
+    let source = client_of(&nodes[0]);
+    let configs = vec![ConfigEntry { key: "replica.assignment".into(), value: "2".into() }];
+    let request = CreateTopicRequest { configs, ..CreateTopicRequest::new("orders", 1) };
+    wait(|| source.create_topic(request.clone()), Result::is_ok).unwrap();
+    send(&source, "orders", "one").unwrap();
+    let (node, mirror) = start(&directory.path().join("standby"), &ports[1]);
+    create_mirror(&mirror, &nodes[0]);
+    wait_until_equal(&mirror, &source, "orders");
+    nodes.into_iter().chain([node]).for_each(|node| node.stop().unwrap());
+}
