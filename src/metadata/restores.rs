@@ -31,8 +31,6 @@ pub enum RestoreChange {
     BeginResume { partition: PartitionId, plan: Resume, at: TimestampMs },
     /// Opens that partition again. If it is not replicated, its epochs begin at `epoch_base` from now on.
     EndResume { partition: PartitionId, epoch_base: LeaderEpoch },
-    /// Records that the original of a restored partition has resumed at `end`, which the groups' restored offsets may not reflect.
-    InheritResume { partition: PartitionId, end: Offset, at: TimestampMs },
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -64,7 +62,8 @@ pub struct Restores {
     holds: SortedMap<TopicId, TimestampMs>,
     epoch_bases: SortedMap<PartitionId, LeaderEpoch>,
     /// When partitions have resumed, and at which offsets.
-    pub resumed_ends: SortedMap<PartitionId, Vec<(TimestampMs, Offset)>>,
+    resumed_ends: SortedMap<PartitionId, Vec<(TimestampMs, Offset)>>,
+    last_resumed_at: Option<TimestampMs>,
     /// The disks on which partitions with one replica have resumed.
     disks: SortedMap<PartitionId, ReplicaId>,
 }
@@ -78,6 +77,12 @@ impl Restores {
     /// Returns the offset from which a partition's records are others than at `time`, if it has resumed since.
     pub fn reused_since(&self, id: PartitionId, time: TimestampMs) -> Option<Offset> {
         self.resumed_ends.get(&id)?.iter().filter(|&&(at, _)| at >= time).map(|&(_, end)| end).min()
+    }
+
+    /// Returns the partitions that have lost their replicas since `time`, and when they last did.
+    pub fn resumed_since(&self, time: TimestampMs) -> SortedMap<PartitionId, TimestampMs> {
+        let all = (self.last_resumed_at >= Some(time)).then_some(&self.resumed_ends).into_iter().flatten();
+        all.filter_map(|(&id, ends)| Some((id, ends.last()?.0))).filter(|&(_, at)| at >= time).collect()
     }
 
     /// Returns the number of gaps that no operator has acknowledged.
@@ -122,10 +127,8 @@ impl Restores {
             RestoreChange::HoldRetention(ref holds) => self.holds.extend(holds.iter().copied()),
             RestoreChange::BeginResume { partition, plan, at } => {
                 self.resuming.insert(partition, plan);
+                self.last_resumed_at = self.last_resumed_at.max(Some(at));
                 self.resumed_ends.entry(partition).or_default().push((at, plan.end));
-            }
-            RestoreChange::InheritResume { partition, end, at } => {
-                self.resumed_ends.entry(partition).or_default().push((at, end));
             }
             RestoreChange::EndResume { partition, epoch_base } => {
                 self.resuming.remove(&partition);
@@ -178,9 +181,9 @@ pub(crate) fn decide(
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let is_needed = match &mut change {
         RestoreChange::AcceptGaps(_) => true,
-        RestoreChange::AddGap { partition, .. }
-        | RestoreChange::BeginResume { partition, .. }
-        | RestoreChange::InheritResume { partition, .. } => catalog.topic_of(*partition).is_some(),
+        RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {
+            catalog.topic_of(*partition).is_some()
+        }
         RestoreChange::AcknowledgeGaps => catalog.restores.unacknowledged_gaps() > 0,
         RestoreChange::HoldRetention(holds) => {
             holds.retain(|&(topic, _)| catalog.by_id(topic).is_some());

@@ -6,6 +6,7 @@
 use core::ops::Range;
 
 use ringmain_coordinators::groups::record;
+use ringmain_metadata::catalog::Catalog;
 use ringmain_wire::batch::{Batches, Marker, blanks, check, stamp, strip_producer};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
@@ -20,8 +21,8 @@ pub(crate) type Loss = (Range<Offset>, String);
 pub(crate) struct Conversion {
     /// The first offsets of the open transactions that were not committed.
     pub(crate) aborted: SortedMap<ProducerId, Offset>,
-    /// Set for the offsets topic.
-    pub(crate) offsets_cut: Option<Cut>,
+    /// For the offsets topic: the backup, and its metadata.
+    pub(crate) offsets_cut: Option<(Cut, Catalog)>,
     /// Set for a log that has transactions already, and for a mirrored one, whose last batch is compared with the source's.
     pub(crate) keeps_markers: bool,
 }
@@ -68,7 +69,7 @@ impl Conversion {
             let end_in = |cut: &Cut, id| cut.entry(id).map_or(Offset::ZERO, |entry| entry.end);
             match offsets_cut
                 .as_ref()
-                .and_then(|cut| record::for_restored_cluster(batch, |id| end_in(cut, id)))
+                .and_then(|(cut, catalog)| record::for_restored_cluster(batch, catalog, |id| end_in(cut, id)))
             {
                 Some(rewritten) => out.extend(rewritten),
                 None => out.extend_from_slice(batch),

@@ -88,7 +88,7 @@ impl<'a> Source<'a> {
         let is_offsets = catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
         let conversion = Arc::new(Conversion {
             aborted: entry.open.iter().copied().filter(|(producer, _)| !commits.contains(producer)).collect(),
-            offsets_cut: is_offsets.then(|| selected.cut.clone()),
+            offsets_cut: is_offsets.then(|| (selected.cut.clone(), catalog.clone())),
             keeps_markers: catalog.mirrors().unpromoted(entry.partition.topic).is_some(),
         });
         let accepts_gaps = match &service.settings.restore {

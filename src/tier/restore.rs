@@ -163,11 +163,6 @@ async fn drive_cluster_restore(
         service.submit(restored_topic(topic, topic.id, &topic.name, &key)).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
-    for (&partition, ends) in &catalog.restores().resumed_ends {
-        for &(at, end) in ends {
-            service.submit_restore(RestoreChange::InheritResume { partition, end, at }).await?;
-        }
-    }
     changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
     changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
     // The nodes are others, so only the overrides for all of them apply.

@@ -273,6 +273,18 @@ impl Coordinator {
         self.responses.push_back((ticket, response));
     }
 
+    /// Aborts the transaction of `id`, as if it had timed out, if one of its partitions has lost its replicas since it began.
+    pub fn abort_after_losses(&mut self, now: Mono, id: &str, losses: &SortedMap<PartitionId, TimestampMs>) {
+        let ongoing = self.ids.get(id).and_then(Entry::known).filter(|known| known.state == State::Ongoing);
+        if ongoing.is_some_and(|known| known.partitions().any(|id| losses.get(&id) >= Some(&known.started))) {
+            tracing::warn!(
+                transactional_id = id,
+                "a transaction is ended early, because one of its partitions has lost records"
+            );
+            self.touch(id).expires_at = Some(now);
+        }
+    }
+
     /// Describes all ids or, with `only_open`, those whose transactions have not completed in all partitions.
     pub fn list(&self, now: TimestampMs, only_open: bool) -> Vec<TransactionDescription> {
         let described = self.ids.iter().filter_map(|(id, entry)| {

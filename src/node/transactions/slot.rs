@@ -11,7 +11,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::ProduceOutcome;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
-use ringmain_wire::ids::PartitionId;
+use ringmain_wire::ids::{PartitionId, TimestampMs};
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
@@ -127,8 +127,17 @@ impl ShardHost {
     ) {
         let number = self.transactions.wait(origin);
         let refusal = timeout_error(&action, self.transactions.timeout_max);
+        let oldest = TimestampMs(
+            now.wall.get().saturating_sub_unsigned(self.transactions.timeout_max.as_millis() as u64),
+        );
+        let losses = self.state.catalog.restores().resumed_since(oldest);
         match (self.serving_slot(now, partition, effects), refusal) {
-            (Ok(coordinator), None) => coordinator.handle(now, number, id, action),
+            (Ok(coordinator), None) => {
+                if !losses.is_empty() {
+                    coordinator.abort_after_losses(now.mono, id, &losses);
+                }
+                coordinator.handle(now, number, id, action);
+            }
             (Ok(_), Some(refusal)) => self.transactions.respond_by_number(number, refusal),
             (Err(code), _) => self.transactions.respond_by_number(number, code),
         }

@@ -203,7 +203,7 @@ fn a_restore_onto_a_new_tier_keeps_only_the_local_retention_on_its_disk() {
     let setup =
         Setup::new(options).with_tier(settings).with_kafka(([127, 0, 0, 1], 0).into(), Default::default());
     let node = setup.start().unwrap();
-    assert!(list_offset(&node, EARLIEST_LOCAL) >= 40);
+    wait(|| list_offset(&node, EARLIEST_LOCAL), |start| *start >= 40);
     assert_eq!(read(&super::client_of(&node), "orders"), Vec::from_iter(0..60));
     node.stop().unwrap();
 }

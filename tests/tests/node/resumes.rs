@@ -4,8 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use ringmain_client::{ConfigEntry, CreateTopicRequest, PartitionIndex, Start};
+use ringmain_client::{
+    ConfigEntry, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
+};
 
 use super::backups::{problems, quiet};
 use super::cluster::{Cluster, wait};
@@ -96,6 +99,58 @@ fn a_group_that_has_read_lost_records_skips_none_of_the_new_ones() {
     node.stop().unwrap();
     assert!(run(broker, "group seek ahead --topic orders --to 5").0);
     assert_eq!(committed("ahead"), 5);
+}
+
+#[test]
+fn after_a_lost_disk_no_transaction_commits_in_part_and_no_restored_queue_skips_jobs() {
+    let (directory, new) = (directory(), directory());
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    let (client, broker) = (cluster.client(0), Some(cluster.native(0)));
+    write(&client, "orders", 0..2);
+    client.back_up().unwrap();
+    write(&client, "orders", 2..4);
+    assert!(run(broker, "topic consume orders --queue workers -n 4").0);
+    let mut producer =
+        client.transactional_producer("writer", Duration::from_secs(600), ProducerConfig::default()).unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("orders", &ProduceRecord::new("lost")).unwrap();
+    transaction.flush().unwrap();
+    cluster.stop_node(2);
+    empty_disk(&cluster, 2);
+    cluster.start_node(2);
+    write(&client, "orders", 2..6);
+    assert!(transaction.commit().is_err());
+
+    client.back_up().unwrap();
+    let (node, _) = super::tier::start(new.path().to_owned(), restoring(directory.path()));
+    assert_eq!(run(Some(node.native()), "topic consume orders --queue workers -n 1").1["offset"], 2);
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_group_is_set_back_to_the_end_of_a_partition_that_was_unavailable_for_its_backup() {
+    let (directory, new) = (directory(), directory());
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    let client = cluster.client(0);
+    write(&client, "orders", 0..2);
+    client.back_up().unwrap();
+    write(&client, "orders", 2..4);
+    assert!(run(Some(cluster.native(0)), "group seek ahead --topic orders --to 4").0);
+    cluster.stop_node(2);
+    wait(
+        || client.back_up(),
+        |report| report.as_ref().is_ok_and(|it| !it.warnings.concat().contains("__consumer_offsets")),
+    )
+    .unwrap();
+    // A new topic avoids that node.
+    for name in ["one", "two", "three"] {
+        client.restore_whole_topic("orders", name, None).unwrap();
+    }
+    let (node, restored) = super::tier::start(new.path().to_owned(), restoring(directory.path()));
+    assert_eq!(restored.group_lag("ahead").unwrap()[0].offset.get(), 2);
+    node.stop().unwrap();
 }
 
 #[test]

@@ -140,14 +140,14 @@ fn put_record(attributes: u8, timestamp_delta: i64, behind: &[u8], out: &mut Vec
 /// Returns the errors of [`Records`](super::Records) for malformed records.
 pub fn edit_values(
     reader: &RecordReader<'_>,
-    mut edit: impl FnMut(&[u8], &mut [u8]),
+    mut edit: impl FnMut(TimestampMs, &[u8], &mut [u8]),
 ) -> Result<Vec<u8>, BatchError> {
     let body = reader.body();
     let mut batch = [&[0; HEADER_BYTES][..], body].concat();
     for record in reader.records() {
-        if let Record { key: Some(key), value: Some(value), .. } = record? {
+        if let Record { key: Some(key), value: Some(value), timestamp, .. } = record? {
             let position = HEADER_BYTES + value.as_ptr().addr() - body.as_ptr().addr();
-            edit(key, &mut batch[position..position + value.len()]);
+            edit(timestamp, key, &mut batch[position..position + value.len()]);
         }
     }
     let attributes = Attributes(reader.header().attributes.0 & !CODEC_MASK);

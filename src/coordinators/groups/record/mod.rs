@@ -14,6 +14,7 @@ use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
+use ringmain_metadata::catalog::Catalog;
 pub(super) use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_wire::batch::{RecordReader, edit_values};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
@@ -217,27 +218,34 @@ impl Record {
 /// Returns a batch of this topic in which committed offsets name no leader epoch, or `None` if it is malformed. For another cluster: a
 /// consumer that has seen an epoch ignores leaders with a lower one.
 ///
-/// The states of share groups lose their epochs too, and are limited to `end_of` their partitions. A backup may have an older version of a
-/// partition that was unavailable, whose later offsets then belong to new records.
-pub fn for_restored_cluster(batch: &[u8], end_of: impl Fn(PartitionId) -> Offset) -> Option<Vec<u8>> {
-    /// The position of the epoch in a value: after the version and the offset.
+/// The states of share groups lose their epochs too. No group is left beyond records that the backup lacks, whose offsets belong to new
+/// records: it may have an older version of a partition that was unavailable, up to `end_of` that, and its `catalog` may know of a lost disk.
+pub fn for_restored_cluster(
+    batch: &[u8],
+    catalog: &Catalog,
+    end_of: impl Fn(PartitionId) -> Offset,
+) -> Option<Vec<u8>> {
+    /// The positions of the offset and the epoch in a value, after its version.
+    const OFFSET: core::ops::Range<usize> = 2..10;
     const EPOCH: core::ops::Range<usize> = 10..14;
-    let number = |bytes: &[u8]| bytes.first_chunk().map(|number| i16::from_be_bytes(*number));
-    let edit = |key: &[u8], value: &mut [u8]| {
-        if number(key).is_some_and(|kind| OFFSET_KEYS.contains(&kind))
-            && number(value) >= Some(OFFSET_VALUE)
-            && let Some(epoch) = value.get_mut(EPOCH)
-        {
-            epoch.copy_from_slice(&(-1_i32).to_be_bytes());
-        } else if number(key) == Some(share::PARTITION_KEY)
-            && let Ok(Some(Record::Share {
-                record: ShareRecord::Partition(partition, Some(mut stored)), ..
-            })) = Record::decode(key, Some(value))
-        {
-            stored.state.next = stored.state.next.min(end_of(partition));
+    let limit =
+        |id, time| catalog.restores().reused_since(id, time).into_iter().fold(end_of(id), Offset::min);
+    let edit = |time, key: &[u8], value: &mut [u8]| match Record::decode(key, Some(value)) {
+        Ok(Some(Record::Offset { topic, partition, committed: Some(committed), .. })) => {
+            if let Some(topic) = catalog.by_name(&topic) {
+                let offset = committed.offset.min(limit(PartitionId::new(topic.id, partition), committed.at));
+                value[OFFSET].copy_from_slice(&offset.get().to_be_bytes());
+            }
+            if i16::from_be_bytes([value[0], value[1]]) >= OFFSET_VALUE {
+                value[EPOCH].copy_from_slice(&(-1_i32).to_be_bytes());
+            }
+        }
+        Ok(Some(Record::Share { record: ShareRecord::Partition(partition, Some(mut stored)), .. })) => {
+            stored.state.next = stored.state.next.min(limit(partition, time));
             stored.state.leader_epoch = LeaderEpoch(-1);
             value.iter_mut().zip(stored.encode()).for_each(|(byte, new)| *byte = new);
         }
+        _ => {}
     };
     edit_values(&RecordReader::new(batch, super::BATCH_BYTES_MAX).ok()?, edit).ok()
 }

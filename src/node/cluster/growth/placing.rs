@@ -3,6 +3,7 @@
 
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::level::Level;
+use ringmain_metadata::storage::StorageChange;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
 use ringmain_wire::peer::VERSION;
 use tracing::warn;
@@ -14,6 +15,10 @@ use crate::host::ShardHost;
 pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Record) {
     let replicas = match change {
         Record::CreateTopic { replication_factor, .. } => usize::from(*replication_factor),
+        // The restore of a whole cluster waits for all nodes, and must spread its partitions over them.
+        Record::Storage(StorageChange::CreateRestored(topic)) if topic.id != topic.source.topic => {
+            usize::from(topic.replication_factor)
+        }
         Record::AddPartitions { id, .. } => {
             host.state.catalog.target(PartitionId::new(*id, PartitionIndex(0))).len()
         }
