@@ -53,7 +53,8 @@ impl AclMemory {
     ) -> Vec<Command> {
         let (mirrors, none) = (catalog.mirrors(), SortedMap::new());
         let tracked = mirrors.by_name.get(name).map_or(&none, |mirror| &mirror.acls);
-        let (mut wanted, expanded) = (scope.narrow(source, catalog), without_memberships(source));
+        let is_removed = |acl: &Acl| tracked.get(acl) == Some(&AclState::Removed);
+        let (mut wanted, expanded) = (scope.narrow(source, catalog, is_removed), without_memberships(source));
         let is_detached =
             |acl: &Acl| acl.kind == Kind::Topic && !acl.is_prefix && detached.contains(&acl.name);
         wanted.retain(|acl| !acl.is_allowed || !is_detached(acl));
@@ -100,7 +101,17 @@ impl AclMemory {
             .difference(&wanted)
             .filter(|acl| acl.is_allowed && !catalog.permissions().has(acl) && !is_detached(acl))
             .collect();
+        let is_own_denial = |acl: &&Acl| {
+            !acl.is_allowed
+                && !is_detached(acl)
+                && !source.contains(acl)
+                && !expanded.iter().any(|wide| implies(wide, acl))
+        };
         let lists = [
+            (
+                wanted.iter().filter(is_own_denial).collect(),
+                "these ACLs deny readers whom the source does not allow, and stay after a promotion",
+            ),
             (removed, "these ACLs of the source were removed here, and are not copied again"),
             (
                 outside,

@@ -33,8 +33,13 @@ impl Scope {
         Self::Except(own.map(|topic| topic.name.clone()).collect())
     }
 
-    /// Returns the ACLs that have the effect of `source` within the scope, and none beyond it.
-    pub(crate) fn narrow(&self, source: &SortedSet<Acl>, catalog: &Catalog) -> SortedSet<Acl> {
+    /// Returns the ACLs that have the effect of `source` within the scope, and none beyond it. `is_removed` says whether one was removed here.
+    pub(crate) fn narrow(
+        &self,
+        source: &SortedSet<Acl>,
+        catalog: &Catalog,
+        is_removed: impl Fn(&Acl) -> bool,
+    ) -> SortedSet<Acl> {
         match self {
             Self::Everything => source.clone(),
             Self::Except(own) => {
@@ -44,8 +49,7 @@ impl Scope {
                 source.iter().filter(|acl| !grants_own(acl)).cloned().collect()
             }
             Self::Limited(limits) => {
-                let mut narrowed = limits.narrow(source);
-                add_members(&mut narrowed, source, catalog);
+                let narrowed = resolve_roles(limits.narrow(source), source, catalog, is_removed);
                 if limits.is_reversed { limits.reconcile(narrowed, source, catalog) } else { narrowed }
             }
         }
@@ -133,23 +137,23 @@ impl Limits {
     }
 }
 
-/// Adds the members of the roles that `narrowed` names. If a role has rights of its own here, its members get only its denials.
-fn add_members(narrowed: &mut SortedSet<Acl>, source: &SortedSet<Acl>, catalog: &Catalog) {
-    let is_own = |acl: &&Acl| {
-        acl.is_allowed
-            && acl.membership().is_none()
-            && !narrowed.contains(acl)
-            && !catalog.mirrors().copied_acls.contains(acl)
-    };
-    let with_own_rights: SortedSet<&String> =
-        catalog.permissions().iter().filter(is_own).map(|acl| &acl.principal).collect();
-    let named: SortedSet<String> = narrowed.iter().map(|acl| acl.principal.clone()).collect();
-    let memberships =
-        source.iter().filter(|acl| acl.membership().is_some() && named.contains(&acl.principal)).cloned();
-    let (refused, copied): (Vec<Acl>, Vec<Acl>) =
-        memberships.partition(|acl| with_own_rights.contains(&acl.principal));
-    let denials = narrowed.iter().filter(|acl| !acl.is_allowed).cloned().chain(refused).collect();
-    narrowed.extend(without_memberships(&denials).into_iter().chain(copied));
+/// Repeats the ACLs of roles for their members at the source. A role of the same name may have other rights and other members here, so
+/// no membership is copied, and the role itself gets no right if it has members here.
+fn resolve_roles(
+    mut narrowed: SortedSet<Acl>,
+    source: &SortedSet<Acl>,
+    catalog: &Catalog,
+    is_removed: impl Fn(&Acl) -> bool,
+) -> SortedSet<Acl> {
+    let (local, is_membership) = (catalog.permissions(), |acl: &&Acl| acl.membership().is_some());
+    let in_force = narrowed.iter().filter(|acl| !acl.is_allowed || !is_removed(acl));
+    let of_members =
+        without_memberships(&in_force.chain(source.iter().filter(is_membership)).cloned().collect());
+    narrowed.extend(of_members);
+    let with_members: SortedSet<&String> =
+        local.iter().filter(is_membership).map(|acl| &acl.principal).collect();
+    narrowed.retain(|acl| !acl.is_allowed || local.has(acl) || !with_members.contains(&acl.principal));
+    narrowed
 }
 
 /// Replaces memberships by the ACLs of their roles, for each member.

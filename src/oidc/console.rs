@@ -35,6 +35,8 @@ pub struct ConsoleLogin {
     /// The user, until the login has to be renewed.
     pub identity: Identity,
     refresh_token: Option<Hidden>,
+    /// When the provider has last sent the roles.
+    identified_at: TimestampMs,
 }
 
 /// Why a login or its renewal has failed.
@@ -147,7 +149,7 @@ impl Provider {
         if refresh_token.is_none() {
             identity.expires = identity.expires.max(TimestampMs(now().get() + UNRENEWABLE_LIFETIME_MS));
         }
-        Ok(ConsoleLogin { identity, refresh_token })
+        Ok(ConsoleLogin { identity, refresh_token, identified_at: now() })
     }
 
     /// Has the provider confirm a login that is about to end, and takes its current roles.
@@ -173,7 +175,12 @@ impl Provider {
             Some(identity) if identity.user != login.identity.user => {
                 return Err(LoginError::Token(TokenError::OtherUser.into()));
             }
-            Some(identity) => login.identity = identity,
+            Some(identity) => (login.identity, login.identified_at) = (identity, now()),
+            None if now().get() >= login.identified_at.get() + UNRENEWABLE_LIFETIME_MS => {
+                return Err(LoginError::Refused(
+                    "the provider has not confirmed the user's roles; log in again".to_owned(),
+                ));
+            }
             None => {
                 let seconds = tokens["expires_in"].as_i64().unwrap_or(RENEWAL_SECONDS_DEFAULT);
                 login.identity.expires =

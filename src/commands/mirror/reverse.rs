@@ -279,20 +279,8 @@ impl Reversal {
         let left: Vec<_> =
             status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name)).collect();
         let (topics, adopt) = self.prepare(&left, &existing, replaces_diverged, timeout, format).await?;
-        let mirror = self.create(status, false, adopt).await?;
-        if let Some(topic) =
-            status.topics.iter().find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
-        {
-            let message = format!(
-                "the reverse mirror does not copy {}: {}",
-                topic.name,
-                printable(&mirror.problems.join("; "))
-            );
-            return Err(
-                Failure::failed("not_reversed", message).hint("correct that, and run this command again")
-            );
-        }
-        // The new mirror removes only ACLs that it has copied, so one that was revoked since the promotion would return.
+        // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
+        // removed first, because the mirror would not copy again what was removed under it.
         let mut remove =
             if status.copies_access { acls_only_in(&self.old, &self.new).await? } else { Vec::new() };
         remove.retain(|acl| {
@@ -310,6 +298,19 @@ impl Reversal {
             let message = format!("removed {} that only the old primary had", counted(remove.len(), "ACL"));
             self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
             note(format, "acls_removed", &message);
+        }
+        let mirror = self.create(status, false, adopt).await?;
+        if let Some(topic) =
+            status.topics.iter().find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
+        {
+            let message = format!(
+                "the reverse mirror does not copy {}: {}",
+                topic.name,
+                printable(&mirror.problems.join("; "))
+            );
+            return Err(
+                Failure::failed("not_reversed", message).hint("correct that, and run this command again")
+            );
         }
         let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
         let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();

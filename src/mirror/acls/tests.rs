@@ -125,16 +125,17 @@ fn a_limited_mirror_grants_nothing_beyond_its_topics_their_groups_and_their_writ
         "deny User:eve write transactional-id *",
     ]);
     source.insert(Acl::of_membership("writers", "bob"));
-    let mut expected = acls(&[
+    let expected = acls(&[
         READ,
         "allow User:ann read group readers",
         "deny User:eve all topic feed",
         "deny User:ann read topic jobs",
         "allow Role:writers write topic feed",
+        "allow User:bob write topic feed",
+        "allow User:bob write transactional-id feed-*",
         "allow Role:writers write transactional-id feed-*",
         "deny User:eve write transactional-id feed-*",
     ]);
-    expected.insert(Acl::of_membership("writers", "bob"));
     let mut site = Site::new(&[]);
     assert_eq!(describe_additions(&site.plan(&source, &feed(), 0)).len(), expected.len());
     assert_eq!(site.copy(&source, &feed(), 0), expected);
@@ -203,14 +204,18 @@ fn a_removal_holds_between_clusters_that_mirror_each_other_in_every_order() {
 }
 
 #[test]
-fn the_members_of_a_role_that_has_rights_here_get_only_its_denials() {
-    let (own, denial) = ("allow Role:ops read topic own", "deny Role:ops read topic feed");
-    let mut source = acls(&[denial]);
+fn a_role_grants_a_topic_to_its_members_at_the_source_until_its_acl_is_removed_here() {
+    let of_role = "allow Role:ops read topic feed";
+    let (mut source, local) = (acls(&[of_role]), Acl::of_membership("ops", "bob"));
     source.insert(Acl::of_membership("ops", "ann"));
-    assert_eq!(
-        Site::new(&[own]).copy(&source, &feed(), 0),
-        acls(&[own, denial, "deny User:ann read topic feed"])
-    );
+    let mut site = Site::new(&[]);
+    assert_eq!(site.copy(&source, &feed(), 0), acls(&[of_role, READ]));
+    site.alter(&[], &[of_role]);
+    assert_eq!(site.copy(&source, &feed(), 5), acls(&[]));
+
+    let mut site = Site::new(&[]);
+    site.run(vec![Command::AlterAcls(AlterAcls { add: vec![local.clone()], ..AlterAcls::default() })]);
+    assert_eq!(site.copy(&source, &feed(), 0), [local, acl(READ)].into());
 }
 
 #[test]

@@ -190,6 +190,11 @@ fn a_reversal_keeps_the_acls_beyond_its_topics_and_follows_revocations() {
     );
     new.run("acl remove --user bob --operation read --topic feed");
     old.wait_for_line(&["changed: permissions: removed allow User:bob read on topic \"feed\""]);
+
+    let route = format!("--to {} --from kafka://{}", new.address("native"), old.address("kafka"));
+    old.run(&format!("mirror promote m --force\nmirror reverse m {route} --source-user root --source-password-file password"));
+    let listed = new.run("acl list");
+    assert!(listed.lines().any(|line| line.starts_with("cy ") && line.contains("feed")), "{listed}");
 }
 
 #[test]
