@@ -88,8 +88,8 @@ pub struct Gap {
 }
 
 /// A call that waits for the object store uses its own connection, so it delays no other. A cluster without a tier rejects all with
-/// [`ErrorCode::Unsupported`](crate::ErrorCode::Unsupported), and a broker that predates tiers with
-/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// [`ErrorCode::Unsupported`], and a broker that predates tiers with
+/// [`ErrorCode::UnsupportedVersion`].
 ///
 /// Methods described as long-running are sent once and have no timeout after that. They fail with [`ClientError::ConnectionLost`] if
 /// the connection breaks. Dropping the future ends the wait, but does not undo the request. The others wait for at most the client's

@@ -108,11 +108,7 @@ fn a_restored_state_has_no_epoch_and_ends_with_its_partition() {
     load(world, 0, 2, 3);
     load(world, 1, 2, 9);
     for batch in &mut world.log {
-        *batch = record::for_restored_cluster(batch, &ringmain_metadata::catalog::Catalog::default(), |_| {
-            Offset(5)
-        })
-        .unwrap()
-        .into();
+        *batch = record::for_restored_cluster(batch, &Catalog::default(), |_| Offset(5)).unwrap().into();
     }
     world.restart();
     assert_eq!(
