@@ -438,9 +438,9 @@ fn metrics_say_what_the_broker_holds_under_the_names_that_dashboards_ask_for() {
         let names = generated.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let names = names
             .filter(|name| ["ringmain_", "kafka_", "process_"].iter().any(|start| name.starts_with(start)))
-            // This node has no certificates, no tier, no mirror and no missing key.
+            // This node has no certificates, no tier, no mirror, no master key and no identity provider.
             .filter(|name| {
-                let absent = ["certificate", "tier", "backup", "mirror", "master_key"];
+                let absent = ["certificate", "tier", "backup", "restore", "mirror", "master_key", "oidc"];
                 !absent.iter().any(|subject| name.starts_with(&format!("ringmain_{subject}_")))
             });
         let mut count = 0;
