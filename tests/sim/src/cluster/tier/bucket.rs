@@ -44,6 +44,9 @@ pub(super) struct State {
     rival: Option<String>,
     /// The directories that each node has last listed after the rival's claim. The node must notice that before it deletes there.
     disputed: BTreeSet<(usize, String)>,
+    /// The nodes that have renewed their claim since they last listed the objects, unaware of a rival. They may finish deleting what that
+    /// listing has shown, although their scrub lists objects meanwhile.
+    confirmed: BTreeSet<usize>,
     /// A key that a node has asked to delete nevertheless.
     pub(super) wrongly_deleted: Option<String>,
     /// The changes since the run last looked.
@@ -102,7 +105,7 @@ fn error(kind: ErrorKind) -> BucketError {
 
 impl SimBucket {
     pub(super) fn new(mut random: Random, fails_from: u64, failures: u64) -> Self {
-        let (met, timers, objects, shortened, disputed, changes) = Default::default();
+        let (met, timers, objects, shortened, disputed, confirmed, changes) = Default::default();
         let state = State {
             now: 0,
             page_keys: *random.pick(&[3, 50, 50]),
@@ -113,6 +116,7 @@ impl SimBucket {
             shortened,
             rival: None,
             disputed,
+            confirmed,
             wrongly_deleted: None,
             changes,
             met,
@@ -162,6 +166,9 @@ impl Bucket for SimBucket {
     }
 
     fn put(&self, key: &str, parts: Vec<Bytes>) -> Pending<()> {
+        if key.starts_with(OWNERS) && !self.state().disputed.contains(&(self.1, OWNERS.to_owned())) {
+            self.state().confirmed.insert(self.1);
+        }
         let (key, bytes) = (key.to_owned(), Bytes::from(parts.concat()));
         self.request(move |state| {
             state.objects.insert(key.clone(), bytes.clone());
@@ -189,6 +196,8 @@ impl Bucket for SimBucket {
         let (prefix, after) = (prefix.to_owned(), after.unwrap_or_default().to_owned());
         if self.state().rival.is_some() {
             self.state().disputed.insert((self.1, prefix.clone()));
+        } else if prefix == TOPICS {
+            self.state().confirmed.remove(&self.1);
         }
         self.request(move |state| {
             let keys = state.objects.range(prefix.clone().max(after.clone())..).map(|(key, _)| key);
@@ -200,7 +209,10 @@ impl Bucket for SimBucket {
 
     fn delete(&self, key: &str) -> Pending<()> {
         let directory = [CUTS, TOPICS].into_iter().find(|directory| key.starts_with(directory));
-        if directory.is_some_and(|directory| self.state().disputed.contains(&(self.1, directory.to_owned())))
+        let is_confirmed = directory == Some(TOPICS) && self.state().confirmed.contains(&self.1);
+        if !is_confirmed
+            && directory
+                .is_some_and(|directory| self.state().disputed.contains(&(self.1, directory.to_owned())))
         {
             self.state().wrongly_deleted = Some(key.to_owned());
         }
