@@ -95,6 +95,7 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
             "this node is in the middle of restoring the backup of {begun}; for another --at, empty the data directories of all nodes"
         ))));
     }
+    let mut has_compared = false;
     while state() != ClusterRestore::Done {
         let role = service.node.role().await;
         // A node that replaces a lost one learns only from the controller that there is nothing to restore.
@@ -104,6 +105,16 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
             }
             selected => selected.as_ref().ok().and_then(Option::as_ref),
         };
+        if let (ClusterRestore::Running(key), Some(selected)) = (state(), selected)
+            && !core::mem::replace(&mut has_compared, true)
+            && let Some(begun) = CutName::parse(key).filter(|begun| begun.key != selected.key)
+        {
+            tracing::warn!(
+                "the cluster restores the backup of {}, which its controller has selected, and not that of {}; for that one, empty the data directories, and give all nodes the same --at",
+                cut::format_time(begun.at),
+                cut::format_time(selected.cut.at)
+            );
+        }
         if role.is_controller() && role.level >= Level::RESTORES {
             match drive_cluster_restore(service, source, selected).await {
                 Err(error @ (Error::Invalid(_) | Error::Damaged(_))) => return Err(failed(error)),
