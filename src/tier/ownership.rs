@@ -223,6 +223,8 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
         format!(
             "it lacks this cluster's objects, which were in {url}; all nodes need that tier, or a complete copy of it"
         )
+    } else if role.controller.is_none() && !owners.iter().all(is_known) {
+        "this node does not have the current metadata".to_owned()
     } else if !owners.iter().all(is_known) {
         if may_claim && state.token.get().is_some() {
             // The other cluster may know all our tokens so far. A new one stops it too.
