@@ -29,8 +29,10 @@ pub enum RestoreChange {
     HoldRetention(Vec<(TopicId, TimestampMs)>),
     /// Turns clients away from a partition while it gets its records back from the bucket.
     BeginResume { partition: PartitionId, plan: Resume, at: TimestampMs },
-    /// Opens that partition again. If it is not replicated, its epochs begin at `epoch_base` from now on.
+    /// Opens that partition again. Its epochs begin at `epoch_base` from now on.
     EndResume { partition: PartitionId, epoch_base: LeaderEpoch },
+    /// Records that the tier lacks a partition's records before `end`, so that their offsets are not used again if the replicas are lost too.
+    ReserveOffsets { partition: PartitionId, end: Offset },
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -51,6 +53,15 @@ pub struct Gap {
     pub is_acknowledged: bool,
 }
 
+/// An occasion on which a partition has resumed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Resumed {
+    at: TimestampMs,
+    end: Offset,
+    /// The first epoch afterwards, once that is known.
+    epoch: LeaderEpoch,
+}
+
 /// The part of the [`Catalog`] that [`RestoreChange`]s build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restores {
@@ -60,9 +71,8 @@ pub struct Restores {
     pub gaps: SortedMap<PartitionId, Vec<Gap>>,
     pub resuming: SortedMap<PartitionId, Resume>,
     holds: SortedMap<TopicId, TimestampMs>,
-    epoch_bases: SortedMap<PartitionId, LeaderEpoch>,
-    /// When partitions have resumed, and at which offsets.
-    resumed_ends: SortedMap<PartitionId, Vec<(TimestampMs, Offset)>>,
+    reserved_ends: SortedMap<PartitionId, Offset>,
+    resumed: SortedMap<PartitionId, Vec<Resumed>>,
     last_resumed_at: Option<TimestampMs>,
     /// The disks on which partitions with one replica have resumed.
     disks: SortedMap<PartitionId, ReplicaId>,
@@ -71,18 +81,27 @@ pub struct Restores {
 impl Restores {
     /// Returns what an unreplicated partition adds to its node's leader epoch.
     pub fn epoch_base(&self, id: PartitionId) -> LeaderEpoch {
-        self.epoch_bases.get(&id).copied().unwrap_or_default()
+        self.resumed.get(&id).into_iter().flatten().map(|it| it.epoch).max().unwrap_or_default()
     }
 
-    /// Returns the offset from which a partition's records are others than at `time`, if it has resumed since.
-    pub fn reused_since(&self, id: PartitionId, time: TimestampMs) -> Option<Offset> {
-        self.resumed_ends.get(&id)?.iter().filter(|&&(at, _)| at >= time).map(|&(_, end)| end).min()
+    /// Returns the offset below which a partition takes no new records, although the bucket may show no sign of its old ones.
+    pub fn reserved_end(&self, id: PartitionId) -> Offset {
+        self.reserved_ends.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Returns the offset from which a partition's records are others than at `time`, or than in `epoch` unless that is negative.
+    pub fn reused_since(&self, id: PartitionId, time: TimestampMs, epoch: LeaderEpoch) -> Option<Offset> {
+        let is_later = |it: &&Resumed| {
+            it.at >= time
+                || epoch >= LeaderEpoch(0) && epoch.recovery_generation() < it.epoch.recovery_generation()
+        };
+        self.resumed.get(&id)?.iter().filter(is_later).map(|it| it.end).min()
     }
 
     /// Returns the partitions that have lost their replicas since `time`, and when they last did.
     pub fn resumed_since(&self, time: TimestampMs) -> SortedMap<PartitionId, TimestampMs> {
-        let all = (self.last_resumed_at >= Some(time)).then_some(&self.resumed_ends).into_iter().flatten();
-        all.filter_map(|(&id, ends)| Some((id, ends.last()?.0))).filter(|&(_, at)| at >= time).collect()
+        let all = (self.last_resumed_at >= Some(time)).then_some(&self.resumed).into_iter().flatten();
+        all.filter_map(|(&id, all)| Some((id, all.last()?.at))).filter(|&(_, at)| at >= time).collect()
     }
 
     /// Returns the number of gaps that no operator has acknowledged.
@@ -104,8 +123,8 @@ impl Restores {
         self.holds.remove(&topic);
         self.gaps.retain(|id, _| id.topic != topic);
         self.resuming.retain(|id, _| id.topic != topic);
-        self.epoch_bases.retain(|id, _| id.topic != topic);
-        self.resumed_ends.retain(|id, _| id.topic != topic);
+        self.reserved_ends.retain(|id, _| id.topic != topic);
+        self.resumed.retain(|id, _| id.topic != topic);
         self.disks.retain(|id, _| id.topic != topic);
     }
 
@@ -128,13 +147,20 @@ impl Restores {
             RestoreChange::BeginResume { partition, plan, at } => {
                 self.resuming.insert(partition, plan);
                 self.last_resumed_at = self.last_resumed_at.max(Some(at));
-                self.resumed_ends.entry(partition).or_default().push((at, plan.end));
+                self.resumed.entry(partition).or_default().push(Resumed {
+                    at,
+                    end: plan.end,
+                    epoch: LeaderEpoch(0),
+                });
             }
             RestoreChange::EndResume { partition, epoch_base } => {
                 self.resuming.remove(&partition);
-                if epoch_base > self.epoch_base(partition) {
-                    self.epoch_bases.insert(partition, epoch_base);
+                if let Some(last) = self.resumed.get_mut(&partition).and_then(|all| all.last_mut()) {
+                    last.epoch = epoch_base;
                 }
+            }
+            RestoreChange::ReserveOffsets { partition, end } => {
+                drop(self.reserved_ends.insert(partition, end))
             }
         }
     }
@@ -190,6 +216,9 @@ pub(crate) fn decide(
             !holds.is_empty()
         }
         RestoreChange::EndResume { partition, .. } => catalog.restores.resuming.contains_key(partition),
+        RestoreChange::ReserveOffsets { partition, end } => {
+            catalog.topic_of(*partition).is_some() && *end > catalog.restores.reserved_end(*partition)
+        }
     };
     if is_needed && level < Level::RESTORES {
         return Err(too_early());

@@ -6,6 +6,8 @@ use core::convert::Infallible;
 use core::ops::Range;
 use core::time::Duration;
 
+use ringmain_metadata::level::Level;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::Notify;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::time::Mono;
@@ -221,6 +223,7 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
             break;
         }
     }
+    reserve_offsets(service, &missing).await?;
     let no_object = cut_reader::no_object(service.tier()?);
     let problems = missing.describe(service, |id| match reports.get(&id) {
         Some(report) if report.is_unreadable => upload::UNREADABLE.to_owned(),
@@ -235,6 +238,20 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
     }
     set_problems(service, problems);
     Ok(report)
+}
+
+/// Stores how far the missing records of tiered partitions reach. Otherwise only their replicas would know.
+async fn reserve_offsets(service: &Service, missing: &Missing) -> Result<()> {
+    if service.node.role().await.level < Level::RESTORES {
+        return Ok(());
+    }
+    for (&(partition, _), ranges) in &missing.ranges {
+        let is_tiered = service.node.catalog().storage().starts.contains_key(&partition);
+        if let Some(last) = ranges.last().filter(|_| is_tiered) {
+            service.submit_restore(RestoreChange::ReserveOffsets { partition, end: last.end }).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Loads the latest backup that this cluster has made. Fails with [`Error::Damaged`] if it is missing or corrupt.

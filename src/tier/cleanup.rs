@@ -8,7 +8,6 @@ use core::time::Duration;
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::level::Level;
-use ringmain_shard::partition::epochs::recovery_generation;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
@@ -212,7 +211,7 @@ fn find_replaced(mut objects: Vec<ObjectName>, damaged: &SortedSet<String>) -> V
         let can_replace = |other: &ObjectName| {
             other.chain == object.chain
                 && other.last_epoch <= object.last_epoch
-                && recovery_generation(other.leader_epoch) == recovery_generation(object.leader_epoch)
+                && other.leader_epoch.recovery_generation() == object.leader_epoch.recovery_generation()
         };
         let mut next = object.offsets.start;
         while let Some((_, other)) = kept.range((object.chain, next.plus(1))..).next()

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_service::rpc;
 use ringmain_shard::partition::Partition;
-use ringmain_shard::partition::epochs::recovery_generation;
 use ringmain_wire::batch::Codec;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TimestampMs};
@@ -122,7 +121,7 @@ impl Cut {
     pub fn accepts(&self, entry: &Entry, object: &ObjectName, later_tokens: &SortedSet<u64>) -> bool {
         // After a loss of disks, the same offsets may have other records, or none.
         let is_same_log =
-            |it: Location| recovery_generation(object.leader_epoch) <= recovery_generation(it.leader_epoch);
+            |it: Location| object.leader_epoch.recovery_generation() <= it.leader_epoch.recovery_generation();
         entry.location.is_some_and(|it| {
             it.chain == object.chain && object.last_epoch <= it.leader_epoch && is_same_log(it)
         }) && (self.tokens.binary_search(&object.token).is_ok() || later_tokens.contains(&object.token))

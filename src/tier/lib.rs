@@ -11,7 +11,7 @@
 //! 4. A partition that has lost records with its disks takes no new ones until it has continued after those in the bucket.
 //!
 //! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
-//! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair` and `resume`. On a node without
+//! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair`, `resume` and `rollback`. On a node without
 //! a bucket the service runs no task, and only responds to requests.
 
 pub mod bucket;
@@ -41,6 +41,7 @@ mod remote;
 mod repair;
 mod restore;
 mod resume;
+mod rollback;
 mod scrub;
 mod service;
 mod starts;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_channel::oneshot::Sender;
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::store::Pin;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use crate::cut::Snapshot;
@@ -23,6 +24,8 @@ pub enum Request {
     Freeze(u64, Sender<()>),
     /// Resumes writing. The response is the snapshot, unless the shard has resumed on its own.
     Thaw(u64, Sender<Option<Vec<Snapshot>>>),
+    /// Names the unreplicated partitions that had fewer records than the bucket at the node's start, and opens the others.
+    SetBehind(SortedSet<PartitionId>, Sender<()>),
     /// Asks for the partitions that the shard leads and that [await their records](crate::shard::awaits_resume).
     AwaitingResume(Sender<Vec<PartitionId>>),
     /// Reports that the bucket has no further records for a partition that the shard leads in this epoch.

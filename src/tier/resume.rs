@@ -1,7 +1,7 @@
 //! Gives a partition that has lost records with its disks those that the bucket has, so that no offset or epoch is used twice. Runs on its
 //! leader, which [turns clients away](crate::shard::awaits_resume) meanwhile.
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use core::convert::Infallible;
 use core::time::Duration;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ use crate::lineage::Backups;
 use crate::remote::{Error, Partitions, Result};
 use crate::service::Service;
 use crate::verify::CONCURRENT_PARTITIONS;
-use crate::{object, ownership, port};
+use crate::{object, ownership, port, rollback};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node without a tier looks whether its cluster has one.
@@ -42,6 +42,8 @@ pub(crate) const RESUMING: &str =
 pub(crate) struct State {
     /// Why the last attempt has failed.
     pub(crate) failure: RefCell<Option<String>>,
+    /// Whether the [check for an older disk](rollback::check) has begun.
+    pub(crate) has_checked_disk: Cell<bool>,
     running: RefCell<SortedSet<PartitionId>>,
     /// A listing and a download each hold one of these, so that long downloads delay no partition that needs none.
     listings: [Mutex<()>; CONCURRENT_PARTITIONS],
@@ -57,6 +59,7 @@ async fn slot<'a>(service: &Service, slots: &'a [Mutex<()>]) -> MutexGuard<'a, (
 
 pub(crate) async fn run(service: &Service) -> Infallible {
     let state = &service.resume;
+    rollback::check(service).await;
     let report = |error: Error| {
         if state.failure.replace(Some(error.to_string())).is_none() {
             tracing::warn!("{RESUMING}: {error}");
@@ -76,8 +79,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 
 /// Returns the partitions that have to begin to resume, with what is known of the bucket.
 async fn scan(service: &Service) -> Result<Vec<(PartitionId, Rc<Bucket>)>> {
-    // A node that has never had a peer loses its metadata with its records.
-    if service.node.catalog().cluster().is_none() || service.node.catalog().storage().claim.is_none() {
+    if service.node.catalog().storage().claim.is_none() {
         return Ok(Vec::new());
     }
     let shards = service.node.shard_ids().map(|shard| service.call(shard, port::Request::AwaitingResume));
@@ -122,15 +124,15 @@ async fn open_without_tier(service: &Service, partitions: &[PartitionId]) -> Res
 }
 
 /// What the partitions that resume have in common.
-struct Bucket {
+pub(crate) struct Bucket {
     /// The cluster's latest cut, unless it has none or that is corrupt.
-    latest: Option<Cut>,
+    pub(crate) latest: Option<Cut>,
     /// The tokens of the prefix's owner, if that is this cluster as it was before it lost its latest metadata.
     lost_tokens: Vec<u64>,
 }
 
 impl Bucket {
-    async fn read(service: &Service, backups: &Backups<'_>) -> Result<Self> {
+    pub(crate) async fn read(service: &Service, backups: &Backups<'_>) -> Result<Self> {
         let latest = match backups.last_own() {
             Some(last) => match backups.load(&last.key).await {
                 Err(Error::Damaged(_)) => None,
@@ -157,7 +159,11 @@ impl Bucket {
 
 /// Returns what the bucket has of a partition, as an entry of a cut. Its epoch is the highest that was used. Also returns whether
 /// the tier can serve all those objects.
-async fn find(service: &Service, bucket: &Bucket, partition: PartitionId) -> Result<(Entry, bool)> {
+pub(crate) async fn find(
+    service: &Service,
+    bucket: &Bucket,
+    partition: PartitionId,
+) -> Result<(Entry, bool)> {
     let listed = Partitions::new(service.tier()?, &object::directory(partition, None)).next().await?;
     let (catalog, mut objects) =
         (service.node.catalog(), listed.map(|(_, objects)| objects).unwrap_or_default());
@@ -179,6 +185,7 @@ async fn find(service: &Service, bucket: &Bucket, partition: PartitionId) -> Res
         .iter()
         .map(|object| object.offsets.end)
         .chain(entry.map(|entry| entry.end))
+        .chain([catalog.restores().reserved_end(partition)])
         .fold(start, Offset::max);
     let location = Some(Location { chain, leader_epoch: LeaderEpoch(i32::MAX) });
     Ok((Entry { partition, start, end, epoch, open: Vec::new(), location }, is_servable))
@@ -192,6 +199,7 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     };
     let (mut entry, is_servable) = find(service, bucket, id).await?;
     let has_level = service.node.role().await.level >= Level::RESTORES;
+    let has_lost_disk = service.node.catalog().has_lost_sole_disk(id);
     let (begun, is_replicated, has_start, name) = {
         let catalog = service.node.catalog();
         let begun = catalog.restores().resuming.get(&id).copied();
@@ -199,7 +207,11 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     };
     let reuses_epoch = status.epoch <= entry.epoch && entry.end > Offset::ZERO;
     // A lost disk may also have used epochs that only clients, or uploads in flight, know.
-    if begun.is_none() && entry.end <= status.end && !reuses_epoch && (is_replicated || !has_level) {
+    if begun.is_none()
+        && entry.end <= status.end
+        && !reuses_epoch
+        && (is_replicated || !has_lost_disk || !has_level)
+    {
         service.send(shard, port::Request::Resumed(id, status.epoch));
         return Ok(());
     }
@@ -229,11 +241,11 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     }
     // The new epoch begins after the old records, so that consumers and queues see no truncation before their end.
     let epoch_base =
-        if is_replicated { LeaderEpoch(0) } else { next_generation(entry.epoch.max(status.epoch)) };
+        if is_replicated { status.epoch } else { next_generation(entry.epoch.max(status.epoch)) };
     service.submit_restore(RestoreChange::EndResume { partition: id, epoch_base }).await?;
     service.send(shard, port::Request::Resumed(id, status.epoch));
     tracing::warn!(
-        "{name} had lost replicas, and continues after the records in the bucket at offset {}; any later ones are lost",
+        "{name} had lost records with a disk, and continues after the records in the bucket at offset {}; any later ones are lost",
         plan.end
     );
     Ok(())

@@ -19,7 +19,7 @@ use ringmain_service::port::{self, AdminRequest, AdminResponse};
 use ringmain_service::rpc::{self, Rpc, encode};
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::reason::Reason;
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::Body;
@@ -32,7 +32,7 @@ use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{
     NO_TIER, admin, backup, check, cleanup, fill, freeze, leader, ownership, reader, repair, restore, resume,
-    scrub, starts, upload,
+    rollback, scrub, starts, upload,
 };
 
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
@@ -64,6 +64,7 @@ impl ServicePort {
                 has_tier: settings.tier.is_some(),
                 progress: SortedMap::new(),
                 resumed: SortedMap::new(),
+                behind: settings.tier.is_none().then(SortedSet::new),
                 frozen: None,
                 cache: Cache::new(cache_bytes),
             };
@@ -140,6 +141,10 @@ impl Service {
             }
             if self.tier.is_some() {
                 ownership::check_at_start(self).await?;
+                // A node with peers needs them for this, and must not keep them waiting.
+                if self.node.role().await.is_controller() {
+                    rollback::check(self).await;
+                }
             }
             checked();
             let restored = async {

@@ -44,6 +44,18 @@ number! {
     /// The number of a leader's term for a partition, as in Raft. Never decreases. View: cluster.
     LeaderEpoch(i32)
 }
+
+impl LeaderEpoch {
+    /// The number of epochs in a recovery generation. A replica that continues without most voters uses the first epoch of the next one. Lost
+    /// replicas may have begun epochs among themselves, and if one reappears, its records must not be mistaken for those written since.
+    pub const PER_RECOVERY: i32 = 1_000_000;
+
+    /// Returns how often a partition has continued without most of its replicas by this epoch. Each time, offsets may have been used again.
+    pub const fn recovery_generation(self) -> i32 {
+        self.0 / Self::PER_RECOVERY
+    }
+}
+
 number! {
     /// Index of a partition within its topic, from 0. View: cluster.
     PartitionIndex(u32)

@@ -2,23 +2,14 @@
 
 use ringmain_wire::ids::{LeaderEpoch, Offset};
 
-/// The number of epochs in a recovery generation. A replica that continues without most voters uses the first epoch of the next one. Lost
-/// replicas may have begun epochs among themselves, and if one reappears, its records must not be mistaken for those written since.
-const EPOCHS_PER_RECOVERY: i32 = 1_000_000;
-
-/// Returns how often a partition has continued without most of its replicas by this epoch.
-pub const fn recovery_generation(epoch: LeaderEpoch) -> i32 {
-    epoch.get() / EPOCHS_PER_RECOVERY
-}
-
 /// Returns the first epoch of the recovery generation after that of `epoch`.
 pub const fn next_generation(epoch: LeaderEpoch) -> LeaderEpoch {
-    LeaderEpoch((recovery_generation(epoch) + 1).saturating_mul(EPOCHS_PER_RECOVERY))
+    LeaderEpoch((epoch.recovery_generation() + 1).saturating_mul(LeaderEpoch::PER_RECOVERY))
 }
 
 /// Returns the epoch of an unreplicated partition in the recovery generation of `base`, on a node whose epoch is `node_epoch`.
 pub const fn unreplicated_epoch(node_epoch: LeaderEpoch, base: LeaderEpoch) -> LeaderEpoch {
-    let first = base.get() - base.get() % EPOCHS_PER_RECOVERY;
+    let first = base.get() - base.get() % LeaderEpoch::PER_RECOVERY;
     LeaderEpoch(node_epoch.get().saturating_add(first))
 }
 

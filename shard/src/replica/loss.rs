@@ -11,7 +11,7 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 use tracing::warn;
 
 use crate::partition::Partition;
-use crate::partition::epochs::{next_generation, recovery_generation};
+use crate::partition::epochs::next_generation;
 use crate::store::Store;
 use crate::time::Mono;
 
@@ -26,7 +26,7 @@ const RECOVERY_EPOCH_MARGIN: i32 = 1_000;
 /// Returns whether the log's newest epoch starts a recovery generation and is not durable yet. After a crash, replicas that had heard of it
 /// would be ahead of the one that has all the data.
 pub(super) fn has_undurable_recovery_epoch(partition: &Partition) -> bool {
-    recovery_generation(partition.durable().epoch) < recovery_generation(partition.leader_epoch())
+    partition.durable().epoch.recovery_generation() < partition.leader_epoch().recovery_generation()
 }
 
 impl Replicas {
@@ -177,8 +177,8 @@ impl Replicas {
     pub(super) fn may_stand_after(&self, id: PartitionId, store: &Store) -> bool {
         let (Some(known), Some(partition)) = (self.epoch(id), store.partition(id)) else { return false };
         let last = partition.shape().end_position().epoch;
-        recovery_generation(known)
-            <= recovery_generation(LeaderEpoch(last.get().saturating_add(RECOVERY_EPOCH_MARGIN)))
+        known.recovery_generation()
+            <= LeaderEpoch(last.get().saturating_add(RECOVERY_EPOCH_MARGIN)).recovery_generation()
             || self.configured_voters(id, store) != self.voters(id, store)
     }
 }

@@ -182,7 +182,7 @@ pub(super) enum Retention {
 }
 
 impl Committed {
-    /// Returns where the group has to continue instead, if records before this offset were lost after it was committed. It would otherwise
+    /// Returns where the group has to continue instead, if records before this offset were lost after they were read. It would otherwise
     /// skip the new records at their offsets.
     pub(super) fn rewound(
         &self,
@@ -190,7 +190,9 @@ impl Committed {
         partition: PartitionIndex,
         topics: &dyn Topics,
     ) -> Option<Self> {
-        let offset = topics.reused_since(topic, partition, self.at).filter(|&end| end < self.offset)?;
+        let offset = topics
+            .reused_since(topic, partition, self.at, self.leader_epoch)
+            .filter(|&end| end < self.offset)?;
         Some(Self { offset, leader_epoch: LeaderEpoch(-1), ..self.clone() })
     }
 

@@ -4,7 +4,7 @@ use core::ops::Range;
 
 use ringmain_access::permissions::Caller;
 use ringmain_metadata::coordinator_settings::OwnTimes;
-use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 
 /// Access to the existing topics.
 pub trait Topics {
@@ -34,8 +34,14 @@ pub trait Topics {
         None
     }
 
-    /// Returns the offset from which a partition has other records than at `time`, because it has lost those.
-    fn reused_since(&self, _name: &str, _partition: PartitionIndex, _time: TimestampMs) -> Option<Offset> {
+    /// Returns the offset from which a partition has other records than at `time` or in `epoch`, because it has lost those.
+    fn reused_since(
+        &self,
+        _name: &str,
+        _partition: PartitionIndex,
+        _time: TimestampMs,
+        _epoch: LeaderEpoch,
+    ) -> Option<Offset> {
         None
     }
 

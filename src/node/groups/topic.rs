@@ -9,7 +9,7 @@ use ringmain_metadata::coordinator_settings::OwnTimes;
 use ringmain_metadata::offsets_topic::offsets_topic;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
-use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 
 use super::slot::{GroupState, Slot};
 use crate::coordinator_runtime::owned_partitions;
@@ -31,10 +31,18 @@ impl Topics for AclEvaluator<'_> {
         self.catalog().offsets_name(id)
     }
 
-    fn reused_since(&self, name: &str, partition: PartitionIndex, time: TimestampMs) -> Option<Offset> {
-        self.catalog()
-            .restores()
-            .reused_since(PartitionId::new(self.catalog().by_name(name)?.id, partition), time)
+    fn reused_since(
+        &self,
+        name: &str,
+        partition: PartitionIndex,
+        time: TimestampMs,
+        epoch: LeaderEpoch,
+    ) -> Option<Offset> {
+        self.catalog().restores().reused_since(
+            PartitionId::new(self.catalog().by_name(name)?.id, partition),
+            time,
+            epoch,
+        )
     }
 
     fn names(&self, after: Option<&str>, count: usize) -> Vec<String> {

@@ -114,6 +114,10 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
             respond(reply, ());
         }
         Request::Thaw(cut, reply) => respond(reply, tier.port.thaw(cut)),
+        Request::SetBehind(partitions, reply) => {
+            tier.port.set_behind(partitions);
+            respond(reply, ());
+        }
         Request::AwaitingResume(reply) => {
             let awaiting = store
                 .partitions()

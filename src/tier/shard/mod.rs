@@ -10,10 +10,9 @@ use futures_channel::mpsc::UnboundedSender;
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::storage::{ClusterRestore, Hidden};
 use ringmain_shard::partition::Partition;
-use ringmain_shard::partition::epochs::recovery_generation;
 use ringmain_shard::store::{PartitionLimits, Store};
 use ringmain_shard::time::Mono;
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 
 pub use self::cache::{Cache, Cached};
@@ -38,6 +37,8 @@ pub struct ShardPort {
     pub(crate) progress: SortedMap<PartitionId, Progress>,
     /// The epochs in which partitions were found to have all that the bucket has.
     pub(crate) resumed: SortedMap<PartitionId, LeaderEpoch>,
+    /// See [`Request::SetBehind`]. `None` until they are known.
+    pub(crate) behind: Option<SortedSet<PartitionId>>,
     pub(crate) frozen: Option<Frozen>,
     /// Records that were read from the tier.
     pub cache: Cache,
@@ -88,6 +89,14 @@ impl ShardPort {
     /// See [`Request::Resumed`].
     pub fn set_resumed(&mut self, id: PartitionId, epoch: LeaderEpoch) {
         self.resumed.insert(id, epoch);
+        if let Some(behind) = &mut self.behind {
+            behind.remove(&id);
+        }
+    }
+
+    /// See [`Request::SetBehind`].
+    pub fn set_behind(&mut self, partitions: SortedSet<PartitionId>) {
+        self.behind = Some(partitions);
     }
 
     /// See [`Request::Freeze`].
@@ -143,10 +152,12 @@ pub fn awaits_resume(port: Option<&ShardPort>, catalog: &Catalog, partition: &Pa
     let (id, epoch, end) = (partition.id(), partition.leader_epoch(), partition.end());
     let last = || partition.epochs().at(Offset(end.get() - 1)).unwrap_or_default();
     let is_recovered = partition.is_replicated()
-        && recovery_generation(epoch) > 0
-        && recovery_generation(last()) < recovery_generation(epoch);
+        && epoch.recovery_generation() > 0
+        && last().recovery_generation() < epoch.recovery_generation();
+    let may_be_behind = !partition.is_replicated() && port.behind.as_ref().is_none_or(|it| it.contains(&id));
     let follows_loss =
-        (is_recovered || end == Offset::ZERO && catalog.has_lost_sole_disk(id)) && partition.is_led_here();
+        (is_recovered || may_be_behind || end == Offset::ZERO && catalog.has_lost_sole_disk(id))
+            && partition.is_led_here();
     // Coordinators and restores write to their partitions without asking.
     let may_resume = || {
         catalog.topic_of(id).is_some_and(|topic| !topic.is_internal())

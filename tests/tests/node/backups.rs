@@ -165,6 +165,21 @@ fn records_that_only_a_lost_object_had_are_reported_and_not_searched_past() {
 }
 
 #[test]
+fn a_node_on_a_snapshot_of_its_disk_gets_back_what_the_bucket_has() {
+    let directory = directory();
+    let [data, snapshot, tier] = ["data", "snapshot", "tier"].map(|name| directory.path().join(name));
+    let (node, client, _) = three_backups(data.clone(), quiet(&tier));
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &snapshot]).status().unwrap().success());
+    write(&client, "orders", 6..8);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    let (node, client) = start(snapshot, quiet(&tier));
+    write(&client, "orders", 8..9);
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..9));
+    node.stop().unwrap();
+}
+
+#[test]
 fn a_damaged_segment_costs_a_backup_only_its_own_records() {
     let directory = directory();
     let (data, tier) = (directory.path().join("data"), directory.path().join("tier"));

@@ -105,8 +105,11 @@ fn the_url_alone_lists_verifies_and_restores_the_backups_of_the_owner() {
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
     write(&client, "orders", 6..8);
     let last = client.back_up().unwrap().at;
-    let (copied, other) = start(copy, quiet(&tier));
+    // With the tier, the copy would first get the original's later records.
+    let (copied, other) = start(copy.clone(), Settings::default());
     write(&other, "orders", 6..7);
+    copied.stop().unwrap();
+    let (copied, other) = start(copy, quiet(&tier));
     let report = other.back_up().unwrap();
     assert!(report.warnings.concat().contains("or is an older copy"), "{report:?}");
     copied.stop().unwrap();

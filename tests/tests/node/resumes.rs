@@ -2,19 +2,22 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ringmain_client::{
-    ConfigEntry, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
+    ConfigEntry, ConsumerConfig, CreateTopicRequest, Fetched, GroupConfig, PartitionIndex, ProduceRecord,
+    ProducerConfig, Start,
 };
+use ringmain_tier::object::ObjectName;
 
-use super::backups::{problems, quiet};
+use super::backups::{objects, problems, quiet};
 use super::cluster::{Cluster, wait};
 use super::directory;
 use super::restores::{restoring, run};
-use super::tier::{TIERED, read, write};
+use super::tier::{TIERED, read, settings, write};
 
 fn start(tier: &Path) -> Cluster {
     let settings = quiet(tier);
@@ -71,6 +74,118 @@ fn a_sole_replica_on_a_new_disk_continues_after_its_records_in_the_bucket() {
         client.restore_whole_topic(name, &format!("{name}-restored"), None).unwrap();
         assert_eq!(read(&client, &format!("{name}-restored")), Vec::from_iter(0..6));
     }
+}
+
+#[test]
+fn a_sole_replica_on_an_older_copy_of_its_disk_gets_back_what_the_bucket_has() {
+    let directory = directory();
+    let (tier, older) = (directory.path().join("tier"), directory.path().join("older"));
+    let mut cluster = start(&tier);
+    let topics = [("tiered", TIERED), ("plain", "retention.ms=-1")];
+    topics.iter().for_each(|(name, settings)| create(&cluster, name, "3", settings));
+    topics.iter().for_each(|(name, _)| write(&cluster.client(0), name, 0..2));
+    cluster.stop_node(2);
+    assert!(Command::new("cp").arg("-a").arg(cluster.directory(2)).arg(&older).status().unwrap().success());
+    cluster.start_node(2);
+    create(&cluster, "later", "3", "retention.ms=-1");
+    write(&cluster.client(0), "later", 0..4);
+    topics.iter().for_each(|(name, _)| write(&cluster.client(0), name, 2..4));
+    cluster.client(0).back_up().unwrap();
+    // The other nodes then no longer remember how far the disk was.
+    (0..3).for_each(|node| cluster.stop_node(node));
+    fs::remove_dir_all(cluster.directory(2)).unwrap();
+    assert!(Command::new("cp").arg("-a").arg(&older).arg(cluster.directory(2)).status().unwrap().success());
+    cluster.start_all();
+    for name in ["tiered", "plain", "later"] {
+        write(&cluster.client(0), name, 4..5);
+        assert_eq!(read(&cluster.client(0), name), Vec::from_iter(0..5), "{name}");
+    }
+}
+
+#[test]
+fn offsets_whose_objects_were_reported_missing_are_not_used_again() {
+    let directory = directory();
+    let (tier, aside) = (directory.path().join("tier"), directory.path().join("aside"));
+    let settings = ringmain_tier::settings::Settings { object_bytes: 1 << 20, ..settings(&tier) };
+    let mut cluster = Cluster::start_configured(move |setup| setup.with_tier(settings.clone()));
+    create(&cluster, "orders", "3", TIERED);
+    let client = cluster.client(0);
+    write(&client, "orders", 0..40);
+    // A start flushes the records to segments.
+    cluster.stop_node(2);
+    cluster.start_node(2);
+    let local_start = || client.describe_topic_tier("orders").ok()?.first().map(|it| it.local_start.get());
+    wait(local_start, |&start| start > Some(20));
+    let first = objects(&tier, &client, "orders").remove(0);
+    let end = ObjectName::parse(first.strip_prefix(&tier).unwrap().to_str().unwrap()).unwrap().offsets.end;
+    fs::rename(&first, &aside).unwrap();
+    wait(|| problems(&client), |problems| problems.contains("put the objects back"));
+    let others = objects(&tier, &client, "orders");
+    cluster.stop_node(2);
+    fs::remove_dir_all(others[0].parent().unwrap()).unwrap();
+    empty_disk(&cluster, 2);
+    cluster.start_node(2);
+
+    let find_end = || client.offset_of("orders", PartitionIndex(0), Start::End);
+    assert_eq!(wait(find_end, Result::is_ok).unwrap(), end);
+    fs::create_dir_all(first.parent().unwrap()).unwrap();
+    fs::rename(&aside, &first).unwrap();
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..end.get()));
+}
+
+#[test]
+fn consumers_that_run_during_a_loss_skip_none_of_the_new_records() {
+    let directory = directory();
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    let (client, index) = (cluster.client(0), PartitionIndex(0));
+    write(&client, "orders", 0..2);
+    client.back_up().unwrap();
+    write(&client, "orders", 2..6);
+    let offsets_up_to = |end: i64, next: &mut dyn FnMut() -> Fetched| {
+        let mut offsets = Vec::new();
+        while offsets.last() != Some(&(end - 1)) {
+            match next() {
+                Fetched::Records { records, .. } => offsets.extend(records.iter().map(|it| it.offset.get())),
+                Fetched::Failed { error, .. } => panic!("{error}"),
+            }
+        }
+        offsets
+    };
+    let [early, late] = [(); 2].map(|()| client.consumer(ConsumerConfig::default()));
+    for consumer in [&early, &late] {
+        consumer.assign_topic("orders", Start::Beginning).unwrap();
+        offsets_up_to(6, &mut || consumer.next().unwrap());
+        consumer.pause("orders", index);
+    }
+    let config = GroupConfig::default().start(Start::Beginning).commit_by_hand();
+    let mut member = client.subscribe("billing", &["orders"], config).unwrap();
+    offsets_up_to(6, &mut || member.next().unwrap());
+    member.pause("orders", index);
+    cluster.stop_node(2);
+    empty_disk(&cluster, 2);
+    cluster.start_node(2);
+
+    // The first consumer is beyond the partition's end, and the others are not.
+    write(&client, "orders", 2..4);
+    early.resume("orders", index);
+    assert_eq!(offsets_up_to(4, &mut || early.next().unwrap()), [2, 3]);
+    write(&client, "orders", 4..8);
+    late.resume("orders", index);
+    assert_eq!(offsets_up_to(8, &mut || late.next().unwrap()), Vec::from_iter(2..8));
+    let committed =
+        |client: &ringmain_client::blocking::Client| client.group_lag("billing").unwrap()[0].offset.get();
+    member.commit().unwrap();
+    assert_eq!(committed(&client), 2, "the commit is for records that were lost");
+    client.back_up().unwrap();
+    let new = super::directory();
+    let (node, restored) = super::tier::start(new.path().to_owned(), restoring(directory.path()));
+    assert_eq!(committed(&restored), 2);
+    node.stop().unwrap();
+    member.resume("orders", index);
+    assert_eq!(offsets_up_to(8, &mut || member.next().unwrap()), Vec::from_iter(2..8));
+    member.commit().unwrap();
+    assert_eq!(committed(&client), 8);
 }
 
 #[test]

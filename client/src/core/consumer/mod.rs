@@ -4,6 +4,7 @@ mod config;
 mod due;
 mod range;
 mod record;
+mod truncation;
 
 use core::ops::Range;
 use core::time::Duration;
@@ -20,8 +21,9 @@ pub use self::config::ConsumerConfig;
 pub use self::record::{Fetched, Position, Record};
 
 use self::due::FetchSchedule;
-use self::record::next_offset;
+use self::record::last_batch;
 pub(super) use self::record::read_batch;
+use self::truncation::Search;
 use super::Topic;
 use super::backoff::Jitter;
 use super::group::Partition;
@@ -33,6 +35,7 @@ use crate::error::{ClientError, Fault};
 pub(crate) struct SentFetch {
     partition: PartitionId,
     offset: Offset,
+    leader_epoch: LeaderEpoch,
     /// The assignment's generation. A response to a fetch sent before a seek is discarded.
     generation: u64,
 }
@@ -50,6 +53,8 @@ pub(crate) struct Consumer {
     failures: SortedMap<PartitionId, ClientError>,
     /// The most recently skipped range of offsets without records in each partition.
     skipped: SortedMap<PartitionId, (Arc<str>, Range<Offset>)>,
+    /// The offsets to which partitions were set back after they had lost records.
+    rewound: SortedMap<Partition, Offset>,
     /// Bytes fetched and not taken, by the shard they came from.
     fetched_bytes: SortedMap<NodeShard, usize>,
     /// Shards whose next fetch waits until their buffered bytes fall below this limit.
@@ -71,6 +76,10 @@ struct Assignment {
     generation: u64,
     /// Where the next fetch begins.
     fetch_offset: Offset,
+    /// The leader epoch of the last batch that was fetched; -1 if there is none.
+    epoch: LeaderEpoch,
+    /// While this runs, it decides what is fetched.
+    search: Option<Box<Search>>,
     position: Position,
     /// The first offset that is not to be read.
     end: Option<Offset>,
@@ -119,6 +128,7 @@ impl Consumer {
             opened: None,
             failures: SortedMap::new(),
             skipped: SortedMap::new(),
+            rewound: SortedMap::new(),
             fetched_bytes: SortedMap::new(),
             awaiting_capacity: SortedMap::new(),
             generation_next: 0,
@@ -148,6 +158,8 @@ impl Consumer {
             topic: Arc::clone(&topic.name),
             generation,
             fetch_offset: offset,
+            epoch: LeaderEpoch(-1),
+            search: None,
             position: Position { offset, high_watermark: None },
             end: None,
             in_fetch: false,
@@ -157,6 +169,7 @@ impl Consumer {
             attempts: 0,
         };
         self.assignments.insert(partition, assignment);
+        self.rewound.remove(&(Arc::clone(&topic.name), partition.index));
         self.failures.remove(&partition);
         self.due.add(partition);
         self.drop_stale_batches();
@@ -268,15 +281,19 @@ impl Consumer {
         for partition in order {
             let Some(assignment) = self.assignments.get_mut(&partition) else { continue };
             assignment.in_fetch = true;
-            let offset = assignment.fetch_offset;
+            let (offset, bytes_max) = match &assignment.search {
+                Some(search) => (search.probe(), 1),
+                None => (assignment.fetch_offset, bytes_max),
+            };
+            let leader_epoch = epoch_of(partition);
             parts.push(FetchPart {
                 topic: partition.topic,
                 partition: partition.index,
                 offset,
                 bytes_max,
-                leader_epoch: epoch_of(partition),
+                leader_epoch,
             });
-            sent.push(SentFetch { partition, offset, generation: assignment.generation });
+            sent.push(SentFetch { partition, offset, leader_epoch, generation: assignment.generation });
         }
         let request = FetchRequest {
             wait_ms_max: u32::try_from(self.config.fetch_wait.as_millis()).unwrap_or(u32::MAX),
@@ -480,6 +497,9 @@ impl Consumer {
         part: &FetchedPart,
         batches: Bytes,
     ) -> Option<PartitionId> {
+        if self.handle_truncation(sent, part, &batches) {
+            return None;
+        }
         if part.error == ErrorCode::OffsetOutOfRange.number()
             && let Some(assignment) = self.current(sent).filter(|assignment| assignment.is_new)
             && part.log_start > sent.offset
@@ -503,9 +523,10 @@ impl Consumer {
             return None;
         }
         let batches = assignment.truncate_to_range(batches);
-        match next_offset(&batches, sent.offset) {
-            Ok(next) => {
-                assignment.fetch_offset = next;
+        match last_batch(&batches, sent.offset) {
+            Ok(last) => {
+                assignment.fetch_offset = last.next_offset();
+                assignment.epoch = assignment.epoch.max(last.leader_epoch);
                 *self.fetched_bytes.entry(shard).or_default() += batches.len();
                 self.fetched.push_back(Chunk {
                     partition: sent.partition,

@@ -83,18 +83,18 @@ impl Position {
     }
 }
 
-/// Returns the offset of the fetch that follows these batches, which must be whole, in order, and extend beyond `wanted`.
-pub(super) fn next_offset(batches: &[u8], wanted: Offset) -> Result<Offset, ClientError> {
-    let mut next = None;
+/// Returns the header of the last of these batches, which must be whole, in order, and extend beyond `wanted`.
+pub(super) fn last_batch(batches: &[u8], wanted: Offset) -> Result<BatchHeader, ClientError> {
+    let mut last = None::<BatchHeader>;
     for batch in Batches::new(batches) {
         let (header, _) = batch
             .map_err(|error| ClientError::Batch { partition: Some("a fetch response".into()), error })?;
-        if next.is_some_and(|next| header.base_offset < next) {
+        if last.is_some_and(|last| header.base_offset < last.next_offset()) {
             return Err(ClientError::Protocol { violation: "batches of a fetch response out of order" });
         }
-        next = Some(header.next_offset());
+        last = Some(header);
     }
-    next.filter(|&next| next > wanted)
+    last.filter(|last| last.next_offset() > wanted)
         .ok_or(ClientError::Protocol { violation: "a fetch response that ends before the wanted offset" })
 }
 

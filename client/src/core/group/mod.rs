@@ -15,9 +15,9 @@ mod requests;
 use core::time::Duration;
 use std::ops::Range;
 
-use ringmain_wire::ids::Offset;
+use ringmain_wire::ids::{LeaderEpoch, Offset};
 
-use super::{ClientCore, ConsumerKey, RequestId};
+use super::{ClientCore, ConsumerKey, Record, RequestId};
 
 pub(crate) use self::lines::{KeyedQueue, Line};
 pub(crate) use self::loans::{Lease, LoanStatus};
@@ -52,6 +52,16 @@ impl ClientCore {
     /// Returns offsets without records, such as markers and aborted transactions, that a consumer has skipped since the last call.
     pub(crate) fn poll_skipped(&mut self, consumer: ConsumerKey) -> Option<(Partition, Range<Offset>)> {
         self.consumers.get_mut(&consumer)?.poll_skipped()
+    }
+
+    /// Returns a partition that a consumer reads again from an earlier offset, because it has lost records.
+    pub(crate) fn poll_rewound(&mut self, consumer: ConsumerKey) -> Option<(Partition, Offset)> {
+        self.consumers.get_mut(&consumer)?.poll_rewound()
+    }
+
+    /// Returns the leader epoch of the last batch that a consumer has fetched from a record's partition.
+    pub(crate) fn fetched_epoch(&self, consumer: ConsumerKey, record: &Record) -> Option<LeaderEpoch> {
+        Some(self.consumers.get(&consumer)?.epoch(self.partition(&record.topic, record.partition)?))
     }
 
     /// Returns a seed for a value that must differ between the clients of a broker.

@@ -50,6 +50,8 @@ struct PartitionPosition {
     delivered: Offset,
     /// All records before this offset are finished, except those in `loans`.
     done: Offset,
+    /// The leader epoch of the delivered records; -1 if it is unknown.
+    epoch: LeaderEpoch,
     loans: Leases,
     /// Whether the last record was delivered as a loan.
     is_leased: bool,
@@ -117,6 +119,7 @@ impl PartitionPositions {
                 begun,
                 delivered: offset,
                 done: offset,
+                epoch: LeaderEpoch(-1),
                 loans,
                 is_leased: false,
                 committed,
@@ -125,6 +128,20 @@ impl PartitionPositions {
                 is_deleted: false,
             },
         );
+    }
+
+    pub(super) fn set_epoch(&mut self, partition: &Partition, epoch: LeaderEpoch) {
+        if let Some(position) = self.positions.get_mut(partition) {
+            position.epoch = epoch;
+        }
+    }
+
+    /// Forgets the records from `offset` on. Unlike a seek, this finishes no earlier ones.
+    pub(super) fn rewind(&mut self, partition: &Partition, offset: Offset) {
+        let Some(position) = self.positions.get_mut(partition) else { return };
+        let PartitionPosition { begun, delivered, done, enrolled, loans, .. } = position;
+        [begun, delivered, done, enrolled].into_iter().for_each(|it| *it = offset.min(*it));
+        loans.forget_from(offset);
     }
 
     /// Records that everything before `next` was delivered.
@@ -194,7 +211,7 @@ impl PartitionPositions {
             // Otherwise `done` would be committed when the partition is released, undoing the commits of transactions.
             position.committed = Some(position.done);
             position.enrolled = position.delivered;
-            offsets.push(offset_of(partition, position.delivered));
+            offsets.push(offset_of(partition, position.delivered, position.epoch));
         }
         Some(offsets)
     }
@@ -243,7 +260,9 @@ impl PartitionPositions {
     /// Returns the offsets that have yet to be committed.
     pub(super) fn uncommitted(&self) -> Vec<GroupOffset> {
         let behind = self.positions.iter().filter(|(_, position)| position.has_uncommitted());
-        behind.map(|(partition, position)| offset_of(partition, position.committable())).collect()
+        behind
+            .map(|(partition, position)| offset_of(partition, position.committable(), position.epoch))
+            .collect()
     }
 
     /// Records that an offset was committed, or never will be because the partition is gone.
@@ -296,12 +315,12 @@ impl PartitionPositions {
     }
 }
 
-fn offset_of((topic, partition): &Partition, offset: Offset) -> GroupOffset {
+fn offset_of((topic, partition): &Partition, offset: Offset, leader_epoch: LeaderEpoch) -> GroupOffset {
     GroupOffset {
         topic: topic.to_string(),
         partition: *partition,
         offset,
-        leader_epoch: LeaderEpoch(-1),
+        leader_epoch,
         metadata: String::new(),
         committed_at: TimestampMs(-1),
     }
@@ -318,7 +337,7 @@ mod tests {
         let begun = StartOffset { partition: orders.clone(), offset: Offset(0), committed: None };
         positions.begin(begun.clone());
         positions.give(&orders, Offset(2));
-        assert_eq!(positions.enrol(), Some(vec![offset_of(&orders, Offset(2))]));
+        assert_eq!(positions.enrol(), Some(vec![offset_of(&orders, Offset(2), LeaderEpoch(-1))]));
         assert!(!positions.has_uncommitted(), "where it began is not committed over that");
         positions.skip(&orders, Offset(2)..Offset(3), false);
         positions.clear();

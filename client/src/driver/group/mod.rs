@@ -374,8 +374,16 @@ impl MemberState {
         let Self { member, bell, .. } = self;
         while member.is_reading() {
             let fetched = core.poll_fetched(key);
+            while let Some((partition, offset)) = core.poll_rewound(key) {
+                member.rewind(&partition, offset);
+            }
             while let Some((partition, offsets)) = core.poll_skipped(key) {
                 skip(member, &partition, offsets);
+            }
+            if let Some(Fetched::Records { records, .. }) = &fetched
+                && let Some(epoch) = core.fetched_epoch(key, &records[0])
+            {
+                member.set_epoch(&(Arc::clone(&records[0].topic), records[0].partition), epoch);
             }
             if core.take_room(key) {
                 shared.work.notify_one();

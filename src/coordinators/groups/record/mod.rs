@@ -228,12 +228,14 @@ pub fn for_restored_cluster(
     /// The positions of the offset and the epoch in a value, after its version.
     const OFFSET: core::ops::Range<usize> = 2..10;
     const EPOCH: core::ops::Range<usize> = 10..14;
-    let limit =
-        |id, time| catalog.restores().reused_since(id, time).into_iter().fold(end_of(id), Offset::min);
+    let limit = |id, time, epoch| {
+        catalog.restores().reused_since(id, time, epoch).into_iter().fold(end_of(id), Offset::min)
+    };
     let edit = |time, key: &[u8], value: &mut [u8]| match Record::decode(key, Some(value)) {
         Ok(Some(Record::Offset { topic, partition, committed: Some(committed), .. })) => {
             if let Some(topic) = catalog.by_name(&topic) {
-                let offset = committed.offset.min(limit(PartitionId::new(topic.id, partition), committed.at));
+                let id = PartitionId::new(topic.id, partition);
+                let offset = committed.offset.min(limit(id, committed.at, committed.leader_epoch));
                 value[OFFSET].copy_from_slice(&offset.get().to_be_bytes());
             }
             if i16::from_be_bytes([value[0], value[1]]) >= OFFSET_VALUE {
@@ -241,7 +243,7 @@ pub fn for_restored_cluster(
             }
         }
         Ok(Some(Record::Share { record: ShareRecord::Partition(partition, Some(mut stored)), .. })) => {
-            stored.state.next = stored.state.next.min(limit(partition, time));
+            stored.state.next = stored.state.next.min(limit(partition, time, LeaderEpoch(-1)));
             stored.state.leader_epoch = LeaderEpoch(-1);
             value.iter_mut().zip(stored.encode()).for_each(|(byte, new)| *byte = new);
         }

@@ -17,7 +17,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{Offset, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupAssignment, GroupErrorCode, JoinedGroupMember,
@@ -233,6 +233,16 @@ impl Member {
         self.positions.give(partition, next);
         self.note_delivered_last(partition);
         self.mark_busy(now);
+    }
+
+    /// Sets the leader epoch of a partition's delivered records. Commits carry it, so that they do not apply to others at the same offsets.
+    pub(crate) fn set_epoch(&mut self, partition: &Partition, epoch: LeaderEpoch) {
+        self.positions.set_epoch(partition, epoch);
+    }
+
+    /// Forgets the records from `offset` on, which the partition has lost.
+    pub(crate) fn rewind(&mut self, partition: &Partition, offset: Offset) {
+        self.positions.rewind(partition, offset);
     }
 
     /// Skips offsets that have no records, so that a group that has read everything before them shows no lag.
