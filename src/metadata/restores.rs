@@ -16,6 +16,9 @@ use crate::decision::{Decided, Refusal};
 use crate::level::Level;
 use crate::storage::Hidden;
 
+/// How long after a partition has resumed a consumer may still commit for the records that were lost.
+const LATE_COMMIT_MS: i64 = 15 * 60 * 1_000;
+
 /// A change to [`Restores`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum RestoreChange {
@@ -89,12 +92,15 @@ impl Restores {
         self.reserved_ends.get(&id).copied().unwrap_or_default()
     }
 
-    /// Returns the offset from which a partition's records are others than at `time`, or than in `epoch` unless that is negative.
+    /// Returns the offset from which a partition's records are others than those that a commit at `time` in `epoch` was for.
     pub fn reused_since(&self, id: PartitionId, time: TimestampMs, epoch: LeaderEpoch) -> Option<Offset> {
-        let is_later = |it: &&Resumed| {
-            it.at >= time
-                || epoch >= LeaderEpoch(0) && epoch.recovery_generation() < it.epoch.recovery_generation()
+        // Some clients send zero for no epoch, or keep sending the first that they have seen.
+        let is_late = |it: &Resumed| {
+            epoch > LeaderEpoch(0)
+                && epoch.recovery_generation() < it.epoch.recovery_generation()
+                && time.get() <= it.at.get().saturating_add(LATE_COMMIT_MS)
         };
+        let is_later = |it: &&Resumed| it.at >= time || is_late(it);
         self.resumed.get(&id)?.iter().filter(is_later).map(|it| it.end).min()
     }
 
@@ -160,7 +166,7 @@ impl Restores {
                 }
             }
             RestoreChange::ReserveOffsets { partition, end } => {
-                drop(self.reserved_ends.insert(partition, end))
+                self.reserved_ends.insert(partition, end);
             }
         }
     }

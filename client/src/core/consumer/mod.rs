@@ -497,7 +497,7 @@ impl Consumer {
         part: &FetchedPart,
         batches: Bytes,
     ) -> Option<PartitionId> {
-        if self.handle_truncation(sent, part, &batches) {
+        if self.handle_truncation(now, sent, part, &batches) {
             return None;
         }
         if part.error == ErrorCode::OffsetOutOfRange.number()

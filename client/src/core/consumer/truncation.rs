@@ -4,6 +4,7 @@
 //! their offsets to new records. A consumer that meets such a generation searches backwards for its first record, a batch at a time.
 
 use core::ops::Range;
+use core::time::Duration;
 use std::sync::Arc;
 
 use ringmain_wire::batch::BatchHeader;
@@ -13,6 +14,7 @@ use ringmain_wire::native::messages::FetchedPart;
 
 use super::{Consumer, SentFetch};
 use crate::core::group::Partition;
+use crate::error::ClientError;
 
 /// A search for the first offset that has a record of a later generation, or none yet.
 #[derive(Debug)]
@@ -24,11 +26,19 @@ pub(super) struct Search {
     unknown: Range<i64>,
     /// How far before that end the next fetch begins, at most. Few records are lost, and early ones may be slow to read.
     step: i64,
+    /// The partition is known to be in a later generation. Otherwise nothing tells new records from old ones.
+    is_recovered: bool,
 }
 
 impl Search {
     const fn new(epoch: LeaderEpoch, fetched_end: Offset) -> Self {
-        Self { generation: epoch.recovery_generation(), fetched_end, unknown: 0..fetched_end.get(), step: 1 }
+        Self {
+            generation: epoch.recovery_generation(),
+            fetched_end,
+            unknown: 0..fetched_end.get(),
+            step: 1,
+            is_recovered: false,
+        }
     }
 
     /// Returns the offset to fetch next.
@@ -42,6 +52,7 @@ impl Search {
         (*start, *end) = (part.log_start.get().max(*start), part.high_watermark.get().min(*end));
         match first {
             Some(batch) if batch.leader_epoch.recovery_generation() > self.generation => {
+                self.is_recovered = true;
                 *end = batch.base_offset.min(offset).get().min(*end);
             }
             Some(batch) => *start = batch.next_offset().get().max(*start),
@@ -64,31 +75,39 @@ impl Consumer {
     }
 
     /// Begins or continues a search if a partition's response calls for that. Returns whether it has, and so handled the response.
-    pub(super) fn handle_truncation(&mut self, sent: SentFetch, part: &FetchedPart, batches: &[u8]) -> bool {
+    pub(super) fn handle_truncation(
+        &mut self,
+        now: Duration,
+        sent: SentFetch,
+        part: &FetchedPart,
+        batches: &[u8],
+    ) -> bool {
         let is_out_of_range = part.error == ErrorCode::OffsetOutOfRange.number();
         let Some(assignment) = self.current(sent).filter(|_| part.error == 0 || is_out_of_range) else {
             return false;
         };
         let first = BatchHeader::parse(batches).ok();
-        let is_beyond_end = is_out_of_range && sent.offset > part.high_watermark;
-        let found =
-            first.as_ref().map(|batch| batch.leader_epoch).or(is_beyond_end.then_some(sent.leader_epoch));
-        let known = assignment.epoch;
-        let is_later = |epoch: LeaderEpoch| {
-            known >= LeaderEpoch(0) && epoch.recovery_generation() > known.recovery_generation()
-        };
-        if assignment.search.is_none() && found.is_some_and(is_later) {
-            assignment.search = Some(Box::new(Search::new(known, sent.offset)));
+        let (known, is_beyond_end) = (assignment.epoch, is_out_of_range && sent.offset > part.high_watermark);
+        let is_later = |epoch: LeaderEpoch| epoch.recovery_generation() > known.recovery_generation();
+        let is_suspect = is_beyond_end || first.as_ref().is_some_and(|batch| is_later(batch.leader_epoch));
+        if assignment.search.is_none() && known >= LeaderEpoch(0) && is_suspect {
+            let search =
+                Search { is_recovered: is_later(sent.leader_epoch), ..Search::new(known, sent.offset) };
+            assignment.search = Some(Box::new(search));
         }
         let Some(search) = &mut assignment.search else { return false };
         (assignment.in_fetch, assignment.attempts) = (false, 0);
         if let Some(first_new) = search.narrow(sent.offset, part, first.as_ref()) {
-            let is_truncated = first_new < search.fetched_end;
+            let Search { fetched_end, is_recovered, .. } = **search;
             assignment.search = None;
-            if is_truncated {
+            if first_new >= fetched_end {
+                assignment.epoch = LeaderEpoch(-1);
+            } else if is_recovered {
                 self.rewind(sent.partition, first_new);
             } else {
-                assignment.epoch = LeaderEpoch(-1);
+                let error = ClientError::refused(ErrorCode::OffsetOutOfRange.number(), String::new());
+                self.handle_error(now, SentFetch { offset: fetched_end, ..sent }, error);
+                return true;
             }
         }
         self.due.add(sent.partition);

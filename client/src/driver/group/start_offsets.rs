@@ -130,6 +130,9 @@ async fn find_all(
             return Err(ClientError::TimedOut { waited_for });
         };
         let committed = committed.get(&partition).copied();
+        // The records are lost. The end may be beyond new ones already, but the broker has set the committed offset back to the first.
+        let at =
+            at.map(|at| committed.filter(|_| at > ends.stored_end).map_or(at, |committed| committed.min(at)));
         let offset = match at.or(committed) {
             Some(offset) => clamp_to_range(offset, ends, &partition),
             None => first(driver_task, topic, &partition, ends).await?,
