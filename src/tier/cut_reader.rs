@@ -1,6 +1,7 @@
 //! Reads a partition as a cut has it.
 
 use core::ops::Range;
+use core::time::Duration;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -21,6 +22,8 @@ const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 /// The number of small objects that are read at once. Together they have about the size of a chunk at most.
 const CONCURRENT_OBJECTS: usize = 32;
 
+const UNREADABLE_AFTER: Duration = Duration::from_secs(20);
+
 /// A part of a partition.
 pub(crate) enum Piece {
     /// Consecutive batches. The first may begin before the offset that was asked for.
@@ -38,6 +41,8 @@ pub(crate) struct CutReader<'a> {
     index: Option<(Rc<ObjectName>, Vec<Chunk>)>,
     /// The objects that were found missing or corrupt.
     pub(crate) damaged: Vec<ObjectName>,
+    /// How long the store may fail to read one object, and only that, before it counts as lost. With `None`, it never does.
+    pub(crate) unreadable_after: Option<Duration>,
 }
 
 impl<'a> CutReader<'a> {
@@ -49,8 +54,16 @@ impl<'a> CutReader<'a> {
         from: Offset,
     ) -> Result<Self> {
         let left = from.max(entry.start)..entry.end;
-        let mut reader =
-            Self { remote, backup, entry, spans: Vec::new(), left, index: None, damaged: Vec::new() };
+        let mut reader = Self {
+            remote,
+            backup,
+            entry,
+            spans: Vec::new(),
+            left,
+            index: None,
+            damaged: Vec::new(),
+            unreadable_after: Some(UNREADABLE_AFTER),
+        };
         reader.spans = backup.spans(entry, reader.list().await?);
         Ok(reader)
     }
@@ -74,7 +87,15 @@ impl<'a> CutReader<'a> {
             let mut offsets = self.left.start..next.min(self.left.end);
             let piece = if offsets.is_empty() {
                 offsets.end = self.spans[position].offsets.end.min(self.left.end);
-                match self.read(position, &mut offsets).await {
+                let (mut read, object) =
+                    (self.read(position, &mut offsets).await, Rc::clone(&self.spans[position].object));
+                if let Some((Err(Error::Store(error)), span)) =
+                    self.unreadable_after.map(|span| (&read, span))
+                    && (self.damaged.contains(&object) || self.remote.fails_alone(&object, span).await)
+                {
+                    read = Err(Error::Damaged(format!("{} cannot be read: {error}", object.key())));
+                }
+                match read {
                     Ok(batches) => Piece::Batches(batches),
                     Err(Error::Damaged(_)) if self.replace(position).await? => continue,
                     Err(Error::Damaged(problem)) => Piece::Lost(offsets.clone(), problem),

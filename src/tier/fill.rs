@@ -65,6 +65,8 @@ pub(crate) struct Source<'a> {
     name: String,
     conversion: Arc<Conversion>,
     accepts_gaps: bool,
+    /// Nobody has asked for the copy, so it waits for an object that the store fails to read, instead of leaving it out.
+    is_automatic: bool,
 }
 
 impl<'a> Source<'a> {
@@ -80,6 +82,7 @@ impl<'a> Source<'a> {
             name: catalog.name_of(entry.partition),
             conversion,
             accepts_gaps: true,
+            is_automatic: true,
         })
     }
 
@@ -102,6 +105,7 @@ impl<'a> Source<'a> {
             name: catalog.name_of(entry.partition),
             conversion,
             accepts_gaps,
+            is_automatic: false,
         })
     }
 }
@@ -257,6 +261,7 @@ async fn handle_failure(
 pub(crate) async fn copy(service: &Service, source: &Source<'_>, status: Status) -> Result<()> {
     let (id, entry, mut end) = (status.partition, source.entry, status.end);
     let mut reader = CutReader::open(source.remote, source.backup, entry, end).await?;
+    reader.unreadable_after.take_if(|_| source.is_automatic);
     let (local_start, mut local_bytes) = (local_start(service, status, &reader.spans)?, 0);
     let finish = |batches| Bytes::from(with_final_marker(batches, entry.end, source.backup.cut.at));
     let mut next = reader.next().await?;

@@ -13,6 +13,7 @@ use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::bucket::{Bucket, BucketError, ErrorKind, Page, Pending};
 use crate::object::{self, Chain, Chunk, ObjectName};
+use crate::ownership::OWNERS;
 use crate::stats::Stats;
 
 /// The longest pause before each retry of a request. The shortest is half of it.
@@ -210,7 +211,29 @@ impl Remote {
         Err(self.damaged(&name.key(), "is corrupt"))
     }
 
-    /// Reads a whole object. Returns whether it exists and its checksums match.
+    /// Returns whether the store fails to read this object for at least `span`, while it reads another before and after each attempt.
+    pub(crate) async fn fails_alone(&self, name: &ObjectName, span: Duration) -> bool {
+        // The entry of the owner changes with each claim.
+        let reads_another =
+            async || match self.list_page(OWNERS, None).await.ok().and_then(|mut page| page.keys.pop()) {
+                Some(other) => self.has(&other).await.is_ok(),
+                None => false,
+            };
+        let (until, mut has_failed) = (self.runtime.now().mono + span, false);
+        while reads_another().await {
+            if has_failed && self.runtime.now().mono >= until {
+                return true;
+            }
+            self.runtime.sleep(span / 8).await;
+            has_failed = matches!(self.get(&name.key(), Some(name.footer())).await, Err(Error::Store(_)));
+            if !has_failed {
+                break;
+            }
+        }
+        false
+    }
+
+    /// Reads a whole object. Returns whether it can be read and its checksums match.
     pub(crate) async fn is_intact(&self, name: &ObjectName) -> Result<bool> {
         let read = async {
             if name.is_small() {
@@ -223,6 +246,7 @@ impl Remote {
         };
         match read.await {
             Err(Error::Damaged(_)) => Ok(false),
+            Err(Error::Store(_)) if self.fails_alone(name, Duration::ZERO).await => Ok(false),
             read => read.map(|()| true),
         }
     }

@@ -141,19 +141,20 @@ impl Bucket {
             None => None,
         };
         let owner = Backups::of_prefix(backups.remote).await?;
-        Ok(Self { latest, lost_tokens: owner.tokens_after(&service.node.catalog()) })
+        let catalog = service.node.catalog();
+        let mut lost_tokens = owner.tokens_after(&catalog);
+        lost_tokens.retain(|token| !catalog.storage().tokens.contains(token));
+        Ok(Self { latest, lost_tokens })
     }
 
-    /// Returns the tokens of the objects that a partition gets back. Only a recovery, which a replicated one needs, can lose metadata.
-    fn tokens(&self, catalog: &Catalog, id: PartitionId) -> SortedSet<u64> {
-        let is_recovered = catalog.is_replicated(id) || !catalog.layout().recoveries().is_empty();
-        catalog
-            .storage()
-            .tokens
-            .iter()
-            .chain(self.lost_tokens.iter().filter(|_| is_recovered))
-            .copied()
-            .collect()
+    /// Returns the tokens of the objects that a partition gets back.
+    fn tokens(&self, catalog: &Catalog) -> SortedSet<u64> {
+        catalog.storage().tokens.iter().chain(&self.lost_tokens).copied().collect()
+    }
+
+    /// Returns the bucket without the objects of a later owner.
+    pub(crate) fn without_lost_tokens(self) -> Self {
+        Self { lost_tokens: Vec::new(), ..self }
     }
 }
 
@@ -167,7 +168,7 @@ pub(crate) async fn find(
     let listed = Partitions::new(service.tier()?, &object::directory(partition, None)).next().await?;
     let (catalog, mut objects) =
         (service.node.catalog(), listed.map(|(_, objects)| objects).unwrap_or_default());
-    let (latest, tokens) = (bucket.latest.as_ref(), bucket.tokens(&catalog, partition));
+    let (latest, tokens) = (bucket.latest.as_ref(), bucket.tokens(&catalog));
     objects.retain(|object| tokens.contains(&object.token));
     let is_servable = objects.iter().all(|object| catalog.storage().tokens.contains(&object.token));
     let (entry, tier) =
@@ -197,6 +198,14 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     else {
         return Ok(());
     };
+    // Only a recovery, which a replicated partition needs, can lose metadata. It replaces the disks before it is recorded.
+    let is_recovered =
+        service.node.catalog().is_replicated(id) || !service.node.catalog().layout().recoveries().is_empty();
+    if !is_recovered && !bucket.lost_tokens.is_empty() {
+        return Err(Error::Retry(
+            "the prefix has later objects, which may be those of a copy of this cluster; if so, stop that and run `ringmain tier claim`".to_owned(),
+        ));
+    }
     let (mut entry, is_servable) = find(service, bucket, id).await?;
     let has_level = service.node.role().await.level >= Level::RESTORES;
     let has_lost_disk = service.node.catalog().has_lost_sole_disk(id);
@@ -233,7 +242,7 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     if plan.stays_in_tier {
         skip_to(service, status, plan.end, is_replicated.then_some(now)).await?;
     } else {
-        let tokens = bucket.tokens(&service.node.catalog(), id).into_iter().collect();
+        let tokens = bucket.tokens(&service.node.catalog()).into_iter().collect();
         let cut = Cut { at: now, pause_us: 0, entries: Vec::new(), tokens, warnings: Vec::new() };
         let backup = Selected { key: String::new(), cut, later_tokens: SortedSet::new() };
         let _download = slot(service, &service.resume.downloads).await;

@@ -19,7 +19,7 @@ use crate::verify::CONCURRENT_PARTITIONS;
 
 /// How long the check waits for the current metadata, which has the tokens of the latest objects.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
-const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the store may keep the partitions closed.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -28,14 +28,24 @@ pub(crate) async fn check(service: &Service) {
     if service.resume.has_checked_disk.replace(true) || service.tier().is_err() {
         return;
     }
+    let has_metadata = async || {
+        while service.node.role().await.controller.is_none() {
+            service.node.sleep(METADATA_POLL_INTERVAL).await;
+        }
+    };
+    let has_claim = service.node.catalog().storage().claim.is_some();
+    if has_claim && service.node.within(METADATA_TIMEOUT, has_metadata()).await.is_none() {
+        // The partitions serve without a quorum. Those that take no records until there is one can still get theirs back.
+        compare(service).await;
+        has_metadata().await;
+    }
+    compare(service).await;
+}
+
+/// Tells the shards which partitions are behind.
+async fn compare(service: &Service) {
     let behind = RefCell::default();
     if service.node.catalog().storage().claim.is_some() {
-        let has_metadata = async {
-            while service.node.role().await.controller.is_none() {
-                service.node.sleep(METADATA_POLL_INTERVAL).await;
-            }
-        };
-        service.node.within(METADATA_TIMEOUT, has_metadata).await;
         let found = service.node.within(STORE_TIMEOUT, find_behind(service, &behind)).await;
         if let Err(error) = found.unwrap_or_else(|| Err(Error::Retry("the store is too slow".to_owned()))) {
             tracing::warn!(
@@ -65,7 +75,7 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
     if let Some(failure) = service.tier()?.failure() {
         return Err(Error::Retry(failure));
     }
-    let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
+    let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?.without_lost_tokens();
     let statuses = service.node.all_statuses(&partitions).await;
     let statuses: SortedMap<_, _> = statuses.into_iter().map(|status| (status.partition, status)).collect();
     let compare = async |id: PartitionId| {

@@ -1,4 +1,4 @@
-//! Reads the bucket's objects a few at a time, and marks the corrupt ones, which then count as missing. Runs on the controller.
+//! Reads the bucket's objects a few at a time, and marks the corrupt and unreadable ones, which then count as missing. Runs on the controller.
 //!
 //! ```text
 //! damaged/KEY: empty; KEY is that of the corrupt object
@@ -90,7 +90,7 @@ pub(crate) async fn damaged(tier: &Remote) -> Result<SortedSet<String>> {
         .filter_map(|key| ObjectName::parse(key))
         .collect();
     for object in sample {
-        if tier.is_intact(&object).await? || !tier.has(&object.key()).await? {
+        if tier.is_intact(&object).await? || matches!(tier.has(&object.key()).await, Ok(false)) {
             tier.delete(&format!("{DAMAGED}{}", object.key())).await?;
             keys.remove(&object.key());
         }

@@ -1,5 +1,6 @@
 //! Lists and verifies backups, also of a cluster that no longer runs.
 
+use core::time::Duration;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -66,6 +67,7 @@ pub(crate) async fn verify(
 ) -> Result<(BackupReport, Vec<ObjectName>)> {
     let check = async |entry: &Entry| {
         let mut reader = CutReader::open(remote, backup, entry, entry.start).await?;
+        reader.unreadable_after = Some(Duration::ZERO);
         let objects: SortedMap<String, u64> =
             reader.spans.iter().map(|span| (span.object.key(), span.object.bytes)).collect();
         let mut losses = Vec::new();

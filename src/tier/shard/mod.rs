@@ -96,7 +96,7 @@ impl ShardPort {
 
     /// See [`Request::SetBehind`].
     pub fn set_behind(&mut self, partitions: SortedSet<PartitionId>) {
-        self.behind = Some(partitions);
+        self.behind.get_or_insert_default().extend(partitions);
     }
 
     /// See [`Request::Freeze`].

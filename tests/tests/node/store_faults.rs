@@ -56,6 +56,38 @@ fn single_failures_end_no_start_backup_verification_or_restore() {
 }
 
 #[test]
+fn an_object_that_the_store_never_reads_counts_as_lost() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let (node, client) = start(
+        directory.path().join("old"),
+        Settings { tier: Some(Arc::clone(&bucket)), ..Settings::default() },
+    );
+    for topic in ["orders", "other"] {
+        create(&client, topic, "retention.ms=-1");
+        write(&client, topic, 0..2);
+    }
+    client.back_up().unwrap();
+    let id = client.describe_topic("orders").unwrap().id.to_string();
+    mock.set_rule(move |request| {
+        (request.method == "GET" && request.path.contains(&id))
+            .then(|| Response::error(403, "InvalidObjectState", ""))
+    });
+    let reported = client.verify_backup(None, true).unwrap().problems;
+    assert!(
+        matches!(&reported[..], [one] if one.starts_with("orders/0") && one.contains("cannot be read")),
+        "{reported:?}"
+    );
+    node.stop().unwrap();
+
+    let mut restore = Restore::latest(bucket);
+    restore.accepts_gaps = true;
+    let (node, client) =
+        start(directory.path().join("new"), Settings { restore: Some(restore), ..Settings::default() });
+    assert_eq!([read(&client, "orders"), read(&client, "other")], [vec![], vec![0, 1]]);
+    node.stop().unwrap();
+}
+
+#[test]
 fn a_node_restarts_whatever_its_store_responds() {
     let (directory, (mock, bucket)) = (directory(), s3());
     let start = || {
