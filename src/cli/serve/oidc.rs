@@ -99,6 +99,13 @@ pub(super) fn of(values: &Values) -> Result<Option<Settings>, Failure> {
         [OIDC_ISSUER, OIDC_AUDIENCE, OIDC_USER_CLAIM, OIDC_ROLES_CLAIM]
             .map(|key| text(key).unwrap_or(key.default).to_owned());
     let wrong = |key: Key, problem: String| Failure::usage(format!("{}: {problem}", values.spoken(key.name)));
+    // It would find no roles, so their deny ACLs would not apply.
+    if roles_claim.starts_with("$.") || roles_claim.contains([',', '*']) {
+        return Err(wrong(
+            OIDC_ROLES_CLAIM,
+            "name one claim, with dots between nested names, as in realm_access.roles".to_owned(),
+        ));
+    }
     let blamed = if text(OIDC_JWKS).is_some() { OIDC_JWKS } else { OIDC_ISSUER };
     let exceptions = Exceptions::parse(text(OIDC_ACCEPT).unwrap_or_default())
         .map_err(|problem| wrong(OIDC_ACCEPT, problem))?;
