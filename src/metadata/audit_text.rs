@@ -6,6 +6,7 @@ use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 
 use super::catalog::Catalog;
+use super::config::ACL_INHERIT_FROM;
 use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
 use super::runtime_settings::Update;
@@ -49,7 +50,13 @@ impl Command {
 
 fn describe_settings_change(alter: &AlterTopic) -> String {
     let set = alter.set.iter().map(|entry| &entry.key).chain(alter.lists.iter().map(|list| &list.key));
-    let keys: Vec<&str> = set.chain(&alter.unset).map(String::as_str).collect();
+    // This setting decides on rights, so the log must show whether a change opens or closes the topic.
+    let describe = |key: &String| match alter.set.iter().find(|entry| entry.key == *key) {
+        Some(entry) if key == ACL_INHERIT_FROM => format!("{key}={:?}", entry.value),
+        None if key == ACL_INHERIT_FROM && alter.unset.contains(key) => format!("{key} removed"),
+        _ => key.clone(),
+    };
+    let keys: Vec<String> = set.chain(&alter.unset).map(describe).collect();
     let all = if alter.replaces_all { " and all others" } else { "" };
     format!("settings of topic {:?}: {}{all}", alter.name, keys.join(", "))
 }
