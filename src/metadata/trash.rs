@@ -47,10 +47,13 @@ impl Catalog {
         Some(*at)
     }
 
-    /// Returns whether a hidden topic of this name is encrypted. Its producers may still be running.
+    /// Returns whether an encrypted topic of this name is hidden, or has come back under another. Its producers may still be running.
     pub fn hides_encrypted(&self, name: &str) -> bool {
-        let mut hidden = self.storage.hidden.keys().filter_map(|&id| self.by_id(id));
-        hidden.any(|topic| topic.name == name && topic.settings_in_force().is_encrypted)
+        let had_name = |topic: &&Topic| {
+            topic.name == name || !topic.accepts_dead_letters() && topic.originals().any(|it| it == name)
+        };
+        self.by_name(name).is_none()
+            && self.stored_topics().filter(had_name).any(|topic| topic.settings_in_force().is_encrypted)
     }
 
     /// Returns the hidden topic that groups' offsets for `name` belong to: the last to have that name, if no topic has it now, or the
