@@ -90,8 +90,11 @@ pub struct MirroredTopic {
     /// Its id at the source; zero if that has no topic ids.
     pub source: TopicId,
     pub state: TopicState,
-    /// When it was added, or a later time at which it had all records of the source. Only kept current for compacted topics.
+    /// When it was created, or a later time at which it had all records of the source; zero if it was adopted and has not had them since.
+    /// Only kept current for compacted topics.
     pub current_at: TimestampMs,
+    /// That is still the time of its creation.
+    pub is_first_copy: bool,
     /// The partitions that are stopped, with the reasons.
     pub stopped: SortedMap<PartitionIndex, String>,
     /// Once it is promoted: its partitions at that time.
@@ -156,7 +159,11 @@ impl Catalog {
             }
             MirrorChange::Follow { mirror, id, source, at, new } => {
                 let (state, stopped, promoted) = Default::default();
-                topics.insert(id, MirroredTopic { mirror, source, state, current_at: at, stopped, promoted });
+                let is_first_copy = new.is_some();
+                topics.insert(
+                    id,
+                    MirroredTopic { mirror, source, state, current_at: at, is_first_copy, stopped, promoted },
+                );
                 if let Some(NewTopic { name, partitions, replication_factor, configs }) = new {
                     return self.apply(&Record::CreateTopic {
                         id,
@@ -174,7 +181,9 @@ impl Catalog {
             }
             MirrorChange::SetCurrent(ids, at) => {
                 for id in ids {
-                    topics.entry(id).and_modify(|topic| topic.current_at = at);
+                    topics
+                        .entry(id)
+                        .and_modify(|topic| (topic.current_at, topic.is_first_copy) = (at, false));
                 }
             }
             MirrorChange::TrackAcls { mirror, add, remove } => {

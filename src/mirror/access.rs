@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringmain_access::permissions::{Acl, Kind};
+use ringmain_access::permissions::{self, Acl, Kind, USER};
 use ringmain_access::quotas::{AlterQuota, Entity, Quotas};
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::Command;
@@ -17,7 +17,7 @@ use ringmain_wire::kafka::describe_client_quotas::{
 use ringmain_wire::kafka::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use ringmain_wire::native::mirror::{TopicState, is_for_all_topics};
+use ringmain_wire::native::mirror::{MISSING_USERS, TopicState, is_for_all_topics};
 use ringmain_wire::native::permissions::AclEntry;
 
 use crate::acls::AclMemory;
@@ -72,27 +72,47 @@ impl Service<'_> {
         let users: DescribeUserScramCredentialsResponse<'_> = reply.decode()?;
 
         let (catalog, none) = (self.host.catalog(), Mirror::default());
+        let is_for_one_user =
+            |acl: &Acl| acl.principal.strip_prefix(USER).is_some_and(|name| name != permissions::ANY);
+        let is_by_user = matches!(scope, Scope::Limited(_))
+            && acls.iter().flatten().next().is_some()
+            && acls.iter().flatten().all(is_for_one_user);
         let users = users
             .results
             .iter()
             .map(|result| &result.user)
-            .filter(|user| catalog.users().get(user).is_none());
+            .filter(|user| catalog.users().get(user).is_none())
+            // The source's other users have no business with a limited mirror's topics.
+            .filter(|user| !is_by_user || catalog.permissions().of_user(user).next().is_some())
+            .filter(|user| mirror.spec.source.login.as_ref().is_none_or(|login| login.user != **user));
         let users: Vec<_> = users.collect();
-        notes.extend(
-            (!users.is_empty())
-                .then(|| format!("passwords are not copied; create these users here: {}", some_of(&users))),
-        );
+        notes.extend((!users.is_empty()).then(|| format!("{MISSING_USERS}: {}", some_of(&users))));
         let mirror = catalog.mirrors().by_name.get(name).unwrap_or(&none);
         let is_attached = |(topic, mirrored): &(&Topic, &MirroredTopic)| {
             let source = metadata.topics.get(&*topic.name);
             mirrored.state == TopicState::Mirroring
                 && source.is_some_and(|it| [it.id, TopicId::default()].contains(&mirrored.source))
         };
-        let detached = catalog
-            .topics_of_mirror(name)
-            .filter(|it| !is_attached(it))
-            .map(|(topic, _)| topic.name.clone())
-            .collect();
+        let mut attached: SortedSet<&str> = plan.topics.iter().map(|name| &**name).collect();
+        let mut detached = SortedSet::new();
+        for it @ (topic, _) in catalog.topics_of_mirror(name) {
+            if is_attached(&it) {
+                attached.extend(topic.originals().chain([&*topic.name]));
+            } else {
+                detached.insert(topic.name.clone());
+            }
+        }
+        // Records stay under the ACLs of their former names in the trash, and when they come back under another.
+        let trashed = catalog
+            .stored_topics()
+            .filter(|topic| catalog.trashed_at(topic.id).is_some())
+            .map(|topic| &*topic.name);
+        let former = trashed.chain(catalog.stored_topics().flat_map(Topic::originals));
+        detached.extend(
+            former
+                .filter(|name| !attached.contains(name) && !metadata.topics.contains_key(*name))
+                .map(str::to_owned),
+        );
         let plan =
             |source| memory.plan(&catalog, name, &source, (&scope, &detached), self.host.now().mono, notes);
         let mut commands = acls.map(plan).unwrap_or_default();

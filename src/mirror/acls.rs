@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use ringmain_access::permissions::{Acl, AlterAcls, Kind};
+use ringmain_access::permissions::{Acl, AlterAcls, Kind, denials_to_keep, without_memberships};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::MirrorChange;
@@ -12,7 +12,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use crate::admin::some_of;
-use crate::scope::{Scope, for_each_of, implies, without_memberships};
+use crate::scope::{Scope, for_each_of, implies};
 
 const ACLS_PER_COMMAND: usize = 200;
 /// The number of ACLs that a dry run lists.
@@ -58,6 +58,19 @@ impl AclMemory {
         let is_detached =
             |acl: &Acl| acl.kind == Kind::Topic && !acl.is_prefix && detached.contains(&acl.name);
         wanted.retain(|acl| !acl.is_allowed || !is_detached(acl));
+        // A new prefix or wildcard is narrowed to the other topics.
+        let reaches_detached = |acl: &Acl| {
+            acl.is_allowed
+                && !catalog.permissions().has(acl)
+                && detached.iter().any(|name| acl.is_for_topic(name))
+        };
+        let too_wide: Vec<Acl> = wanted.iter().filter(|acl| reaches_detached(acl)).cloned().collect();
+        if !too_wide.is_empty() {
+            let names = catalog.topics_of_mirror(name).map(|(topic, _)| topic.name.clone());
+            let attached = names.filter(|name| !detached.contains(name)).collect();
+            wanted.retain(|acl| !too_wide.contains(acl));
+            wanted.extend(too_wide.iter().flat_map(|acl| for_each_of(acl, &attached)));
+        }
         let dropped =
             tracked.iter().filter(|&(acl, state)| *state == AclState::Present && !source.contains(acl));
         let denials = dropped.filter(|(acl, _)| !acl.is_allowed && acl.kind == Kind::Topic);
@@ -97,9 +110,15 @@ impl AclMemory {
                 _ => changes.forget.push(acl.clone()),
             }
         }
+        changes.keep_closed(catalog, detached);
         let left_out: Vec<&Acl> = source
             .difference(&wanted)
-            .filter(|acl| acl.is_allowed && !catalog.permissions().has(acl) && !is_detached(acl))
+            .filter(|acl| {
+                acl.is_allowed
+                    && !catalog.permissions().has(acl)
+                    && !is_detached(acl)
+                    && !too_wide.contains(acl)
+            })
             .collect();
         let is_own_denial = |acl: &&Acl| {
             !acl.is_allowed
@@ -111,6 +130,10 @@ impl AclMemory {
             (
                 wanted.iter().filter(is_own_denial).collect(),
                 "these ACLs deny readers whom the source does not allow, and stay after a promotion",
+            ),
+            (
+                too_wide.iter().collect(),
+                "these ACLs of the source are narrowed, because they would grant topics that are no longer mirrored",
             ),
             (removed, "these ACLs of the source were removed here, and are not copied again"),
             (
@@ -134,6 +157,20 @@ impl AclMemory {
 }
 
 impl Changes {
+    /// Adds the denials that keep these changes, such as those of a role's members, from opening `topics` to anybody.
+    fn keep_closed(&mut self, catalog: &Catalog, topics: &SortedSet<String>) {
+        if topics.is_empty() || self.add.is_empty() && self.remove.is_empty() {
+            return;
+        }
+        let before: SortedSet<Acl> = catalog.permissions().iter().cloned().collect();
+        let mut after: SortedSet<Acl> = before.iter().chain(&self.add).cloned().collect();
+        for acl in &self.remove {
+            after.remove(acl);
+        }
+        self.add
+            .extend(denials_to_keep(&before, &after, topics).into_iter().filter(|acl| !after.contains(acl)));
+    }
+
     /// Each step is recorded before it is made, or undone before that is recorded, so that an interruption leaves nothing behind.
     fn into_commands(mut self, name: &str) -> Vec<Command> {
         // No state in between may allow more than the source does.

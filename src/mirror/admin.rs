@@ -7,15 +7,16 @@ use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_metadata::mirror_acls::SetMirrorOptions;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
+use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::{
-    ALL_ACLS, CreateMirrorRequest, MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch,
+    ALL_ACLS, CreateMirrorRequest, FENCED, MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch,
     TopicState, TopicStatus,
 };
 use ringmain_wire::scram::Mechanism;
 
 use crate::acls::{AclMemory, describe_additions};
 use crate::host::{Committed, Progress};
+use crate::service::source_name;
 use crate::source::{Client, Metadata, Position};
 use crate::{Result, Service, pattern};
 
@@ -96,7 +97,15 @@ impl Service<'_> {
                 self.promote(&name, topics.as_deref(), is_forced).await?
             }
             MirrorRequest::Delete(name) => {
-                let status = self.status(&name, &self.cluster_progress().await)?;
+                let mut status = self.status(&name, &self.cluster_progress().await)?;
+                let mirror = self.mirror(&name)?;
+                let session = self.session(&mirror);
+                if session.report.borrow().is_fenced
+                    && let Err(error) =
+                        self.lift_fence(&session, &mut *session.copier.lock().await, &mirror).await
+                {
+                    status.problems.push(format!("the source's topics may still be read-only: {error}"));
+                }
                 self.host.submit(MirrorChange::Delete(name).into_command()).await?;
                 status
             }
@@ -132,7 +141,8 @@ impl Service<'_> {
                 mirror: mirror.spec.name.clone(),
                 id,
                 source,
-                at: self.host.now().wall,
+                // It may have been apart from the source for any time.
+                at: TimestampMs(0),
                 new: None,
             })
         };
@@ -247,16 +257,19 @@ impl Service<'_> {
             });
         }
         status.topics.sort_by(|one, other| one.name.cmp(&other.name));
+        status.pattern =
+            pattern::extend(&status.pattern, status.topics.iter().map(|it| source_name(&mirror, &it.name)));
         let report = session.report.borrow();
-        let groups = |result: Committed| {
-            report.groups.iter().filter(move |(_, it)| **it == result).map(|(group, _)| group.clone())
-        };
-        let in_use: Vec<String> = groups(Committed::InUse).collect();
-        let in_use = (!in_use.is_empty())
-            .then(|| format!("groups with members here keep their own offsets ({})", some_of(&in_use)));
-        status.notes.extend(report.notes.iter().cloned().chain(in_use));
-        status.groups = groups(Committed::Done).collect();
+        status.notes.extend(report.notes.iter().cloned().chain(report.describe_groups_in_use()));
+        status.groups = report.groups_with(&Committed::Done);
         if !mirror.is_promoted {
+            status.notes.extend(report.is_fenced.then(|| FENCED.to_owned()));
+            status.notes.extend((!report.stalled.is_empty()).then(|| {
+                format!(
+                    "groups' offsets no longer wait for these partitions, which do not advance, as behind an open transaction ({})",
+                    some_of(&report.stalled)
+                )
+            }));
             status.problems = session.problems();
             status.groups_lag_ms =
                 report.groups_at.map(|at| self.host.now().mono.since(at).as_millis() as u64);

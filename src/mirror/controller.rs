@@ -1,7 +1,4 @@
-//! The controller's part of a mirror: keeps topics, ACLs and quotas current, and copies groups' offsets.
-//!
-//! Offsets trail the data. They are read first and the source's high watermarks afterwards, and they are committed here only when all
-//! partitions have reached those. Otherwise a service could skip input whose output has not arrived.
+//! The controller's part of a mirror: keeps topics, ACLs, quotas and settings current, and has groups' offsets copied.
 
 use core::cell::RefCell;
 use core::time::Duration;
@@ -11,25 +8,29 @@ use futures_util::lock::Mutex;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_shard::time::Mono;
-use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use crate::acls::AclMemory;
-use crate::fetcher::compacted_lag_max_ms;
-use crate::host::{Committed, GroupOffsets, Progress};
-use crate::scope::grants_topic;
+use crate::fence::Fence;
+use crate::fetcher::tombstone_lifetime;
+use crate::follower::FETCH_WAIT;
+use crate::host::{Committed, Progress};
+use crate::offsets::OffsetCopier;
+use crate::promotion::GroupWait;
 use crate::service::source_name;
-use crate::source::{Client, Leader, Metadata, Name, Position};
+use crate::source::{Client, Leader, Metadata, Name};
 use crate::topics::Plan;
 use crate::{Result, Service};
 
 const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
-/// Unchanged offsets are committed again after this time, so that they do not expire.
-const RECOMMIT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// An error about groups is reported once it has lasted this long, which an election or a transaction does not.
 const REPORT_AFTER: Duration = Duration::from_secs(30);
-const GROUPS_PER_COMMIT: usize = 100;
+/// How often, at most, the metadata records that a compacted topic is current.
+const RECORD_INTERVAL_MIN: Duration = Duration::from_secs(10);
+
+const HIDDEN_GROUPS: &str = "the mirror's user may not describe all groups at the source; the offsets of those that it cannot see are not copied";
 
 /// What one controller knows of a mirror.
 pub(crate) struct Session {
@@ -41,16 +42,11 @@ pub(crate) struct Session {
 pub(crate) struct Copier {
     pub(crate) client: Client,
     pub(crate) acls: AclMemory,
-    /// Offsets that wait for their records.
-    pending: Option<Snapshot>,
-    /// The offsets that each group was last given, and when.
-    committed: SortedMap<String, (GroupOffsets, Mono)>,
-}
-
-struct Snapshot {
-    taken: Mono,
-    groups: Vec<GroupOffsets>,
-    ends: SortedMap<PartitionId, Offset>,
+    pub(crate) offsets: OffsetCopier,
+    /// See [`Service::sees_all_groups`]. It is not asked often, because the source logs each refusal.
+    pub(crate) sees_all_groups: Option<bool>,
+    pub(crate) fence: Option<Fence>,
+    pub(crate) group_wait: Option<GroupWait>,
 }
 
 #[derive(Default)]
@@ -62,15 +58,27 @@ pub(crate) struct Report {
     is_groups_error_old: bool,
     /// The result of each group's last commit.
     pub(crate) groups: SortedMap<String, Committed>,
+    /// Those of them that are share groups.
+    pub(crate) queues: SortedSet<String>,
+    /// The partitions that offsets no longer wait for.
+    pub(crate) stalled: Vec<String>,
+    /// Whether there is a [`Copier::fence`].
+    pub(crate) is_fenced: bool,
     /// When the source had the offsets that were last committed.
     pub(crate) groups_at: Option<Mono>,
 }
 
-impl Copier {
-    /// Makes the next commit repeat all offsets, which local consumers or operators may have changed.
-    pub(crate) fn forget_commits(&mut self) {
-        self.pending = None;
-        self.committed.clear();
+impl Report {
+    /// Returns the groups whose last commit had this result.
+    pub(crate) fn groups_with(&self, result: &Committed) -> Vec<String> {
+        self.groups.iter().filter(|(_, it)| *it == result).map(|(group, _)| group.clone()).collect()
+    }
+
+    pub(crate) fn describe_groups_in_use(&self) -> Option<String> {
+        let groups = self.groups_with(&Committed::InUse);
+        (!groups.is_empty()).then(|| {
+            format!("groups that are used here keep their own offsets ({})", crate::admin::some_of(&groups))
+        })
     }
 }
 
@@ -120,8 +128,10 @@ impl Service<'_> {
             let copier = Copier {
                 client: Client::new(mirror.spec.source.clone()),
                 acls: AclMemory::default(),
-                pending: None,
-                committed: SortedMap::new(),
+                offsets: OffsetCopier::default(),
+                sees_all_groups: None,
+                fence: None,
+                group_wait: None,
             };
             Rc::new(Session { copier: Mutex::new(copier), report: RefCell::default() })
         };
@@ -152,6 +162,11 @@ impl Service<'_> {
                 session.report.borrow_mut().problems = vec![paused(&mirror.spec.name)];
             } else {
                 let mut copier = session.copier.lock().await;
+                // A promotion may have held the lock.
+                if !self.is_current(mirror) {
+                    break;
+                }
+                self.lift_unused_fence(&session, &mut copier, mirror).await;
                 let surveys = self.host.now().mono >= next_survey;
                 let surveyed =
                     if surveys { self.survey(&session, &mut copier, mirror).await.map(drop) } else { Ok(()) };
@@ -163,6 +178,8 @@ impl Service<'_> {
                     let since = report.groups_error.take().map_or(now, |(_, since)| since);
                     report.groups_error = copied.err().map(|error| (error, since));
                     report.is_groups_error_old = now >= since + REPORT_AFTER;
+                } else {
+                    copier.offsets.handle_source_lost();
                 }
             }
             self.host.sleep(GROUPS_INTERVAL).await;
@@ -176,9 +193,9 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<(Metadata, Plan)> {
-        let Copier { client, acls, .. } = copier;
+        let Copier { client, acls, sees_all_groups, .. } = copier;
         if client.source != mirror.spec.source {
-            *client = Client::new(mirror.spec.source.clone());
+            (*client, *sees_all_groups) = (Client::new(mirror.spec.source.clone()), None);
         }
         let (mut problems, mut notes) = (Vec::new(), Vec::new());
         let survey = async {
@@ -212,6 +229,13 @@ impl Service<'_> {
             }
             notes.extend(plan.notes());
             problems.extend(
+                self.copy_group_settings(session, client, (mirror, &metadata), &mut notes).await.err(),
+            );
+            if sees_all_groups.is_none() {
+                *sees_all_groups = self.sees_all_groups(client, &metadata).await.ok();
+            }
+            notes.extend((*sees_all_groups == Some(false)).then(|| HIDDEN_GROUPS.to_owned()));
+            problems.extend(
                 plan.problems
                     .iter()
                     .map(|(topic, problem)| format!("topic {topic:?} is not copied: {problem}")),
@@ -233,12 +257,28 @@ impl Service<'_> {
         surveyed
     }
 
+    pub(crate) async fn copy_group_settings(
+        &self,
+        session: &Session,
+        client: &mut Client,
+        source: (&Mirror, &Metadata),
+        notes: &mut Vec<String>,
+    ) -> Result<()> {
+        let copy = async {
+            for command in self.plan_group_settings(session, client, source, notes).await? {
+                self.submit_audited(source.0, command).await?;
+            }
+            Ok(())
+        };
+        copy.await.map_err(|error: String| format!("settings of groups are not copied: {error}"))
+    }
+
     /// Returns whether a command lets records into a topic on which this cluster grants rights.
     fn would_expose(&self, topic: &str, command: &Command) -> bool {
         let catalog = self.host.catalog();
         let admits = catalog.by_name(topic).is_none()
             || matches!(command, Command::Alter(alter) if alter.changes_originals());
-        admits && catalog.permissions().iter().any(|acl| grants_topic(acl, topic))
+        admits && catalog.permissions().iter().any(|acl| acl.is_allowed && acl.is_for_topic(topic))
     }
 
     /// Submits a command, unless the mirror has been changed, promoted or deleted while its source was asked.
@@ -261,113 +301,37 @@ impl Service<'_> {
         result
     }
 
-    async fn copy_offsets(&self, session: &Session, copier: &mut Copier, mirror: &Mirror) -> Result<()> {
-        let progress = self.cluster_progress().await;
-        self.record_current(mirror, &progress).await?;
-        let has_arrived = |(&id, &end): (&PartitionId, &Offset)| {
-            !self.is_copied(id) || progress.get(&id).is_some_and(|progress| progress.status.end >= Some(end))
-        };
-        if let Some(Snapshot { taken, groups, ends }) =
-            copier.pending.take_if(|pending| pending.ends.iter().all(has_arrived))
-        {
-            self.commit(session, copier, groups, &ends).await?;
-            session.report.borrow_mut().groups_at = Some(taken);
-        }
-        // A partition is current without having reached its end if the source was truncated before those records were copied.
-        let is_stale = |Snapshot { taken, ends, .. }: &Snapshot| {
-            self.host.now().mono >= *taken + REPORT_AFTER
-                && ends.iter().all(|end| {
-                    has_arrived(end) || progress.get(end.0).is_some_and(|it| it.status.lag_ms == Some(0))
-                })
-        };
-        copier.pending.take_if(|pending| is_stale(pending));
-        if let Some(Snapshot { ends, .. }) = &copier.pending {
-            let problem = |(id, _)| Some((id, progress.get(id)?.status.problem.as_ref()?));
-            let Some((&id, problem)) = ends.iter().filter(|end| !has_arrived(*end)).find_map(problem) else {
-                return Ok(());
-            };
-            // The next snapshot may do without this partition.
-            copier.pending = None;
-            return Err(format!("they wait for {}: {problem}", self.host.catalog().name_of(id)));
-        }
-        let (client, taken) = (&mut copier.client, self.host.now().mono);
-        let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
-        let mut partitions = self.copied_partitions(mirror);
-        // A topic that the source has deleted must not hold up the groups of the others.
-        partitions.retain(|(topic, _), _| metadata.topics.contains_key(topic));
-        let groups = self.source_groups(client, mirror, &metadata, &partitions).await?;
-        let ends =
-            client.offsets(self.host, &leaders(&metadata, &partitions)?, Position::HighWatermark).await;
-        let ends = ends
-            .into_iter()
-            .map(|(name, end)| Ok((partitions[&name], end.map_err(|error| about(&name, &error))?)));
-        let problem = groups.iter().find_map(|group| group.problem.clone());
-        let groups =
-            groups.into_iter().filter(|group| group.problem.is_none()).map(|group| group.offsets).collect();
-        copier.pending = Some(Snapshot { taken, groups, ends: ends.collect::<Result<_>>()? });
-        problem.map_or(Ok(()), Err)
-    }
-
-    /// Commits the offsets that have changed, none of them beyond `ends`.
-    pub(crate) async fn commit(
-        &self,
-        session: &Session,
-        copier: &mut Copier,
-        mut groups: Vec<GroupOffsets>,
-        ends: &SortedMap<PartitionId, Offset>,
-    ) -> Result<()> {
-        let now = self.host.now().mono;
-        copier.committed.retain(|_, (_, at)| now < *at + RECOMMIT_INTERVAL);
-        for group in &mut groups {
-            group.offsets.retain(|(id, ..)| self.is_copied(*id));
-            group.offsets.iter_mut().for_each(|(id, offset, _)| *offset = ends[id].min(*offset));
-        }
-        groups.retain(|it| {
-            !it.offsets.is_empty() && copier.committed.get(&it.group).is_none_or(|(last, _)| last != it)
-        });
-        let mut pending = None;
-        for page in groups.chunks(GROUPS_PER_COMMIT) {
-            let mut results: SortedMap<String, Committed> =
-                self.host.commit(page.to_vec()).await.into_iter().collect();
-            for group in page {
-                let Some((name, result)) = results.remove_entry(&group.group) else {
-                    pending = Some(format!("the coordinator of group {:?} is not ready", group.group));
-                    continue;
-                };
-                if result == Committed::Done {
-                    copier.committed.insert(name.clone(), (group.clone(), now));
-                }
-                session.report.borrow_mut().groups.insert(name, result);
-            }
-        }
-        pending.map_or(Ok(()), Err)
-    }
-
     /// Records, now and then, that compacted topics have been current. That tells a later leader whether it may have missed tombstones.
-    async fn record_current(
+    pub(crate) async fn record_current(
         &self,
         mirror: &Mirror,
         progress: &SortedMap<PartitionId, Progress>,
     ) -> Result<()> {
-        const LAG_MAX_MS: u64 = 60_000;
-        let at = TimestampMs(self.host.now().wall.get().saturating_sub_unsigned(LAG_MAX_MS));
-        let is_current = |id: PartitionId| {
-            !self.is_copied(id)
-                || progress.get(&id).is_some_and(|it| it.has_caught_up && it.status.lag_ms < Some(LAG_MAX_MS))
+        let now = self.host.now().wall;
+        let current_at = |id: PartitionId| {
+            let lag_ms = progress.get(&id).filter(|it| it.has_caught_up)?.status.lag_ms?;
+            // A lag of zero is reported for as long as a fetch may wait.
+            Some(TimestampMs(
+                now.get().saturating_sub_unsigned(lag_ms.max(2 * FETCH_WAIT.as_millis() as u64)),
+            ))
         };
-        let due: Vec<_> = (self.host.catalog().topics_of_mirror(&mirror.spec.name))
-            .filter(|(topic, mirrored)| {
-                let is_due = |lag_max_ms: u64| {
-                    at.get() > mirrored.current_at.get().saturating_add_unsigned(lag_max_ms / 8)
-                };
-                compacted_lag_max_ms(topic).is_some_and(is_due) && topic.partition_ids().all(is_current)
-            })
-            .map(|(topic, _)| topic.id)
-            .collect();
+        let (mut due, mut earliest) = (Vec::new(), now);
+        for (topic, mirrored) in self.host.catalog().topics_of_mirror(&mirror.spec.name) {
+            let Some(lifetime) = tombstone_lifetime(&topic.settings_in_force()) else { continue };
+            let interval_ms = (lifetime / 4).max(RECORD_INTERVAL_MIN).as_millis() as u64;
+            let next = mirrored.current_at.get().saturating_add_unsigned(interval_ms);
+            let at = topic.partition_ids().filter(|&id| self.is_copied(id)).map(current_at).min().flatten();
+            // One time is recorded for all, so a topic that lags must not be among them.
+            let is_recent = |at: &TimestampMs| now.get() - at.get() < RECORD_INTERVAL_MIN.as_millis() as i64;
+            if let Some(at) = at.filter(is_recent).filter(|at| mirrored.is_first_copy || at.get() > next) {
+                due.push(topic.id);
+                earliest = earliest.min(at);
+            }
+        }
         if due.is_empty() {
             Ok(())
         } else {
-            self.host.submit(MirrorChange::SetCurrent(due, at).into_command()).await
+            self.host.submit(MirrorChange::SetCurrent(due, earliest).into_command()).await
         }
     }
 }

@@ -7,13 +7,14 @@ use std::rc::Rc;
 use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
 use futures_util::future::join;
+use ringmain_metadata::config::SettingsInForce;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_shard::encryption::KeyError;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchHeader, Batches};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs, TopicId};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ringmain_wire::native::mirror::TopicState;
 
@@ -32,15 +33,14 @@ const FETCH_BY_ID: i16 = 13;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
 const CONCURRENT_PARTITIONS: usize = 32;
-/// A compacted topic may always be behind for this long, so that a tiny `delete.retention.ms` does not stop its first copy.
-const COMPACTED_LAG_MIN: Duration = Duration::from_secs(10 * 60);
+/// The first copy of a compacted topic may always take this long, so that a tiny `delete.retention.ms` does not stop it.
+pub(crate) const FIRST_COPY_TIME_MIN: Duration = Duration::from_secs(10 * 60);
 
 pub(crate) type Shared = Rc<RefCell<Follower>>;
 
-/// Returns how long a compacted topic may be behind.
-pub(crate) fn compacted_lag_max_ms(topic: &ringmain_metadata::catalog::Topic) -> Option<u64> {
-    let compaction = topic.settings_in_force().limits().compaction?;
-    Some(compaction.delete_retention_ms.max(COMPACTED_LAG_MIN.as_millis() as u64))
+/// Returns how long a topic keeps tombstones, if it is compacted.
+pub(crate) fn tombstone_lifetime(settings: &SettingsInForce) -> Option<Duration> {
+    Some(Duration::from_millis(settings.limits().compaction?.delete_retention_ms))
 }
 
 impl Service<'_> {
@@ -82,6 +82,15 @@ impl Service<'_> {
         let (name, mut client) = (&mirror.spec.name, Client::new(mirror.spec.source.clone()));
         let mut pause = Duration::from_millis(100);
         while self.is_current(mirror) && !self.followers_at(name, None).is_empty() {
+            let unread =
+                self.followers_at(name, None).into_iter().filter(|it| it.borrow().last_record_at.is_none());
+            let read_last = async |follower: Shared| {
+                let log = follower.borrow().log;
+                let last = self.last_batch(log).await.ok();
+                follower.borrow_mut().last_record_at =
+                    last.map(|last| last.map_or(TimestampMs(0), |it| it.max_timestamp));
+            };
+            futures_util::stream::iter(unread).for_each_concurrent(CONCURRENT_PARTITIONS, read_last).await;
             let metadata = client.metadata(self.host, Some(&mirror.cluster)).await;
             for follower in self.followers_at(name, None) {
                 let leader =
@@ -188,12 +197,22 @@ impl Service<'_> {
                 Cursor::new(log.end, last, source, firsts[&name].clone()?)
             });
             match placed {
-                Ok(cursor) => {
-                    let mut follower = follower.borrow_mut();
-                    follower.source_start =
-                        if log.end == Offset::ZERO { cursor.fetch_at } else { follower.source_start };
-                    follower.cursor = Some(cursor);
+                Ok(cursor) if cursor.fetch_at > log.end => {
+                    follower.borrow_mut().source_start = cursor.fetch_at;
+                    // The source has deleted all local records too. They go first, so that the log never has a gap.
+                    if log.start >= log.end {
+                        follower.borrow_mut().cursor = Some(cursor);
+                    }
+                    if log.start >= log.end && log.end > Offset::ZERO {
+                        let (name, last) =
+                            (self.host.catalog().name_of(log.partition), cursor.fetch_at.get() - 1);
+                        tracing::warn!(
+                            "the source has deleted offsets {} to {last} of {name} before they were copied",
+                            log.end
+                        );
+                    }
                 }
+                Ok(cursor) => follower.borrow_mut().cursor = Some(cursor),
                 Err(failure) => self.fail(follower, failure).await,
             }
         };
@@ -311,10 +330,14 @@ impl Service<'_> {
                     continue;
                 };
                 let id = follower.borrow().log.partition.topic;
-                let compaction =
-                    catalog.by_id(id).and_then(compacted_lag_max_ms).zip(catalog.mirrors().topics.get(&id));
-                let compaction = compaction.map(|(lag_max_ms, topic)| Compaction {
-                    is_overdue: now.wall.get() > topic.current_at.get().saturating_add_unsigned(lag_max_ms),
+                let lifetime =
+                    catalog.by_id(id).and_then(|topic| tombstone_lifetime(&topic.settings_in_force()));
+                let compaction = lifetime.zip(catalog.mirrors().topics.get(&id)).map(|(lifetime, topic)| {
+                    let follower = follower.borrow();
+                    let is_first_copy = topic.is_first_copy && !follower.has_caught_up;
+                    let limit = if is_first_copy { lifetime.max(FIRST_COPY_TIME_MIN) } else { lifetime };
+                    let has_keys = follower.cursor.is_some_and(|cursor| follower.log.start < cursor.end);
+                    Compaction { is_overdue: has_keys && follower.behind_for(now, topic.current_at) > limit }
                 });
                 let result = follower.borrow_mut().handle_fetched(data, compaction);
                 results.push((follower, result));

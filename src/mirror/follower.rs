@@ -2,12 +2,12 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchHeader, Batches, blanks};
-use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::kafka::Records;
 use ringmain_wire::kafka::fetch::PartitionData;
-use ringmain_wire::native::mirror::PartitionStatus;
+use ringmain_wire::native::mirror::{MISSED_TOMBSTONES, PartitionStatus};
 
 use crate::batches::{self, Converted};
 use crate::connection::check;
@@ -39,6 +39,10 @@ pub(crate) struct Follower {
     /// When the source last had no more than is here.
     current_at: Mono,
     pub(crate) has_caught_up: bool,
+    /// The time of the last local record when this node became the leader, once it has been read. Zero if there is none.
+    pub(crate) last_record_at: Option<TimestampMs>,
+    /// The last response has only confirmed the last local batch, so the records after it may still fail.
+    has_only_compared: bool,
     /// A high watermark that has not been reached yet, and when it was seen.
     next_goal: Option<(Offset, Mono)>,
     /// The last error, and since when nothing has succeeded.
@@ -68,22 +72,23 @@ impl From<String> for Failure {
     }
 }
 
-/// How compaction affects a topic.
+/// How compaction affects a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Compaction {
-    /// The topic has been behind for so long that the source may have dropped tombstones.
+    /// It has been behind for so long that the source may have dropped tombstones for keys that it has.
     pub(crate) is_overdue: bool,
 }
 
 impl Cursor {
     /// Decides where to continue a local log, whose last batch is `last`, from a source with the offsets `source`. An empty log begins at
-    /// `first`.
+    /// `first`. One that ends before the source's start must have no records left.
     pub(crate) fn new(
         end: Offset,
         last: Option<BatchHeader>,
         source: core::ops::Range<Offset>,
         first: Offset,
     ) -> Result<Self, Failure> {
+        let first = first.max(source.start);
         if first.get() > OFFSET_MAX {
             Err(Failure::Retry(format!("the source begins at offset {first}, which is too high")))
         } else if end == Offset::ZERO {
@@ -94,10 +99,7 @@ impl Cursor {
                 source.end
             )))
         } else if source.start > end {
-            Err(Failure::Stop(format!(
-                "the source has deleted offsets {end} to {} before they were copied",
-                source.start.get() - 1
-            )))
+            Ok(Self { end, fetch_at: source.start, last: None })
         } else {
             let last = last.filter(|_| source.start < end);
             Ok(Self { end, fetch_at: if last.is_some() { Offset(end.get() - 1) } else { end }, last })
@@ -119,6 +121,8 @@ impl Follower {
             source_end,
             current_at: now,
             has_caught_up: false,
+            last_record_at: None,
+            has_only_compared: false,
             next_goal,
             error,
         }
@@ -167,6 +171,8 @@ impl Follower {
             )?;
         self.source_start = self.source_start.max(Offset(data.log_start_offset));
         self.source_end = Some(Offset(data.high_watermark));
+        self.has_only_compared =
+            cursor.last.is_some() && end == cursor.end && end.get() < data.high_watermark;
         if fetched.is_empty() {
             if cursor.fetch_at <= end || cursor.fetch_at.get() < data.high_watermark {
                 return Ok(batches);
@@ -179,9 +185,7 @@ impl Follower {
         {
             return Err(diverged());
         } else if has_gaps && compaction.is_some_and(|compaction| compaction.is_overdue) {
-            let reason =
-                "the mirror was behind for longer than delete.retention.ms, and may have missed tombstones";
-            return Err(Failure::Stop(reason.to_owned()));
+            return Err(Failure::Stop(MISSED_TOMBSTONES.to_owned()));
         }
         let fetch_at = end;
         // One aborted batch looks like another, so a log that ended with one could not be compared. Their offsets are filled with the next
@@ -197,7 +201,7 @@ impl Follower {
     /// Records that the batches of a response that arrived at `seen` have been appended.
     pub(crate) fn handle_appended(&mut self, seen: Mono) {
         let Some((cursor, source_end)) = self.cursor.zip(self.source_end) else { return };
-        self.error = None;
+        self.error.take_if(|_| !self.has_only_compared);
         // Under a steady load the end is never that of the source, but it reaches earlier ones.
         if let Some((_, at)) = self.next_goal.take_if(|(goal, _)| *goal <= cursor.end) {
             (self.current_at, self.has_caught_up) = (at, true);
@@ -209,11 +213,22 @@ impl Follower {
         }
     }
 
-    pub(crate) fn status(&self, now: Mono) -> PartitionStatus {
-        let (end, lag) = (self.log.high_watermark, now.since(self.current_at));
+    /// Returns for how long the source may have had records that are not here. It had none at `recorded`, unless that is zero.
+    pub(crate) fn behind_for(&self, now: Now, recorded: TimestampMs) -> Duration {
+        if self.has_caught_up { now.mono.since(self.current_at) } else { age(now, recorded) }
+    }
+
+    /// Returns the status, given the time at which the metadata says that the topic was current.
+    pub(crate) fn status(&self, now: Now, recorded: TimestampMs) -> PartitionStatus {
+        let (end, mut lag) = (self.log.high_watermark, now.mono.since(self.current_at));
+        // What an earlier leader knew is lost. This estimate is too high for an idle topic, which catches up before it is used.
+        let earlier = self.last_record_at.map(|at| at.max(recorded)).filter(|at| at.get() > 0);
+        if let Some(at) = earlier.filter(|_| !self.has_caught_up && lag >= REPORT_AFTER) {
+            lag = lag.max(age(now, at));
+        }
         // A fetch is waiting at the source, and would have returned with any record.
         let is_waiting = self.source_end.is_some_and(|source_end| source_end <= end) && lag < 2 * FETCH_WAIT;
-        let error = self.error.as_ref().filter(|(_, since)| now >= *since + REPORT_AFTER);
+        let error = self.error.as_ref().filter(|(_, since)| now.mono >= *since + REPORT_AFTER);
         PartitionStatus {
             index: PartitionIndex(self.name.1.cast_unsigned()),
             source_start: self.source_start,
@@ -224,6 +239,10 @@ impl Follower {
             is_stopped: false,
         }
     }
+}
+
+fn age(now: Now, time: TimestampMs) -> Duration {
+    Duration::from_millis(now.wall.get().saturating_sub(time.get()).try_into().unwrap_or(0))
 }
 
 #[cfg(test)]
@@ -266,6 +285,38 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_that_keeps_failing_is_reported_although_the_comparisons_in_between_succeed() {
+        let (zero, end, epoch) = (Offset::ZERO, Offset(1), LeaderEpoch(0));
+        let log = Log {
+            partition: PartitionId::METADATA,
+            epoch,
+            start: zero,
+            local_start: zero,
+            high_watermark: end,
+            end,
+        };
+        let mut follower = Follower::new(Mono(0), String::new(), ("t".into(), 0), TopicId::default(), log);
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.append(TimestampMs(5), None, None, &[]);
+        let last = builder.finish().unwrap().to_vec();
+        let mut problem_after = |seconds, high_watermark| {
+            let mono = Mono(0) + Duration::from_secs(seconds);
+            follower.handle_error(mono, "too large".to_owned());
+            follower.cursor =
+                Cursor::new(end, BatchHeader::parse(&last).ok(), zero..Offset(high_watermark), zero).ok();
+            let data =
+                PartitionData { records: Records::Within(&last), high_watermark, ..Default::default() };
+            assert_eq!(follower.handle_fetched(data, None), Ok(Vec::new()));
+            follower.handle_appended(mono);
+            follower.status(Now { mono, wall: TimestampMs(0) }, TimestampMs(0)).problem
+        };
+        assert_eq!(
+            [problem_after(0, 2), problem_after(3, 2), problem_after(4, 1)],
+            [None, Some("too large".to_owned()), None]
+        );
+    }
+
+    #[test]
     fn a_log_continues_only_within_the_offsets_of_the_source() {
         let fetch_at = |end, source: core::ops::Range<i64>| {
             let cursor = Cursor::new(
@@ -277,7 +328,7 @@ mod tests {
             cursor.map(|cursor| cursor.fetch_at.get()).map_err(|failure| format!("{failure:?}"))
         };
         assert_eq!([fetch_at(0, 5..9), fetch_at(5, 5..9), fetch_at(9, 5..9)], [Ok(5), Ok(5), Ok(9)]);
-        assert!(fetch_at(4, 5..9).unwrap_err().starts_with("Stop(\"the source has deleted offsets 4 to 4"));
+        assert_eq!(fetch_at(4, 5..9), Ok(5));
         assert!(fetch_at(10, 5..9).unwrap_err().starts_with("Stop(\"the source was truncated"));
     }
 }

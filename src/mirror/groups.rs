@@ -1,11 +1,14 @@
-//! Reads the offsets of the source's groups.
+//! Reads the offsets of the source's consumer groups, and the start offsets of its share groups.
 
 use std::rc::Rc;
 
-use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror::{CLIENT_ID, Mirror};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
-use ringmain_wire::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse};
+use ringmain_wire::kafka::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestGroup,
+};
+use ringmain_wire::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ringmain_wire::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 use ringmain_wire::kafka::{Api, ErrorCode};
 
@@ -20,8 +23,10 @@ const FETCHES_SEVERAL: i16 = 8;
 const GROUPS_PER_REQUEST: usize = 100;
 
 /// A group of the source, as far as it concerns some partitions.
+#[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) offsets: GroupOffsets,
+    pub(crate) is_queue: bool,
     pub(crate) has_members: bool,
     /// Why its offsets are not known, such as an open transaction.
     pub(crate) problem: Option<String>,
@@ -41,18 +46,17 @@ impl Service<'_> {
             let reply = client.send(self.host, broker, &ListGroupsRequest::default()).await?;
             let listed: ListGroupsResponse<'_> = reply.decode()?;
             check(listed.error_code, "its groups")?;
-            // Share groups have no such offsets.
-            let listed: Vec<_> = listed
-                .groups
-                .into_iter()
-                .filter(|group| !group.group_type.eq_ignore_ascii_case("share"))
-                .collect();
-            for group in &listed {
+            let is_queue = |group: &ListedGroup<'_>| group.group_type.eq_ignore_ascii_case("share");
+            for group in &listed.groups {
                 let offsets =
                     GroupOffsets { group: local_name(mirror, &group.group_id), offsets: Vec::new() };
                 let has_members = !["Empty", "Dead"].contains(&&*group.group_state);
-                groups.insert(group.group_id.to_string(), Group { offsets, has_members, problem: None });
+                groups.insert(
+                    group.group_id.to_string(),
+                    Group { offsets, is_queue: is_queue(group), has_members, problem: None },
+                );
             }
+            let (queues, listed): (Vec<_>, Vec<_>) = listed.groups.into_iter().partition(is_queue);
             let mut add = |id: &str, code: ErrorCode, offset: Option<(&str, i32, i64, Option<&str>)>| {
                 let Some(group) = groups.get_mut(id) else { return };
                 let partition = offset.map(|(topic, index, ..)| partitions.get(&(Rc::from(topic), index)));
@@ -68,6 +72,34 @@ impl Service<'_> {
                     ));
                 }
             };
+            for page in queues.chunks(GROUPS_PER_REQUEST) {
+                let wanted =
+                    page.iter().map(|queue| RequestGroup { group_id: &queue.group_id, topics: None });
+                let reply = client
+                    .send(self.host, broker, &DescribeShareGroupOffsetsRequest { groups: wanted.collect() })
+                    .await?;
+                for queue in &reply.decode::<DescribeShareGroupOffsetsResponse<'_>>()?.groups {
+                    add(&queue.group_id, queue.error_code, None);
+                    for topic in &queue.topics {
+                        let (name, count) = (
+                            &*topic.topic_name,
+                            metadata.topics.get(&*topic.topic_name).map_or(0, |it| it.leaders.len()),
+                        );
+                        // A partition that was added since the queue's workers last ran begins at its first record.
+                        let mut starts: SortedMap<i32, _> =
+                            (0..).take(count).map(|index| (index, (ErrorCode::None, 0))).collect();
+                        starts.extend(
+                            topic
+                                .partitions
+                                .iter()
+                                .map(|it| (it.partition_index, (it.error_code, it.start_offset))),
+                        );
+                        for (index, (code, start)) in starts {
+                            add(&queue.group_id, code, Some((name, index, start, None)));
+                        }
+                    }
+                }
+            }
             let is_batched =
                 client.connection(self.host, broker).await?.version(Api::OffsetFetch)? >= FETCHES_SEVERAL;
             for page in listed.chunks(if is_batched { GROUPS_PER_REQUEST } else { 1 }) {
@@ -117,5 +149,16 @@ impl Service<'_> {
             .into_values()
             .filter(|group| group.problem.is_some() || !group.offsets.offsets.is_empty())
             .collect())
+    }
+
+    /// Returns whether the mirror's user may describe a group of any name. The source leaves the others out of its list without a word.
+    pub(crate) async fn sees_all_groups(&self, client: &mut Client, metadata: &Metadata) -> Result<bool> {
+        let groups =
+            vec![OffsetFetchRequestGroup { group_id: CLIENT_ID, topics: None, ..Default::default() }];
+        let request = OffsetFetchRequest { group_id: CLIENT_ID, topics: None, groups, require_stable: false };
+        let reply = client.send(self.host, &metadata.origin, &request).await?;
+        let response: OffsetFetchResponse<'_> = reply.decode()?;
+        let mut codes = response.groups.iter().map(|group| group.error_code).chain([response.error_code]);
+        Ok(codes.all(|code| code != ErrorCode::GroupAuthorizationFailed))
     }
 }

@@ -5,10 +5,11 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use futures_util::future::{LocalBoxFuture, join_all};
-use ringmain_coordinators::groups::{Caller, CommitOffset, CommitOffsets, GroupError, GroupReply};
+use futures_util::future::LocalBoxFuture;
+use ringmain_coordinators::groups::{self, GroupReply};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
+use ringmain_metadata::level::Level;
 use ringmain_service::Node;
 use ringmain_service::port::{Request, Status};
 pub(crate) use ringmain_service::rpc::GroupOffsets;
@@ -17,6 +18,8 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::native::mirror::{PartitionStatus, SourceTls};
+use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse};
+use ringmain_wire::peer::queues::ShareReply;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::Result;
@@ -128,51 +131,21 @@ impl Host {
         }
     }
 
-    /// Has each group's coordinator commit offsets. Groups that have no result can be tried again.
-    pub(crate) async fn commit(&self, groups: Vec<GroupOffsets>) -> Vec<(String, Committed)> {
-        let nodes = rpc::call_all::<Vec<_>>(&self.node, &Rpc::Commit(groups), rpc::TIMEOUT).await;
-        nodes.into_values().flatten().collect()
+    /// Sends a request to a consumer group's coordinator, if that is on this node.
+    pub(crate) async fn call_group(&self, request: groups::Request) -> GroupReply {
+        self.node.call(ShardId(0), |reply| Request::Group(Box::new(request), reply)).await
     }
 
-    /// Commits the offsets of those of `groups` that this node coordinates.
-    pub(crate) async fn commit_here(&self, groups: Vec<GroupOffsets>) -> Vec<(String, Committed)> {
-        let commit = async |GroupOffsets { group, offsets }| {
-            let offset = |(id, offset, metadata): (PartitionId, Offset, String)| {
-                let catalog = self.catalog();
-                // After a promotion, local consumers may have advanced.
-                let topic = catalog.mirrors().unpromoted(id.topic).and(catalog.by_id(id.topic))?.name.clone();
-                Some(CommitOffset {
-                    topic,
-                    partition: id.index,
-                    offset,
-                    leader_epoch: LeaderEpoch(-1),
-                    metadata,
-                })
-            };
-            let offsets = offsets.into_iter().map(offset).collect::<Option<_>>()?;
-            let from = Caller { group: group.clone(), generation: -1, ..Caller::default() };
-            let commit = CommitOffsets { from, retention: None, offsets };
-            let GroupReply::Commit(results) =
-                self.node.call(ShardId(0), |reply| Request::Commit(commit, reply)).await
-            else {
-                return None;
-            };
-            let result = match results.and_then(|results| results.into_iter().collect()) {
-                Ok(()) => Committed::Done,
-                Err(
-                    GroupError::NotCoordinator
-                    | GroupError::Loading
-                    | GroupError::Unavailable
-                    | GroupError::UnknownPartition,
-                ) => return None,
-                Err(GroupError::UnknownMember | GroupError::StaleGeneration | GroupError::Rebalancing) => {
-                    Committed::InUse
-                }
-                Err(error) => Committed::Refused(format!("{error:?}")),
-            };
-            Some((group, result))
-        };
-        join_all(groups.into_iter().map(commit)).await.into_iter().flatten().collect()
+    /// Sends a request to a share group's coordinator.
+    pub(crate) async fn call_queue(&self, group: &str, action: QueueAction) -> QueueGroupResponse {
+        if self.node.role().await.level < Level::QUEUES {
+            return QueueGroupResponse::Failed(QueueError::UpgradeIncomplete);
+        }
+        match self.node.call(ShardId(0), |reply| Request::Queue(group.to_owned(), action, reply)).await {
+            ShareReply::Client(response, _) => response,
+            ShareReply::Failed(error) => QueueGroupResponse::Failed(error),
+            _ => QueueGroupResponse::Failed(QueueError::Unavailable),
+        }
     }
 
     /// Returns the progress of all nodes that respond.
@@ -226,7 +199,7 @@ pub(crate) struct Progress {
 pub(crate) enum Committed {
     /// The offsets are stored.
     Done,
-    /// The group has members in this cluster.
+    /// The group is used in this cluster: it has members, or has read further than at the source.
     InUse,
     /// Some offsets were refused, for this reason.
     Refused(String),

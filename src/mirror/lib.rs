@@ -8,7 +8,7 @@
 //! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
 //!
 //! Reading order: `host`, `connection` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`, `groups`,
-//! `access` and `controller` (the rest), `promotion`, `admin`, and `service`, which runs them.
+//! `offsets`, `commits`, `group_settings`, `access` and `controller` (the rest), `promotion`, `fence`, `admin`, and `service`, which runs them.
 
 pub mod host;
 
@@ -16,11 +16,15 @@ mod access;
 mod acls;
 mod admin;
 mod batches;
+mod commits;
 mod connection;
 mod controller;
+mod fence;
 mod fetcher;
 mod follower;
+mod group_settings;
 mod groups;
+mod offsets;
 mod pattern;
 mod promotion;
 mod scope;

@@ -21,6 +21,13 @@ pub(crate) fn compile(pattern: &str) -> Result<Regex> {
         .map_err(|error| format!("{pattern:?} is not a pattern for topics: {error}"))
 }
 
+/// Returns a pattern that also matches `names`.
+pub(crate) fn extend<'a>(pattern: &str, names: impl Iterator<Item = &'a str>) -> String {
+    let regex = compile(pattern).ok();
+    let others = names.filter(|name| regex.as_ref().is_some_and(|regex| !regex.is_match(name)));
+    others.fold(pattern.to_owned(), |pattern, name| pattern + "," + &name.replace('.', "\\."))
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

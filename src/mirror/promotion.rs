@@ -4,36 +4,57 @@
 //! that, and opens the topic to producers. A planned promotion first makes sure that the source has nothing more, and will get nothing.
 
 use core::time::Duration;
-use std::rc::Rc;
 
-use crate::host::Committed;
-use ringmain_metadata::config::READ_ONLY;
+use ringmain_access::permissions::{Acl, Operation};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
-use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
-use ringmain_wire::kafka::ErrorCode;
-use ringmain_wire::kafka::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
-};
-use ringmain_wire::kafka::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-};
-use ringmain_wire::native::mirror::{MirrorStatus, PartitionStatus, TopicState};
+use ringmain_wire::native::mirror::{DENIED_WRITES, MirrorStatus, PartitionStatus, TopicState};
 
 use crate::admin::some_of;
-use crate::connection::check;
 use crate::controller::{Copier, Session, about, leaders};
+use crate::fence::ATTEMPT_INTERVAL_MAX;
+use crate::groups::Group;
+use crate::host::{Committed, GroupOffsets};
 use crate::service::source_name;
-use crate::source::{Client, Leader, Metadata, Name, Position};
-use crate::topics::TOPIC_RESOURCE;
+use crate::source::{Client, Leader, Name, Position};
 use crate::{Result, Service, pattern};
 
 /// The source is made read-only only once the lag is below this, so that its producers are not stopped for long.
 const LAG_MAX_MS: u64 = 10_000;
 /// How long the ends must stand still if the source is read-only, and if it is not.
 const STILL_FOR: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];
+/// A group that has not committed for this long is not waited for. Kafka's clients commit every 5 s.
+const COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(6);
+/// How long groups may keep the producers of both clusters waiting.
+const FENCED_GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
 const FINISH_ATTEMPTS: usize = 40;
 const FINISH_PAUSE: Duration = Duration::from_millis(50);
+
+/// A promotion's wait for groups that have members at the source and have not committed the end.
+pub(crate) struct GroupWait {
+    offsets: Vec<GroupOffsets>,
+    since: Mono,
+    changed_at: Mono,
+    seen_at: Mono,
+}
+
+impl GroupWait {
+    /// Handles an attempt that has found groups at `offsets`. Returns whether to wait for them. An application that writes what it reads
+    /// cannot reach the end of a read-only source, and neither does a consumer that commits before a transaction marker.
+    fn update(wait: &mut Option<Self>, now: Mono, offsets: Vec<GroupOffsets>, is_fenced: bool) -> bool {
+        wait.take_if(|wait| now >= wait.seen_at + ATTEMPT_INTERVAL_MAX);
+        let wait =
+            wait.get_or_insert(Self { offsets: Vec::new(), since: now, changed_at: now, seen_at: now });
+        if wait.offsets != offsets {
+            (wait.offsets, wait.changed_at) = (offsets, now);
+        }
+        wait.seen_at = now;
+        now < wait.changed_at + COMMIT_INTERVAL_MAX
+            && (!is_fenced || now < wait.since + FENCED_GROUP_WAIT_MAX)
+    }
+}
 
 impl Service<'_> {
     /// See [`MirrorRequest::Promote`](ringmain_wire::native::mirror::MirrorRequest::Promote).
@@ -78,14 +99,15 @@ impl Service<'_> {
             ));
         } else {
             let mut copier = session.copier.lock().await;
-            match self
+            let drained = self
                 .drain(&session, &mut copier, &mirror, &|topic| pattern.is_match(topic), &mut notes)
-                .await
-            {
+                .await;
+            match drained {
                 Ok(()) if mirroring().all(|(.., is_running)| is_running) => begin().await?,
                 Ok(()) => waiting_for.push("a partition has just stopped".to_owned()),
                 Err(reason) => waiting_for.push(reason),
             }
+            self.end_attempt(&session, &mut copier, &mirror, waiting_for.first()).await?;
         }
         let is_unfinished = || selected().iter().any(|&(_, state, _)| state == TopicState::Promoting);
         for _ in (0..FINISH_ATTEMPTS).take_while(|_| is_unfinished()) {
@@ -98,8 +120,22 @@ impl Service<'_> {
             }),
         );
         let mut status = self.status(name, &self.cluster_progress().await)?;
-        status.notes.extend(notes);
+        notes.retain(|note| !status.notes.contains(note));
+        status.notes.extend(notes.into_iter().chain(self.describe_denied_writes(&status)));
         Ok(MirrorStatus { waiting_for, ..status })
+    }
+
+    /// Names the ACLs that keep producers from the promoted topics. One may have been meant only to stop them at the source.
+    fn describe_denied_writes(&self, status: &MirrorStatus) -> Option<String> {
+        let catalog = self.host.catalog();
+        let promoted = || status.topics.iter().filter(|topic| topic.state == TopicState::Promoted);
+        let denies_writes = |acl: &&Acl| !acl.is_allowed && acl.operation == Operation::Write;
+        let denials = catalog.permissions().iter().filter(denies_writes);
+        let denials: Vec<&Acl> =
+            denials.filter(|acl| promoted().any(|topic| acl.is_for_topic(&topic.name))).collect();
+        (!denials.is_empty()).then(|| {
+            format!("{DENIED_WRITES}: {}; repeat the promotion with --remove-write-deny for those that were only to stop producers", some_of(&denials))
+        })
     }
 
     /// Opens the topics that are being promoted, if all their leaders have stopped copying.
@@ -132,19 +168,28 @@ impl Service<'_> {
         is_selected: &dyn Fn(&str) -> bool,
         notes: &mut Vec<String>,
     ) -> Result<()> {
+        // A right may have been granted since.
+        copier.sees_all_groups.take_if(|_| copier.fence.is_none());
         let (metadata, plan) = self.survey(session, copier, mirror).await?;
         if let Some((topic, problem)) = plan.problems.iter().find(|(topic, _)| is_selected(topic)) {
             return Err(format!("topic {topic:?} is not copied: {problem}"));
         }
         let mut partitions = self.copied_partitions(mirror);
-        partitions.retain(|(topic, _), _| is_selected(topic));
-        let (client, leaders) = (&mut copier.client, leaders(&metadata, &partitions)?);
+        partitions.retain(|(topic, _), _| is_selected(topic) && !plan.deleted.contains(topic));
+        let deleted: Vec<_> = plan.deleted.iter().filter(|topic| is_selected(topic)).collect();
+        if !deleted.is_empty() {
+            self.confirm_deleted(&mut copier.client, &metadata, &deleted).await?;
+            notes.push(format!("these topics are promoted with the records that they had when they were deleted at the source ({})", some_of(&deleted)));
+        }
+        let leaders = leaders(&metadata, &partitions)?;
         let progress = self.cluster_progress().await;
         let is_near =
             |id| progress.get(id).is_some_and(|it| it.has_caught_up && it.status.lag_ms < Some(LAG_MAX_MS));
         require(partitions.iter().filter(|(_, id)| !is_near(id)), "the mirror is still catching up")?;
 
-        let is_fenced = mirror.scratch.is_none() && self.fence(client, &metadata, &leaders, notes).await?;
+        let is_fenced =
+            mirror.scratch.is_none() && self.fence(copier, (&metadata, &plan), &leaders, notes).await?;
+        let client = &mut copier.client;
         let ends = self.all_offsets(client, &leaders, Position::LogEnd).await?;
         self.host.sleep(STILL_FOR[usize::from(!is_fenced)]).await;
         let groups = self.source_groups(client, mirror, &metadata, &partitions).await?;
@@ -173,19 +218,26 @@ impl Service<'_> {
             partitions.iter().map(|(name, &id)| (id, ends[name])).collect();
         groups.iter().find_map(|group| group.problem.clone()).map_or(Ok(()), Err)?;
         // Their next commits would not be copied, and they would read those records twice.
-        let reading = groups.iter().filter(|it| {
+        let is_reading = |it: &&Group| {
             it.has_members && it.offsets.offsets.iter().any(|(id, offset, _)| *offset < ends[id])
-        });
-        let reading: Vec<&str> = reading.map(|group| source_name(mirror, &group.offsets.group)).collect();
+        };
+        let reading: Vec<GroupOffsets> =
+            groups.iter().filter(is_reading).map(|it| it.offsets.clone()).collect();
         if !reading.is_empty() {
-            return Err(format!(
-                "groups have members at the source and have not committed the end; stop them if they have read all ({})",
-                some_of(&reading)
-            ));
+            let names = some_of(&reading.iter().map(|it| source_name(mirror, &it.group)).collect::<Vec<_>>());
+            if GroupWait::update(&mut copier.group_wait, self.host.now().mono, reading, is_fenced) {
+                return Err(format!(
+                    "groups have members at the source and have not committed the end ({names})"
+                ));
+            }
+            notes.push(format!("stop these groups at the source, where they have not reached the end; here they continue at their last commit ({names})"));
         }
-        copier.forget_commits();
-        let groups: Vec<_> = groups.into_iter().map(|group| group.offsets).collect();
-        self.commit(session, copier, groups.clone(), &ends).await?;
+        copier.offsets.forget_commits();
+        self.commit(session, &mut copier.offsets, groups.clone(), &ends).await?;
+        // Some groups may be new to the mirror.
+        self.copy_group_settings(session, client, (mirror, &metadata), notes).await?;
+        notes.extend(session.report.borrow().describe_groups_in_use());
+        let groups: Vec<GroupOffsets> = groups.into_iter().map(|group| group.offsets).collect();
         let refused = groups.iter().find_map(|it| match session.report.borrow().groups.get(&it.group) {
             Some(Committed::Refused(reason)) => {
                 Some(format!("offsets of group {:?} are refused here: {reason}", it.group))
@@ -205,63 +257,6 @@ impl Service<'_> {
         offsets
             .map(|(name, offset)| offset.map_err(|error| about(&name, &error)).map(|offset| (name, offset)))
             .collect()
-    }
-
-    /// Makes the topics read-only at the source. Returns false if it cannot do that, and fails until all leaders know of it.
-    async fn fence(
-        &self,
-        client: &mut Client,
-        metadata: &Metadata,
-        leaders: &[(Name, Leader)],
-        notes: &mut Vec<String>,
-    ) -> Result<bool> {
-        let topics: SortedSet<&str> = leaders.iter().map(|((topic, _), _)| &**topic).collect();
-        let resources = topics.iter().map(|topic| AlterConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: topic,
-            configs: vec![AlterableConfig { name: READ_ONLY, config_operation: 0, value: Some("true") }],
-        });
-        let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: false };
-        let reply = client.send(self.host, &metadata.origin, &request).await?;
-        for response in reply.decode::<IncrementalAlterConfigsResponse<'_>>()?.responses {
-            let reason = match response.error_code {
-                ErrorCode::InvalidConfig => "it has no such setting",
-                ErrorCode::TopicAuthorizationFailed | ErrorCode::PolicyViolation => {
-                    "the mirror's user may not alter topics there"
-                }
-                code => {
-                    check(code, &format!("{READ_ONLY}=true"))?;
-                    continue;
-                }
-            };
-            notes.push(format!(
-                "the source still accepts producers, because {reason}; what they write later is not copied"
-            ));
-            return Ok(false);
-        }
-        for address in leaders.iter().map(|(_, leader)| &leader.address).collect::<SortedSet<&Rc<str>>>() {
-            let resources = topics.iter().map(|topic| DescribeConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: topic,
-                configuration_keys: Some(vec![READ_ONLY]),
-            });
-            let reply = client
-                .send(
-                    self.host,
-                    address,
-                    &DescribeConfigsRequest { resources: resources.collect(), ..Default::default() },
-                )
-                .await?;
-            let results = reply.decode::<DescribeConfigsResponse<'_>>()?.results;
-            if !results
-                .iter()
-                .all(|result| result.configs.iter().any(|setting| setting.value.as_deref() == Some("true")))
-            {
-                return Err(format!("the source's broker {address} has not made the topics read-only yet"));
-            }
-        }
-        notes.push(format!("the topics now have {READ_ONLY}=true at the source; `ringmain topic alter NAME --unset {READ_ONLY}` undoes that"));
-        Ok(true)
     }
 }
 

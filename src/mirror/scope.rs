@@ -2,9 +2,9 @@
 
 use core::ops::Bound;
 
-use ringmain_access::permissions::{ANY, Acl, Kind, Operation, ROLE, USER};
+use ringmain_access::permissions::{ANY, Acl, Kind, Operation, USER, without_memberships};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::collections::SortedSet;
 
 /// The resources on which a mirror may grant rights.
 pub(crate) enum Scope {
@@ -156,35 +156,12 @@ fn resolve_roles(
     narrowed
 }
 
-/// Replaces memberships by the ACLs of their roles, for each member.
-pub(crate) fn without_memberships(source: &SortedSet<Acl>) -> SortedSet<Acl> {
-    let mut members = SortedMap::<_, Vec<_>>::new();
-    for (role, user) in source.iter().filter_map(Acl::membership) {
-        members.entry(role).or_default().push(user);
-    }
-    let mut acls = SortedSet::new();
-    for acl in source.iter().filter(|acl| acl.membership().is_none()) {
-        let users = acl.principal.strip_prefix(ROLE).and_then(|role| members.get(role)).into_iter().flatten();
-        acls.extend(
-            users.map(|user| Acl { principal: format!("{USER}{user}"), ..acl.clone() }).chain([acl.clone()]),
-        );
-    }
-    acls
-}
-
 /// Returns whether `wide` has the effect of `narrow`, and perhaps more.
 pub(crate) fn implies(wide: &Acl, narrow: &Acl) -> bool {
     (&wide.principal, wide.kind, wide.is_allowed, &wide.host)
         == (&narrow.principal, narrow.kind, narrow.is_allowed, &narrow.host)
         && [narrow.operation, Operation::All].contains(&wide.operation)
         && covers(wide, narrow)
-}
-
-/// Returns whether an ACL allows anything on a topic of this name.
-pub(crate) fn grants_topic(acl: &Acl, name: &str) -> bool {
-    acl.is_allowed
-        && acl.kind == Kind::Topic
-        && covers(acl, &Acl { name: name.to_owned(), is_prefix: false, ..acl.clone() })
 }
 
 fn is_wildcard(acl: &Acl) -> bool {

@@ -21,6 +21,7 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, PartitionStatus, TopicState};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
+use crate::commits::CopiedOffsets;
 use crate::controller::Session;
 use crate::fetcher::Shared;
 use crate::follower::Follower;
@@ -35,6 +36,7 @@ pub struct State {
     pub(crate) followers: RefCell<SortedMap<PartitionId, Shared>>,
     /// By mirror. There are none unless this node is the controller.
     pub(crate) sessions: RefCell<SortedMap<String, Rc<Session>>>,
+    pub(crate) copied_offsets: CopiedOffsets,
     pub(crate) throttled_until: RefCell<SortedMap<String, Mono>>,
     pub(crate) copied_bytes: Cell<u64>,
 }
@@ -109,7 +111,7 @@ impl<'s> Service<'s> {
                     &self.create(*request, None).await.map(|status| StorageResponse::Mirrors(vec![status])),
                 ),
                 Rpc::MirrorProgress => rpc::encode(&self.progress().await),
-                Rpc::Commit(groups) => rpc::encode(&self.host.commit_here(groups).await),
+                Rpc::Commit(groups) => rpc::encode(&self.commit_here(groups).await),
                 other => return Err(other),
             })
         })
@@ -186,6 +188,7 @@ impl<'s> Service<'s> {
                 self.host.publish(None);
                 self.state.followers.take();
                 self.state.sessions.take();
+                self.state.copied_offsets.clear();
                 self.state.throttled_until.take();
                 self.host.node.catalog_changed.notified().await;
             }
@@ -241,7 +244,7 @@ impl<'s> Service<'s> {
             topics.flat_map(|(ids, state)| ids.map(move |id| (id, state))).collect()
         };
         let logs = self.host.logs(&states.keys().copied().collect::<Vec<_>>()).await;
-        let (now, catalog) = (self.host.now().mono, self.host.catalog());
+        let (now, catalog) = (self.host.now(), self.host.catalog());
         let (mut before, mut progress) = (self.state.followers.take(), Vec::new());
         for log in logs {
             let id = log.partition;
@@ -259,7 +262,7 @@ impl<'s> Service<'s> {
                         id.index.get().cast_signed(),
                     );
                     Rc::new(RefCell::new(Follower::new(
-                        now,
+                        now.mono,
                         mirrored.mirror.clone(),
                         name,
                         mirrored.source,
@@ -267,7 +270,7 @@ impl<'s> Service<'s> {
                     )))
                 });
             follower.borrow_mut().log = log;
-            let mut status = follower.borrow().status(now);
+            let mut status = follower.borrow().status(now, mirrored.current_at);
             if let Some(reason) = mirrored.stopped.get(&id.index) {
                 (status.problem, status.is_stopped) = (Some(reason.clone()), true);
             }

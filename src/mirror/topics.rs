@@ -12,6 +12,7 @@ use ringmain_metadata::controller::{AlterTopic, Command, default_replication_fac
 use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
+use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
 };
@@ -19,13 +20,18 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
 
 use crate::connection::check;
-use crate::service::local_name;
+use crate::fetcher::{FIRST_COPY_TIME_MIN, tombstone_lifetime};
+use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
 use crate::{Result, Service, pattern};
 
 /// The problem of a plaintext copy of an encrypted topic.
 const NOT_ENCRYPTED: &str =
     "it is encrypted at the source, but not here; delete the topic here to copy it again";
+
+const UNMATCHED: &str =
+    "--topics no longer matches these topics; they are copied until they are promoted, or deleted here";
+const SHORT_TOMBSTONE_LIFETIME: &str = "a key that is deleted during the first copy can stay if that takes longer than delete.retention.ms; raise it at the source until then";
 
 /// Kafka's codes for the resource type of topics, and for a value that is set on the topic itself.
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
@@ -47,6 +53,10 @@ pub(crate) struct Plan {
     pub(crate) encrypted: Vec<Rc<str>>,
     /// The names whose ACLs the source's topics inherit.
     pub(crate) originals: SortedSet<String>,
+    /// The source's topics that are read-only.
+    pub(crate) read_only: SortedSet<Rc<str>>,
+    /// The mirrored topics that the source has deleted.
+    pub(crate) deleted: SortedSet<Rc<str>>,
     /// The topics to which each note applies.
     notes: SortedMap<String, Vec<Rc<str>>>,
 }
@@ -97,6 +107,16 @@ fn translate(described: &[DescribeConfigsResourceResult<'_>], replicas: u16) -> 
     (settings, notes)
 }
 
+/// Fails if the value of [`ACL_INHERIT_FROM`] may have been cut to the longest string of Kafka's protocol.
+fn check_whole(names: Option<&String>) -> Result<()> {
+    match names {
+        Some(names) if names.len() >= i16::MAX as usize => Err(format!(
+            "its setting {ACL_INHERIT_FROM} is too long to be copied; give its queues several dead-letter topics"
+        )),
+        _ => Ok(()),
+    }
+}
+
 fn entries(settings: Settings) -> Vec<ConfigEntry> {
     settings.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect()
 }
@@ -144,6 +164,7 @@ impl Service<'_> {
                 .iter()
                 .find(|it| it.name == ACL_INHERIT_FROM)
                 .and_then(|it| Some(it.value.as_ref()?.to_string()));
+            check_whole(names.as_ref())?;
             let is_inherited = |name: &str| {
                 self.host.catalog().by_id(id).is_some_and(|topic| topic.originals().any(|it| it == name))
             };
@@ -154,6 +175,39 @@ impl Service<'_> {
         Ok(())
     }
 
+    /// Returns the source's names of the topics that a mirror has and has not promoted.
+    fn followed_topics(&self, mirror: &Mirror) -> Vec<Rc<str>> {
+        let catalog = self.host.catalog();
+        let topics =
+            catalog.topics_of_mirror(&mirror.spec.name).filter(|(_, it)| it.state == TopicState::Mirroring);
+        topics.map(|(topic, _)| source_name(mirror, &topic.name).into()).collect()
+    }
+
+    /// Fails unless all brokers of the source agree that it has deleted `topics`. One that has just started may know of none.
+    pub(crate) async fn confirm_deleted(
+        &self,
+        client: &mut Client,
+        metadata: &Metadata,
+        topics: &[&Rc<str>],
+    ) -> Result<()> {
+        let resources = topics.iter().map(|name| DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: name,
+            configuration_keys: None,
+        });
+        let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+        let mut is_confirmed = !metadata.brokers.is_empty();
+        for broker in &metadata.brokers {
+            let reply = client.send(self.host, broker, &request).await?;
+            let results = reply.decode::<DescribeConfigsResponse<'_>>()?.results;
+            is_confirmed &=
+                results.iter().all(|result| result.error_code == ErrorCode::UnknownTopicOrPartition);
+        }
+        is_confirmed
+            .then_some(())
+            .ok_or_else(|| "the source's brokers disagree on which topics exist".to_owned())
+    }
+
     pub(crate) async fn plan_topics(
         &self,
         client: &mut Client,
@@ -161,9 +215,17 @@ impl Service<'_> {
         metadata: &Metadata,
     ) -> Result<Plan> {
         let pattern = pattern::compile(&mirror.spec.topics)?;
-        let is_wanted = |name: &&Rc<str>| !name.starts_with("__") && pattern.is_match(name);
-        let (names, mut plan): (Vec<&Rc<str>>, _) =
-            (metadata.topics.keys().filter(is_wanted).collect(), Plan::default());
+        let matching =
+            metadata.topics.keys().filter(|name| !name.starts_with("__") && pattern.is_match(name));
+        let (mut names, mut plan): (SortedSet<Rc<str>>, _) = (matching.cloned().collect(), Plan::default());
+        // A topic that was dropped would be neither complete nor writable.
+        for name in self.followed_topics(mirror) {
+            if !pattern.is_match(&name) {
+                plan.notes.entry(UNMATCHED.to_owned()).or_default().push(Rc::clone(&name));
+            }
+            names.insert(name);
+        }
+        let names: Vec<&Rc<str>> = names.iter().collect();
         for page in names.chunks(TOPICS_PER_REQUEST) {
             let resources = page.iter().map(|name| DescribeConfigsResource {
                 resource_type: TOPIC_RESOURCE,
@@ -176,6 +238,18 @@ impl Service<'_> {
                 let Some(&name) = page.iter().find(|name| ****name == *result.resource_name) else {
                     continue;
                 };
+                if !metadata.topics.contains_key(name) {
+                    // It may also be hidden from the mirror's user. Its partitions report either.
+                    plan.deleted.extend(
+                        (result.error_code == ErrorCode::UnknownTopicOrPartition).then(|| Rc::clone(name)),
+                    );
+                    continue;
+                }
+                let is_read_only = result
+                    .configs
+                    .iter()
+                    .any(|it| it.name == READ_ONLY && it.value.as_deref() == Some("true"));
+                plan.read_only.extend(is_read_only.then(|| Rc::clone(name)));
                 let planned = check(result.error_code, "its settings")
                     .and_then(|()| self.plan_topic(mirror, metadata, name, &result.configs, &mut plan));
                 plan.problems.extend(planned.err().map(|problem| (Rc::clone(name), problem)));
@@ -197,6 +271,11 @@ impl Service<'_> {
         let replication_factor =
             local.map_or_else(|| default_replication_factor(&catalog), |topic| topic.replication_factor);
         let (mut settings, mut notes) = translate(described, replication_factor);
+        let inherited = described
+            .iter()
+            .find(|it| it.name == ACL_INHERIT_FROM)
+            .and_then(|it| Some(it.value.as_ref()?.to_string()));
+        check_whole(inherited.as_ref())?;
         if let Some(names) = settings.get(ACL_INHERIT_FROM) {
             plan.originals.extend(originals::names(Some(names)).map(str::to_owned));
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
@@ -208,7 +287,15 @@ impl Service<'_> {
         if mirror.scratch.is_some() {
             originals::inherit(&mut settings, name);
         }
-        let is_encrypted = SettingsInForce::of(&settings).is_encrypted;
+        let in_force = SettingsInForce::of(&settings);
+        let is_first_copy =
+            local.is_none_or(|it| catalog.mirrors().topics.get(&it.id).is_some_and(|it| it.is_first_copy));
+        if is_first_copy
+            && tombstone_lifetime(&in_force).is_some_and(|lifetime| lifetime < FIRST_COPY_TIME_MIN)
+        {
+            notes.push(SHORT_TOMBSTONE_LIFETIME.to_owned());
+        }
+        let is_encrypted = in_force.is_encrypted;
         plan.encrypted.extend(is_encrypted.then(|| Rc::clone(name)));
         let mut commands = Vec::new();
         if let Some(topic) = local {

@@ -14,6 +14,7 @@ use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame::{self, NativeHeader};
+use ringmain_wire::peer::queues::CoordinatorOperation;
 
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
@@ -22,6 +23,7 @@ use crate::host::connection::ResponseKey;
 use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 use crate::host::requests::{Waiting, ticket};
+use crate::queues;
 use crate::tier::{self, Tier};
 
 /// The size of one read for an upload. It is small, so that it delays no write of the log for long.
@@ -173,7 +175,19 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
         }
         // The service repeats this until it sees the result.
         Request::MoveLogStart(id, offset) => drop(store.move_log_start(id, offset, None)),
-        Request::Commit(commit, reply) => crate::groups::commit_for_mirror(host, now, commit, reply, effects),
+        Request::Group(request, reply) => {
+            crate::groups::submit_for_mirror(host, now, *request, reply, effects);
+        }
+        Request::Queue(group, action, reply) => {
+            let operation = CoordinatorOperation::Client(action);
+            queues::send_to_coordinator(
+                host,
+                queues::Origin::Service(core::panic::AssertUnwindSafe(reply)),
+                group.into(),
+                operation,
+                true,
+            );
+        }
         Request::Respond(number, result) => complete_admin_request(host, number, result),
     }
 }

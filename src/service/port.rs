@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 pub use futures_channel::oneshot::Sender;
-use ringmain_coordinators::groups::{CommitOffsets, GroupReply};
+use ringmain_coordinators::groups::{self, GroupReply};
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
 use ringmain_metadata::level::Level;
@@ -15,7 +15,9 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::backups::{BackupRequest, BackupResponse};
 use ringmain_wire::native::mirror::CreateMirrorRequest;
+use ringmain_wire::native::queues::QueueAction;
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
+use ringmain_wire::peer::queues::ShareReply;
 
 use crate::rpc::Rpc;
 
@@ -45,8 +47,10 @@ pub enum Request {
     Append { partition: PartitionId, batches: Bytes, reply: Sender<Result<usize, Reason>> },
     /// Deletes a partition's local records below an offset.
     MoveLogStart(PartitionId, Offset),
-    /// To shard 0: commits a group's offsets, if this node is its coordinator.
-    Commit(CommitOffsets, Sender<GroupReply>),
+    /// To shard 0: a request to a consumer group's coordinator, if that is on this node.
+    Group(Box<groups::Request>, Sender<GroupReply>),
+    /// To shard 0: a request to a share group's coordinator, on whichever node that is.
+    Queue(String, QueueAction, Sender<ShareReply>),
     /// The response to the [`Event::Admin`] with this number.
     Respond(u64, Result<AdminResponse, Refusal>),
 }

@@ -35,6 +35,16 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Returns whether the ACL's resource is a topic of this name, or includes it.
+    pub fn is_for_topic(&self, name: &str) -> bool {
+        self.kind == Kind::Topic
+            && if self.is_prefix {
+                name.starts_with(&self.name)
+            } else {
+                self.name == ANY || self.name == name
+            }
+    }
+
     /// Parses an ACL from a request, or returns why it is invalid.
     #[doc(hidden)]
     pub fn parse(entry: AclEntry) -> Result<Self, String> {

@@ -8,7 +8,10 @@ use ringmain_admin::documents::HealthDocument;
 use ringmain_admin::documents::mirror::MirrorDocument;
 use ringmain_client::{Client, GroupOffset, ProduceRecord, ProducerConfig, Record, Start};
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, PartitionStatus};
+use ringmain_wire::native::mirror::{
+    MISSING_USERS, MirrorRequest, MirrorStatus, PartitionStatus, TopicState,
+};
+use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 use ringmain_wire::plural::counted;
 
 use super::report::Finding;
@@ -35,7 +38,8 @@ fn partitions(mirror: &MirrorStatus) -> impl Iterator<Item = &PartitionStatus> {
 
 /// Returns the offsets that the mirror is known to lack, and its greatest lag in milliseconds, if all partitions report them.
 pub(super) fn lag(mirror: &MirrorStatus) -> Option<(u64, u64)> {
-    partitions(mirror).try_fold((0, 0), |(records, ms), it| {
+    let copied = mirror.topics.iter().filter(|topic| topic.state != TopicState::Promoted);
+    copied.flat_map(|topic| &topic.partitions).try_fold((0, 0), |(records, ms), it| {
         let lacking = (it.source_end?.get() - it.end?.max(it.source_start).get()).max(0).cast_unsigned();
         Some((records + lacking, it.lag_ms?.max(ms)))
     })
@@ -51,6 +55,17 @@ pub(super) async fn health(client: &Client, mirror: &MirrorStatus) -> Result<Str
         problems.push("the mirror has no topics".to_owned());
     }
     if problems.is_empty() { Ok("no problems".to_owned()) } else { Err(failed(problems.join("; "))) }
+}
+
+/// Checks that the standby has the source's users.
+pub(super) fn users(mirror: &MirrorStatus) -> Finding {
+    match mirror.notes.iter().find(|note| note.starts_with(MISSING_USERS)) {
+        Some(note) => Finding::Failed(note.clone()),
+        None if mirror.copies_access => {
+            Finding::Passed("it has those that the source lists; passwords are not compared".to_owned())
+        }
+        None => Finding::NotMeasured("the mirror has --no-access".to_owned()),
+    }
 }
 
 /// Checks that a lag is known and acceptable.
@@ -95,6 +110,22 @@ pub(super) async fn leaders(client: &Client, mirror: &MirrorStatus) -> Result<St
     Ok(format!("leaders for {}", counted(partitions(mirror).count(), "partition")))
 }
 
+/// Returns the offsets of a consumer group, or the start offsets of a queue.
+async fn offsets_of(client: &Client, group: &str) -> Result<Vec<GroupOffset>, Failure> {
+    let listed = client.list_groups(group).await?;
+    if !listed.iter().any(|it| it.group == group && it.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE))
+    {
+        return Ok(client.committed_offsets(group).await?);
+    }
+    let offset = |it: QueuePartition| GroupOffset {
+        topic: it.topic,
+        partition: it.partition.index,
+        offset: it.start,
+        ..GroupOffset::default()
+    };
+    Ok(client.describe_queue(group).await?.partitions.into_iter().map(offset).collect())
+}
+
 /// Returns the offsets that groups have committed in the topics of a mirror.
 pub(super) async fn group_offsets(
     client: &Client,
@@ -103,7 +134,7 @@ pub(super) async fn group_offsets(
 ) -> Result<BTreeMap<String, Vec<GroupOffset>>, Failure> {
     let mut all = BTreeMap::new();
     for group in groups {
-        let mut offsets = client.committed_offsets(&group).await?;
+        let mut offsets = offsets_of(client, &group).await?;
         offsets.retain(|it| {
             it.offset >= Offset::ZERO && mirror.topics.iter().any(|topic| topic.name == it.topic)
         });
@@ -124,7 +155,7 @@ pub(super) async fn groups(
         return Ok(Finding::NotMeasured("no group has offsets in these topics".to_owned()));
     }
     for (group, expected) in baseline {
-        let found = client.committed_offsets(&format!("{prefix}{group}")).await?;
+        let found = offsets_of(client, &format!("{prefix}{group}")).await?;
         for GroupOffset { topic, partition, offset, .. } in expected {
             let name = format!("{prefix}{topic}");
             if !found.iter().any(|it| it.topic == name && it.partition == *partition && it.offset >= *offset)
@@ -187,11 +218,6 @@ impl Comparison<'_> {
         topic.strip_prefix(self.prefix).unwrap_or(topic)
     }
 
-    async fn is_compacted(&self, topic: &str) -> Result<bool, Failure> {
-        let configs = self.standby.describe_topic(topic).await?.configs;
-        Ok(configs.iter().any(|entry| entry.key == "cleanup.policy" && entry.value.contains("compact")))
-    }
-
     /// Waits until the reference has reached `end`, and returns the first offset to compare.
     async fn start_of(&self, topic: &str, index: PartitionIndex, end: Offset) -> Result<Offset, Failure> {
         loop {
@@ -214,7 +240,7 @@ impl Comparison<'_> {
         for topic in &self.promoted.topics {
             let (name, original) = (&topic.name, self.original(&topic.name));
             // Each side compacts on its own schedule.
-            let is_compacted = self.is_compacted(name).await?;
+            let is_compacted = read::is_compacted(self.standby, name).await?;
             compacted += usize::from(is_compacted);
             for (&PartitionStatus { index, end, .. }, ends) in
                 topic.partitions.iter().zip(read::known_ends(self.standby, name).await?)
@@ -263,7 +289,7 @@ impl Comparison<'_> {
             let range = *offset..offset.plus(1);
             match read::collect(self.reference, self.original(topic), *partition, range).await?.first() {
                 Some(original) if read::is_same(original, sample) => equal += 1,
-                None if self.is_compacted(topic).await? => {}
+                None if read::is_compacted(self.standby, topic).await? => {}
                 _ => return Err(failed(format!("offset {offset} of {topic}/{partition} differs"))),
             }
         }

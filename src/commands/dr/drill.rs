@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ringmain_client::{Client, CreateTopicRequest, GroupOffset};
 use ringmain_wire::ids::TimestampMs;
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, Scratch};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, Scratch, TopicState};
 use ringmain_wire::plural::counted;
 use uuid::Uuid;
 
@@ -20,8 +20,7 @@ use crate::mirror::request;
 use crate::mirror::reverse::{Reversal, acls_only_in};
 use crate::session::Interrupts;
 
-const READ_ONLY_REMEDY: &str =
-    "topics of the source may be read-only: repeat `ringmain mirror promote`, or unset read.only there";
+const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
 const FAILBACK_REMEDY: &str = "finish with `ringmain mirror status`, `reverse` and `promote`";
 
 /// Runs steps, and records their times and results.
@@ -118,6 +117,11 @@ impl<'a> Drill<'a> {
             recorder.step(Step::HEALTH, checks::health(standby, mirror)).await,
             recorder.step(Step::LAG, async { checks::current(lag_ms) }).await,
             recorder.step(Step::GROUP_LAG, async { checks::current(mirror.groups_lag_ms) }).await,
+            // Scratch topics need no application to log in.
+            recorder
+                .step(Step::USERS, async { Ok(checks::users(mirror)) })
+                .await
+                .or(reversal.is_none().then_some(())),
         ];
         recorder.not_measured(Step::PEOPLE, "confirm these yourself");
         if let Some(reversal) = reversal {
@@ -256,6 +260,13 @@ impl<'a> Drill<'a> {
         if switched.and(has_offsets).and(serves).is_some() {
             recorder.report.set_rto(started.elapsed());
         }
+        // A topic that was promoted earlier no longer follows the primary.
+        let mut promoted = promoted.clone();
+        let is_followed = |name: &str| {
+            self.mirror.topics.iter().any(|it| it.name == name && it.state != TopicState::Promoted)
+        };
+        promoted.topics.retain(|topic| topic.name.strip_prefix(&prefix).is_some_and(is_followed));
+        let (promoted, recorder) = (&promoted, &mut self.recorder);
         let comparison =
             Comparison { standby: &standby, promoted, reference, prefix: &prefix, since: self.since };
         let mut samples = Samples::new();

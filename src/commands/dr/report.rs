@@ -26,6 +26,7 @@ impl Step {
     pub(super) const HEALTH: Self = Self::new("health", "standby and mirror are healthy");
     pub(super) const LAG: Self = Self::new("lag", "records lag by under 1 min");
     pub(super) const GROUP_LAG: Self = Self::new("group_lag", "group offsets lag by under 1 min");
+    pub(super) const USERS: Self = Self::new("users", "the standby has the users");
     pub(super) const PEOPLE: Self = Self::new("people", "alerts are set, on-call is notified");
     pub(super) const WAY_BACK: Self = Self::new("way_back", "the mirror can be reversed");
     pub(super) const BASELINE: Self = Self::new("baseline", "take the baseline");

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_admin::documents::mirror::{MirrorDocument, PromotedDocument, printable};
 use ringmain_client::Client;
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
+use ringmain_wire::native::mirror::{DENIED_WRITES, FENCED, MirrorRequest, MirrorStatus, TopicState};
+use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::plural::counted;
 
 use super::{labelled, or_dash, request};
@@ -20,6 +22,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The minimum interval between reports of what a promotion waits for.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10 * 60);
+/// How long the broker may take to notice that a promotion is abandoned, and to make the source writable.
+const UNFENCE_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The arguments of `ringmain mirror promote`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -29,7 +35,7 @@ Examples:
   ringmain mirror promote old --force   # the source is lost
 
 Without --force, it waits until producers have stopped and all records and group offsets are copied. It makes the topics of a Ringmain \
-source read-only; stop the producers of a Kafka source yourself. There is no timeout unless --timeout is given.")]
+source read-only, and writable again if it fails; stop the producers of a Kafka source yourself. --timeout is 10m by default.")]
 pub struct PromoteArguments {
     /// The mirror.
     name: String,
@@ -39,6 +45,9 @@ pub struct PromoteArguments {
     /// Do not wait for the source, and list what may be missing.
     #[arg(long)]
     force: bool,
+    /// Afterwards, remove the ACLs that deny this user, or Role:NAME, writes to the promoted topics. Can be repeated.
+    #[arg(long, value_name = "USER")]
+    remove_write_deny: Vec<String>,
     #[command(flatten)]
     broker: BrokerArguments,
 }
@@ -76,24 +85,80 @@ pub async fn promote(
         }
     });
     let Some(timeout) = timeout else { return attempts.await };
-    let outcome = tokio::time::timeout(timeout, attempts).await;
-    outcome.unwrap_or_else(|_| {
-        let message = format!("the promotion has not completed in time (waiting: {})", waiting_for.join("; "));
-        let failure = Failure::failed("timed_out", message)
-            .hint("its last attempt may still succeed, so repeat the command or see `ringmain mirror status`");
-        Err(if is_forced {
-            failure
-        } else {
-            failure.hint("topics of a Ringmain source stay read-only until `ringmain topic alter TOPIC --unset read.only`")
-        })
-    })
+    if let Ok(outcome) = tokio::time::timeout(timeout, attempts).await {
+        return outcome;
+    }
+    let message = format!("the promotion has not completed in time (waiting: {})", waiting_for.join("; "));
+    let failure = Failure::failed("timed_out", message)
+        .hint("its last attempt may still succeed, so repeat the command or see `ringmain mirror status`");
+    if !is_forced {
+        // The hint covers a failure.
+        drop(tokio::time::timeout(UNFENCE_TIMEOUT, unfenced(client, name)).await);
+        return Err(failure.hint("if a Ringmain source still refuses producers, run `ringmain topic alter TOPIC --unset read.only` there"));
+    }
+    Err(failure)
+}
+
+/// Waits until the source is no longer read-only for an unfinished promotion.
+async fn unfenced(client: &Client, name: &str) -> Result<(), Failure> {
+    loop {
+        tokio::time::sleep(5 * RETRY_INTERVAL).await;
+        if !request(client, MirrorRequest::Status(Some(name.to_owned())))
+            .await?
+            .notes
+            .iter()
+            .any(|note| note == FENCED)
+        {
+            return Ok(());
+        }
+    }
+}
+
+/// Removes the ACLs that deny `users` writes to the promoted topics.
+async fn remove_write_denials(
+    client: &Client,
+    status: &MirrorStatus,
+    users: &[String],
+    format: Format,
+) -> Result<(), Failure> {
+    let promoted = || status.topics.iter().filter(|topic| topic.state == TopicState::Promoted);
+    let mut acls: Vec<Acl> = client.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect();
+    acls.retain(|acl| {
+        let is_named =
+            |user: &String| *user == acl.principal || acl.principal.strip_prefix(USER) == Some(user);
+        !acl.is_allowed
+            && acl.operation == Operation::Write
+            && users.iter().any(is_named)
+            && promoted().any(|topic| acl.is_for_topic(&topic.name))
+    });
+    if !acls.is_empty() {
+        client
+            .alter_acls(AlterAclsRequest {
+                remove: acls.iter().map(Acl::entry).collect(),
+                ..AlterAclsRequest::default()
+            })
+            .await?;
+    }
+    acls.iter().for_each(|acl| note(format, "acl_removed", &printable(&format!("removed the ACL: {acl}"))));
+    Ok(())
 }
 
 pub(super) fn run(arguments: &PromoteArguments, format: Format) -> Result<(), Failure> {
-    let PromoteArguments { name, topics, force, broker } = arguments;
+    let PromoteArguments { name, topics, force, remove_write_deny, broker } = arguments;
     let (before, after) = with_client(broker, async |client| {
         let before = request(&client, MirrorRequest::Status(Some(name.clone()))).await?;
-        Ok((before, promote(&client, name, topics.as_deref(), *force, broker.timeout, format).await?))
+        let timeout = broker.timeout.or(Some(TIMEOUT_DEFAULT));
+        let promote = async || promote(&client, name, topics.as_deref(), *force, timeout, format).await;
+        let mut after = promote().await?;
+        if !remove_write_deny.is_empty() {
+            remove_write_denials(&client, &after, remove_write_deny, format).await?;
+            // A repetition changes nothing, and names the ACLs that are left.
+            after.notes.retain(|note| !note.starts_with(DENIED_WRITES));
+            after
+                .notes
+                .extend(promote().await?.notes.into_iter().filter(|note| note.starts_with(DENIED_WRITES)));
+        }
+        Ok((before, after))
     })?;
     let promoted = PromotedDocument::new(&before, after, *force);
     match format {

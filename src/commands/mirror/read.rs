@@ -12,6 +12,7 @@ use crate::session::TIMEOUT_DEFAULT;
 
 /// How long a fetch waits, and the interval between checks for a range that ends without a record.
 const FETCH_WAIT: Duration = Duration::from_millis(10);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the ends of all partitions of a topic, or `None` if one has no leader.
 pub(crate) async fn ends(client: &Client, topic: &str) -> Result<Option<Vec<PartitionEnds>>, Failure> {
@@ -24,10 +25,24 @@ pub(crate) async fn ends(client: &Client, topic: &str) -> Result<Option<Vec<Part
     Ok(ids.map(|id| found.get(&id).copied()).collect::<Option<Vec<_>>>().filter(|ends| !ends.is_empty()))
 }
 
-/// Like [`ends`], but fails if a partition has no leader.
+/// Like [`ends`], but waits for leaders, as those of a new topic, and fails if a partition gets none.
 pub(crate) async fn known_ends(client: &Client, topic: &str) -> Result<Vec<PartitionEnds>, Failure> {
-    let leaderless = || Failure::failed("no_leader", format!("a partition of {topic} has no leader"));
-    ends(client, topic).await?.ok_or_else(leaderless)
+    let started = instant();
+    loop {
+        match ends(client, topic).await? {
+            Some(ends) => return Ok(ends),
+            None if started.elapsed() < TIMEOUT_DEFAULT => tokio::time::sleep(LEADER_POLL_INTERVAL).await,
+            None => {
+                return Err(Failure::failed("no_leader", format!("a partition of {topic} has no leader")));
+            }
+        }
+    }
+}
+
+/// Returns whether a topic is compacted.
+pub(crate) async fn is_compacted(client: &Client, topic: &str) -> Result<bool, Failure> {
+    let configs = client.describe_topic(topic).await?.configs;
+    Ok(configs.iter().any(|entry| entry.key == "cleanup.policy" && entry.value.contains("compact")))
 }
 
 /// Passes the committed records of a range to `each`. The partition must have the whole range.

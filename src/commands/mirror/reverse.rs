@@ -1,19 +1,21 @@
 //! `mirror reverse`: makes the old primary a mirror of the promoted cluster. `models/failback.rs` checks the order of the steps.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use clap::Args;
-use ringmain_access::permissions::Kind;
+use ringmain_access::permissions::{Acl, Kind, denials_to_keep};
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_metadata::config::ENCRYPTION;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{
-    CreateMirrorRequest, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus, NAME_TAKEN, Source,
-    TopicState, TopicStatus, is_for_all_topics,
+    CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
+    NAME_TAKEN, Source, TopicState, TopicStatus, is_for_all_topics,
 };
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::plural::counted;
@@ -22,11 +24,15 @@ use serde::Serialize;
 use super::fence::fence;
 use super::gap::{self, Gap};
 use super::source::{Brokers, SourceArguments, parse_brokers};
-use super::{labelled, or_dash, request};
+use super::{labelled, or_dash, read, request};
+use crate::clock::instant;
 use crate::common::{self, BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
 use crate::session::{TIMEOUT_DEFAULT, connect_to, with_connected};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// The arguments of `ringmain mirror reverse`.
 #[derive(Debug, Args)]
@@ -278,7 +284,7 @@ impl Reversal {
         let done = earlier.map(|mirror| mirror.topics).unwrap_or_default();
         let left: Vec<_> =
             status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name)).collect();
-        let (topics, adopt) = self.prepare(&left, &existing, replaces_diverged, timeout, format).await?;
+        let (mut topics, adopt) = self.prepare(&left, &existing, replaces_diverged, timeout, format).await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
         let mut remove =
@@ -296,6 +302,9 @@ impl Reversal {
         });
         if !remove.is_empty() {
             let message = format!("removed {} that only the old primary had", counted(remove.len(), "ACL"));
+            let staying =
+                existing.iter().filter(|topic| !status.topics.iter().any(|it| it.name == topic.name));
+            self.keep_closed(&staying.map(|topic| topic.name.clone()).collect(), &remove).await?;
             self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
             note(format, "acls_removed", &message);
         }
@@ -312,11 +321,74 @@ impl Reversal {
                 Failure::failed("not_reversed", message).hint("correct that, and run this command again")
             );
         }
+        for name in self.replace_outdated(&mirror, timeout, format).await? {
+            topics.iter_mut().filter(|topic| topic.name == name).for_each(|topic| topic.action = "replaced");
+        }
         let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
         let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();
         request(&self.new, MirrorRequest::Delete(name.clone())).await?;
         let (old_primary, mirror) = (self.old_address.clone(), MirrorDocument::new(&mirror));
         Ok(ReversedDocument { old_primary, topics, untouched, mirror })
+    }
+
+    /// Denies `topics` of the old primary to those whom the removal of ACLs would let read them.
+    async fn keep_closed(&self, topics: &SortedSet<String>, remove: &[AclEntry]) -> Result<(), Failure> {
+        let before: SortedSet<Acl> =
+            self.old.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect();
+        let removed: SortedSet<Acl> = remove.iter().cloned().flat_map(Acl::parse).collect();
+        let after = before.difference(&removed).cloned().collect();
+        let add: Vec<AclEntry> = denials_to_keep(&before, &after, topics).iter().map(Acl::entry).collect();
+        if !add.is_empty() {
+            self.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the reverse mirror's compacted topics have caught up, and deletes those whose tombstones the promoted cluster may have
+    /// removed meanwhile, so that they are copied again. Returns their names.
+    async fn replace_outdated(
+        &self,
+        mirror: &MirrorStatus,
+        timeout: Option<Duration>,
+        format: Format,
+    ) -> Result<Vec<String>, Failure> {
+        let (mut goals, mut replaced, started) = (BTreeMap::new(), Vec::new(), instant());
+        for topic in &mirror.topics {
+            if read::is_compacted(&self.old, &topic.name).await? {
+                goals.insert(topic.id, read::known_ends(&self.new, &topic.name).await?);
+            }
+        }
+        let mut has_reported = false;
+        while !goals.is_empty() {
+            let status = request(&self.old, MirrorRequest::Status(Some(mirror.name.clone()))).await?;
+            goals.retain(|id, _| status.topics.iter().any(|topic| topic.id == *id));
+            for TopicStatus { name, id, partitions, .. } in status.topics {
+                let Some(ends) = goals.get(&id) else { continue };
+                if partitions
+                    .iter()
+                    .any(|it| it.is_stopped && it.problem.as_deref() == Some(MISSED_TOMBSTONES))
+                {
+                    self.old.delete_topic(&name).await?;
+                    replaced.push(name);
+                } else if partitions
+                    .iter()
+                    .zip(ends)
+                    .all(|(it, goal)| it.is_stopped || it.end >= Some(goal.end))
+                {
+                    goals.remove(&id);
+                }
+            }
+            if timeout.is_some_and(|timeout| started.elapsed() > timeout) {
+                let failure =
+                    Failure::failed("timed_out", "compacted topics of the old primary are still catching up");
+                return Err(failure.hint("the reverse mirror runs; repeat the command"));
+            }
+            if started.elapsed() > REPORT_AFTER && !std::mem::replace(&mut has_reported, true) {
+                note(format, "reverse_waits", "waiting for compacted topics to catch up");
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(replaced)
     }
 
     /// Fences the old primary's topics, saves and deletes those with a gap, and returns the ids of the others.

@@ -232,6 +232,24 @@ fn a_topic_that_no_longer_follows_the_source_keeps_its_acls_and_gets_no_new_read
 }
 
 #[test]
+fn neither_wide_acls_nor_the_members_of_roles_open_a_detached_topic() {
+    let (mut site, member) = (Site::new(&[]), Acl::of_membership);
+    let roles = acls(&["allow Role:staff read topic feed", "deny Role:temps read topic fe*", WILDCARD]);
+    let mut source = roles.clone();
+    source.insert(member("temps", "ann"));
+    site.copy(&source, &Scope::Everything, 0);
+    site.detached.insert("feed".to_owned());
+    let mut expected = roles;
+    expected.insert(member("staff", "bob"));
+    source.clone_from(&expected);
+    source.extend(acls(&["allow User:cy read topic f*", "allow User:* all topic *"]));
+    expected.extend(acls(&["deny User:ann read topic feed", "deny User:bob read topic feed"]));
+    for seconds in [5, 10] {
+        assert_eq!(site.copy(&source, &Scope::Everything, seconds), expected);
+    }
+}
+
+#[test]
 fn a_reversed_mirror_repeats_no_wider_acl_and_denies_whom_its_source_has_dropped() {
     let own = [WILDCARD, "allow User:bob all topic fe*"];
     let (mut site, scope) = (Site::new(&own), Scope::Limited(Limits { is_reversed: true, ..limits() }));

@@ -18,7 +18,7 @@ mod topic;
 
 use std::collections::BTreeMap;
 
-pub(crate) use self::routing::commit_for_mirror;
+pub(crate) use self::routing::submit_for_mirror;
 pub(crate) use self::share::submit_share_operation;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
-use ringmain_coordinators::groups::CommitOffsets;
 use ringmain_coordinators::groups::{
     Allowance, Coordinator, GroupError, GroupReply, ListGroups, Request, Ticket, Topics, native, partition_of,
 };
@@ -338,14 +337,14 @@ impl ShardHost {
     }
 }
 
-/// Commits offsets that a mirror has copied. The request is not forwarded to other nodes.
-pub(crate) fn commit_for_mirror(
+/// Submits the request of a mirror. It is not forwarded to other nodes.
+pub(crate) fn submit_for_mirror(
     host: &mut ShardHost,
     now: Now,
-    commit: CommitOffsets,
+    request: Request,
     reply: Sender<GroupReply>,
     effects: &mut Effects<Mail>,
 ) {
     let number = host.requests.insert(Waiting::Groups(GroupGather::Mirror(reply)));
-    host.route_request(now, number, 0, Request::Commit(commit), effects);
+    host.route_request(now, number, 0, request, effects);
 }

@@ -11,12 +11,14 @@ mod partitions;
 mod routing;
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 
 use bytes::Bytes;
 use ringmain_peer::Peer;
 use ringmain_queues::{
     ClientFetch, ClientId, Event, FetchEffect, FetchStep, Fetched, Fetches, Handle, Key, Leader,
 };
+use ringmain_service::port::Sender;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::{Mono, Now};
@@ -30,7 +32,7 @@ pub use self::clients::{fetch, group_requests};
 pub(crate) use self::dead_letters::Letters;
 use self::partitions::{Held, Partitions};
 pub(crate) use self::partitions::{handle_appended, handle_found_time, handle_read};
-pub(crate) use self::routing::{handle_peer_request, handle_peer_response};
+pub(crate) use self::routing::{handle_peer_request, handle_peer_response, send_to_coordinator};
 use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
@@ -40,8 +42,10 @@ const STEPS_MAX: usize = 1_000;
 
 /// Who waits for the response to a request.
 #[derive(Debug)]
-enum Origin {
+pub(crate) enum Origin {
     Nobody,
+    /// The wrapper keeps the released `Mail` unwind-safe. A sender is used once, so a panic cannot leave it half changed.
+    Service(AssertUnwindSafe<Sender<ShareReply>>),
     /// A client's request to coordinators, and the index of the group in it.
     Client(u64, usize),
     /// Like `Client`, for a leader's part of the group's description.

@@ -27,7 +27,7 @@ use crate::host::mail::Mail;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Sends a request to a group's coordinator, and has the offsets topic created if the request needs it.
-pub(super) fn send_to_coordinator(
+pub(crate) fn send_to_coordinator(
     host: &mut ShardHost,
     origin: Origin,
     group: Arc<str>,
@@ -146,6 +146,7 @@ pub(super) fn route_response(
     let queues = &mut host.data.queues;
     match queues.origins.remove(&ticket).expect("each request gets one response") {
         Origin::Nobody => {}
+        Origin::Service(sender) => crate::services::respond(sender.0, reply),
         Origin::Client(ticket, index) => clients::handle_group_reply(host, ticket, index, reply),
         Origin::Description(ticket, index) => clients::handle_progress(host, ticket, index, reply),
         Origin::Fetch(step) => queues.fetches.handle_reply(now, step, reply, batches),

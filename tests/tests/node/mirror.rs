@@ -1,10 +1,11 @@
 //! Tests mirrors between nodes in this process.
 
 use std::path::Path;
+use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{
-    AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, Offset, PartitionIndex,
+    AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, GroupConfig, Offset, PartitionIndex,
     ProduceRecord, ProducerConfig, Start,
 };
 use ringmain_node::host::KafkaSettings;
@@ -15,6 +16,7 @@ use ringmain_wire::kafka::offset_commit::{
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, MirrorStatus, Source};
 
 use super::cluster::{Cluster, wait};
+use super::restores::run;
 use super::tier::delete_records;
 use super::{client_of, directory, kafka_request};
 
@@ -86,9 +88,8 @@ fn a_cluster_follows_its_source_through_changes_of_leaders_and_takes_over() {
         send(&source, "orders", value).unwrap();
     }
     delete_records(&node, 1);
-    let mut producer = source
-        .transactional_producer("writer", std::time::Duration::from_secs(60), ProducerConfig::default())
-        .unwrap();
+    let mut producer =
+        source.transactional_producer("writer", Duration::from_secs(60), ProducerConfig::default()).unwrap();
     for commits in [true, false] {
         let mut transaction = producer.begin().unwrap();
         transaction.send("orders", &ProduceRecord::new(&commits.to_string())).unwrap();
@@ -174,10 +175,12 @@ fn partitions_that_the_source_does_not_continue_are_stopped() {
             .filter_map(|it| it.problem)
             .collect::<Vec<_>>()
     };
-    let stopped = wait(reasons, |reasons| reasons.len() == 4);
-    let expected = ["other records", "deleted offsets 1 to 1", "created again", "was truncated"];
+    let stopped = wait(reasons, |reasons| reasons.len() == 3);
+    let expected = ["other records", "created again", "was truncated"];
     assert!(stopped.iter().zip(expected).all(|(reason, expected)| reason.contains(expected)), "{stopped:?}");
     wait_until_equal(&mirror, &source, "healthy");
+    // The source has deleted records that were never copied.
+    wait_until_equal(&mirror, &source, "orders");
     let planned = mirror.mirror(MirrorRequest::Promote { name: NAME.into(), topics: None, is_forced: false });
     assert!(planned.unwrap_err().to_string().contains("a partition is stopped"));
 
@@ -185,25 +188,219 @@ fn partitions_that_the_source_does_not_continue_are_stopped() {
     wait_until_equal(&client_of(&mirror_node), &source, "diverged");
     node.stop().unwrap();
     let ends = promote(&mirror, true).topics.into_iter().map(|topic| topic.partitions[0].end.unwrap().get());
-    assert_eq!(ends.collect::<Vec<_>>(), [3, 3, 1, 1, 2]);
+    assert_eq!(ends.collect::<Vec<_>>(), [3, 3, 3, 1, 2]);
     assert_eq!(send(&mirror, "truncated", "next"), Ok(2));
     mirror_node.stop().unwrap();
 }
 
-#[test]
-fn a_compacted_partition_is_copied_with_its_gaps() {
-    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
-    let mut options = ServeOptions::small(directory.path().join("data"), 1);
-    options.upkeep.compaction_every = std::time::Duration::from_millis(20);
+/// Starts a node that compacts at once.
+fn start_compacting(data_dir: &Path) -> (Beside, Client) {
+    let mut options = ServeOptions::small(data_dir.to_owned(), 1);
+    options.upkeep.compaction_every = Duration::from_millis(20);
     options.upkeep.retention_every = options.upkeep.compaction_every;
     let node = Setup::new(options)
         .with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default())
         .start()
         .unwrap();
-    let source = client_of(&node);
-    let configs = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    let client = client_of(&node);
+    (node, client)
+}
+
+fn create_compacted(client: &Client, delete_retention_ms: &str) {
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "1"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("delete.retention.ms", delete_retention_ms),
+    ];
     let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).into();
-    source.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("orders", 1) }).unwrap();
+    client.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("orders", 1) }).unwrap();
+}
+
+fn put(client: &Client, record: &ProduceRecord<'_>) {
+    client.producer(ProducerConfig::default()).send("orders", record).unwrap().wait().unwrap();
+}
+
+/// Deletes the key `ann`, and waits until compaction has removed its tombstone, which leaves only records with the value `other`.
+fn erase(client: &Client) {
+    put(client, &ProduceRecord::tombstone("ann"));
+    let has_only_others = || {
+        put(client, &ProduceRecord::new("other").key("bob"));
+        read(client, "orders").is_some_and(|records| records.iter().all(|it| it.contains("other")))
+    };
+    wait(has_only_others, |&has_only_others| has_only_others);
+}
+
+#[test]
+fn an_outage_that_may_have_missed_a_tombstone_stops_the_partition() {
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let (node, source) = start_compacting(&directory.path().join("data"));
+    create_compacted(&source, "1000");
+    put(&source, &ProduceRecord::new("private").key("ann"));
+    let (standby, mirror) = start(&directory.path().join("standby"), &port);
+    create_mirror(&mirror, &node);
+    wait_until_equal(&mirror, &source, "orders");
+    // The controller has seen that by the time it has copied a later commit.
+    commit(&node, &source, 1);
+    wait(|| committed(&mirror), |committed| *committed == Some(Offset(1)));
+    standby.stop().unwrap();
+    erase(&source);
+    let (standby, mirror) = start(&directory.path().join("standby"), &port);
+    let problem = || status(&mirror)?.topics.pop()?.partitions.pop()?.problem;
+    wait(problem, |problem| problem.as_ref().is_some_and(|it| it.contains("missed tombstones")));
+    standby.stop().unwrap();
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_failback_revives_no_key_whose_tombstone_was_compacted_meanwhile() {
+    let directory = directory();
+    let [(east, old), (west, new)] =
+        ["east", "west"].map(|name| start_compacting(&directory.path().join(name)));
+    create_compacted(&old, "1000");
+    put(&old, &ProduceRecord::new("private").key("ann"));
+    put(&old, &ProduceRecord::new("other").key("cy"));
+    create_mirror(&new, &east);
+    promote(&new, false);
+    erase(&new);
+    let route = format!("--to {} --from kafka://{}", east.native(), west.kafka().unwrap());
+    let reversed = run(Some(west.native()), &format!("mirror reverse {NAME} {route}"));
+    assert!(reversed.0, "{reversed:?}");
+    promote(&old, false);
+    let records = read(&client_of(&east), "orders").unwrap();
+    assert!(!records.is_empty() && records.iter().all(|it| it.contains("other")), "{records:?}");
+    east.stop().unwrap();
+    west.stop().unwrap();
+}
+
+/// A source with a record in each of the topics `orders` and `other`, and a standby that has copied them.
+struct Pair {
+    east: Beside,
+    source: Client,
+    west: Beside,
+    mirror: Client,
+    ports: [LoopbackPorts; 2],
+    directory: tempfile::TempDir,
+}
+
+impl Pair {
+    fn start() -> Self {
+        let (directory, ports) = (directory(), [(); 2].map(|()| LoopbackPorts::reserve(1).unwrap()));
+        let (east, source) = start(&directory.path().join("east"), &ports[0]);
+        let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+        for topic in ["orders", "other"] {
+            source.create_topic(CreateTopicRequest::new(topic, 1)).unwrap();
+            send(&source, topic, "one").unwrap();
+        }
+        create_mirror(&mirror, &east);
+        ["orders", "other"].into_iter().for_each(|topic| wait_until_equal(&mirror, &source, topic));
+        Self { east, source, west, mirror, ports, directory }
+    }
+
+    fn stop(self) {
+        self.west.stop().unwrap();
+        self.east.stop().unwrap();
+    }
+}
+
+#[test]
+fn neither_a_stuck_member_nor_a_deleted_topic_blocks_a_promotion() {
+    let pair = Pair::start();
+    commit(&pair.east, &pair.source, 0);
+    let mut member =
+        pair.source.subscribe("billing", &["orders"], GroupConfig::default().commit_by_hand()).unwrap();
+    member.next().unwrap();
+    pair.source.delete_topic("other").unwrap();
+    let notes = promote(&pair.mirror, false).notes.concat();
+    assert!(
+        notes.contains("last commit (billing)") && notes.contains("deleted at the source (other)"),
+        "{notes}"
+    );
+    assert_eq!(committed(&pair.mirror), Some(Offset(0)));
+    drop(member);
+    pair.stop();
+}
+
+#[test]
+fn a_promotion_that_times_out_leaves_the_source_as_it_was() {
+    let pair = Pair::start();
+    assert!(run(Some(pair.east.native()), "topic alter other --set read.only=true").0);
+    let mut producer = pair
+        .source
+        .transactional_producer("writer", Duration::from_secs(600), ProducerConfig::default())
+        .unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("orders", &ProduceRecord::new("open")).unwrap();
+    transaction.flush().unwrap();
+    let (has_promoted, _, error) =
+        run(Some(pair.west.native()), &format!("mirror promote {NAME} --timeout 3s"));
+    assert!(!has_promoted && error.contains("a transaction is open"), "{error}");
+    assert_eq!(send(&pair.source, "orders", "later"), Ok(2));
+    assert!(send(&pair.source, "other", "never").is_err());
+    transaction.abort().unwrap();
+    pair.stop();
+}
+
+#[test]
+fn an_open_transaction_holds_up_the_offsets_of_groups_only_for_a_while() {
+    let pair = Pair::start();
+    let mut producer = pair
+        .source
+        .transactional_producer("writer", Duration::from_secs(600), ProducerConfig::default())
+        .unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("other", &ProduceRecord::new("open")).unwrap();
+    transaction.flush().unwrap();
+    commit(&pair.east, &pair.source, 1);
+    let lag_ms = || status(&pair.mirror)?.topics.pop()?.partitions.pop()?.lag_ms;
+    wait(lag_ms, |&lag_ms| lag_ms > Some(15_000));
+    assert_eq!(committed(&pair.mirror), None);
+    wait(|| committed(&pair.mirror), |committed| *committed == Some(Offset(1)));
+    let notes = status(&pair.mirror).unwrap().notes.concat();
+    assert!(notes.contains("no longer wait for these partitions") && notes.contains("(other/0)"), "{notes}");
+    transaction.abort().unwrap();
+    pair.stop();
+}
+
+#[test]
+fn the_lag_does_not_start_again_with_the_node() {
+    let Pair { east, west, mirror, ports, directory, .. } = Pair::start();
+    east.stop().unwrap();
+    let lag_ms = |mirror: &Client| status(mirror)?.topics.pop()?.partitions.pop()?.lag_ms;
+    let before = wait(|| lag_ms(&mirror), |&lag_ms| lag_ms > Some(4_000));
+    west.stop().unwrap();
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    // An error is reported after 3 s.
+    let partition = || status(&mirror)?.topics.pop()?.partitions.pop().filter(|it| it.problem.is_some());
+    assert!(wait(partition, Option::is_some).unwrap().lag_ms >= before.map(|before| before + 2_500));
+    west.stop().unwrap();
+}
+
+#[test]
+fn a_drill_for_real_passes_on_three_nodes() {
+    let (directory, ports) = (directory(), [3, 1].map(|count| LoopbackPorts::reserve(count).unwrap()));
+    let nodes = super::kafka_cluster::start(directory.path(), &ports[0]);
+    let (east, source) = start(&directory.path().join("east"), &ports[1]);
+    source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
+    send(&source, "orders", "one").unwrap();
+    let west = Some(nodes[0].native());
+    wait(|| run(west, "cluster health"), |health| health.0);
+    create_mirror(&client_of(&nodes[0]), &east);
+    wait(|| status(&client_of(&nodes[0]))?.groups_lag_ms, Option::is_some);
+    wait(|| run(west, "cluster health"), |health| health.0);
+    let cluster = run(west, "cluster info").1["cluster_id"].as_str().unwrap().to_owned();
+    let route = format!("--to {} --from kafka://{}", east.native(), nodes[0].kafka().unwrap());
+    let (has_passed, report, _) =
+        run(west, &format!("dr drill {NAME} --for-real --cluster {cluster} {route}"));
+    assert!(has_passed, "{report}");
+    nodes.into_iter().chain([east]).for_each(|node| node.stop().unwrap());
+}
+
+#[test]
+fn a_compacted_partition_is_copied_with_its_gaps() {
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let (node, source) = start_compacting(&directory.path().join("data"));
+    create_compacted(&source, "86400000");
     let producer = source.producer(ProducerConfig::default());
     for record in [
         ProduceRecord::new("1").key("stays"),
@@ -228,9 +425,8 @@ fn a_restored_mirror_is_paused_and_continues_when_it_is_resumed() {
     let [data, old, new, tier] = ["data", "old", "new", "tier"].map(|name| directory.path().join(name));
     let (node, source) = start(&data, &port);
     source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
-    let mut producer = source
-        .transactional_producer("writer", std::time::Duration::from_secs(60), ProducerConfig::default())
-        .unwrap();
+    let mut producer =
+        source.transactional_producer("writer", Duration::from_secs(60), ProducerConfig::default()).unwrap();
     let mut transaction = producer.begin().unwrap();
     transaction.send("orders", &ProduceRecord::new("backed up")).unwrap();
     transaction.commit().unwrap();

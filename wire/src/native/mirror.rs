@@ -93,6 +93,20 @@ impl MirrorStatus {
 pub const NAME_TAKEN: &str =
     "this cluster has another topic of that name; delete it, or leave it out with --topics";
 
+/// The problem of a compacted partition that may lack deletions.
+pub const MISSED_TOMBSTONES: &str =
+    "the mirror was behind for longer than delete.retention.ms, and may have missed tombstones";
+
+/// The note of a mirror whose source refuses producers for an unfinished promotion.
+pub const FENCED: &str =
+    "a promotion has made topics read-only at the source, until it succeeds or is abandoned";
+
+/// Begins the note on the users of the source that this cluster lacks.
+pub const MISSING_USERS: &str = "passwords are not copied; create these users here";
+
+/// Begins a promotion's note on the ACLs that keep producers from its topics.
+pub const DENIED_WRITES: &str = "these ACLs deny writes to the promoted topics";
+
 /// The note of a mirror that has [`MirrorOptions::copies_all_acls`].
 pub const ALL_ACLS: &str = "all ACLs of the source are copied, also those beyond the mirror's topics";
 

@@ -11,7 +11,8 @@ use ringmain_service::Runtime;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::kafka::{
     Api, Encoded, ErrorCode, Records, Request, RequestHeader, Response, api_versions, describe_configs,
-    fetch, list_groups, list_offsets, metadata, offset_fetch, offset_for_leader_epoch as epochs,
+    fetch, list_config_resources, list_groups, list_offsets, metadata, offset_fetch,
+    offset_for_leader_epoch as epochs,
 };
 
 use super::source::{BROKERS, GROUP, Partition, Source, Topic};
@@ -108,6 +109,9 @@ impl Source {
             Api::DescribeConfigs => self.configs().encode(id, version),
             Api::ListOffsets => self.offsets(broker, &decode(body, version)).encode(id, version),
             Api::OffsetForLeaderEpoch => self.log_ends(broker, &decode(body, version)).encode(id, version),
+            Api::ListConfigResources => {
+                list_config_resources::ListConfigResourcesResponse::default().encode(id, version)
+            }
             Api::ListGroups => groups(broker).encode(id, version),
             Api::OffsetFetch => self.group_offsets().encode(id, version),
             Api::Fetch => self.fetch(broker, &decode(body, version), waited_ms, (id, version))?,

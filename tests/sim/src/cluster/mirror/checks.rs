@@ -27,7 +27,7 @@ pub(super) const GAP: &str = "compaction gap mirrored";
 pub(super) const NEW_LEADER: &str = "new leader continues a mirrored partition";
 pub(super) const OFFSET: &str = "mirrored offset of a group checked";
 pub(super) const TRUNCATED: &str = "partition stopped after a truncation";
-pub(super) const EXPIRED: &str = "partition stopped after its source expired";
+pub(super) const EXPIRED: &str = "partition continues after its source expired";
 pub(super) const CREATED_AGAIN: &str = "partition stopped after its topic was created again";
 pub(super) const PROMOTED: &str = "promoted partition checked";
 
@@ -62,12 +62,17 @@ fn pairs<'a>(source: &'a Source, logs: &'a Logs) -> impl Iterator<Item = Pair<'a
     })
 }
 
-/// Checks that a log is a prefix of a history. It may lack what the source had compacted, or had deleted before the first copy.
+/// Checks that a log is a prefix of a history. It may lack what the source had compacted, or has deleted if no
+/// record before that is left in the log.
 fn compare(log: &Log, history: &History) -> Result<(), String> {
     if log.end > history.stable_end() {
         return Err(format!("ends at {}, beyond the stable end {}", log.end, history.stable_end()));
     }
-    let first = log.records.keys().next().map_or(history.start, |&first| first.min(history.start));
+    let first = log
+        .records
+        .range(log.local_start..)
+        .next()
+        .map_or(history.start, |(&first, _)| first.min(history.start));
     let mut found = log.records.iter().peekable();
     for batch in history.batches.iter().take_while(|batch| batch.base < log.end) {
         for (offset, content) in (batch.base.get()..log.end.get()).map(Offset).zip(&batch.records) {
@@ -120,6 +125,11 @@ impl Checks {
         met.extend(log.records.range(from..).map(|_| RECORD));
         for batch in history.batches.iter().filter(|batch| (from..log.end).contains(&batch.base)) {
             met.extend(batch.is_aborted.then_some(ABORTED));
+            let is_skipped = !batch.is_aborted
+                && !batch.is_removed
+                && !batch.records.is_empty()
+                && !log.records.contains_key(&batch.base);
+            met.extend((is_skipped && log.records.range(..batch.base).next().is_some()).then_some(EXPIRED));
             met.extend((batch.is_removed && !log.records.contains_key(&batch.base)).then_some(GAP));
         }
         let epoch = log.last_epoch();
@@ -136,8 +146,6 @@ impl Checks {
             CREATED_AGAIN
         } else if source.truncated_at.is_some_and(|at| at < log.end) {
             TRUNCATED
-        } else if source.history.start > log.end {
-            EXPIRED
         } else {
             return Err(format!("is stopped at {}, where the source continues it: {reason}", log.end));
         });

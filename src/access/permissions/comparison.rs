@@ -1,0 +1,61 @@
+//! Compares the effects of two sets of ACLs.
+
+use ringmain_wire::collections::{SortedMap, SortedSet};
+
+use super::{ANY, Acl, Operation, ROLE, USER};
+
+/// Replaces memberships by the ACLs of their roles, for each member.
+pub fn without_memberships(source: &SortedSet<Acl>) -> SortedSet<Acl> {
+    let mut members = SortedMap::<_, Vec<_>>::new();
+    for (role, user) in source.iter().filter_map(Acl::membership) {
+        members.entry(role).or_default().push(user);
+    }
+    let mut acls = SortedSet::new();
+    for acl in source.iter().filter(|acl| acl.membership().is_none()) {
+        let users = acl.principal.strip_prefix(ROLE).and_then(|role| members.get(role)).into_iter().flatten();
+        acls.extend(
+            users.map(|user| Acl { principal: format!("{USER}{user}"), ..acl.clone() }).chain([acl.clone()]),
+        );
+    }
+    acls
+}
+
+/// Returns the deny ACLs that keep users from reading `topics` if they could not under the ACLs `before`, and could under those `after`.
+///
+/// They do not cover what `after` newly allows everybody, or those who have a role in their tokens: a deny would lock out others too.
+pub fn denials_to_keep(
+    before: &SortedSet<Acl>,
+    after: &SortedSet<Acl>,
+    topics: &SortedSet<String>,
+) -> SortedSet<Acl> {
+    let on_topics = |acls| {
+        let mut literals = SortedSet::new();
+        for acl in without_memberships(acls)
+            .iter()
+            .filter(|acl| [Operation::Read, Operation::All].contains(&acl.operation))
+        {
+            let literal = |name: &String| Acl {
+                name: name.clone(),
+                is_prefix: false,
+                operation: Operation::Read,
+                ..acl.clone()
+            };
+            literals.extend(topics.iter().filter(|name| acl.is_for_topic(name)).map(literal));
+        }
+        literals
+    };
+    let (before, after, everybody) = (on_topics(before), on_topics(after), format!("{USER}{ANY}"));
+    let readers: SortedSet<_> =
+        before.iter().filter(|acl| acl.is_allowed).map(|acl| (&acl.principal, &acl.name)).collect();
+    let is_new_reader = |acl: &&Acl| {
+        acl.is_allowed
+            && acl.principal.starts_with(USER)
+            && acl.principal != everybody
+            && [&acl.principal, &everybody]
+                .into_iter()
+                .all(|principal| !readers.contains(&(principal, &acl.name)))
+    };
+    let lifted = before.difference(&after).filter(|acl| !acl.is_allowed);
+    let denials = lifted.chain(after.iter().filter(is_new_reader));
+    denials.map(|acl| Acl { is_allowed: false, ..acl.clone() }).collect()
+}

@@ -1,0 +1,195 @@
+//! Makes the topics of a Ringmain source read-only for a planned promotion, and writable again if that does not succeed.
+
+use core::time::Duration;
+use std::rc::Rc;
+
+use ringmain_metadata::config::READ_ONLY;
+use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
+use ringmain_wire::kafka::ErrorCode;
+use ringmain_wire::kafka::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
+use ringmain_wire::kafka::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
+use ringmain_wire::native::mirror::TopicState;
+
+use crate::connection::check;
+use crate::controller::{Copier, Session};
+use crate::source::{Client, Leader, Metadata, Name};
+use crate::topics::{Plan, TOPIC_RESOURCE};
+use crate::{Result, Service};
+
+/// A promotion counts as abandoned after this time without an attempt.
+pub(crate) const ATTEMPT_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// How long neither cluster may accept producers. It exceeds the default timeout of a transaction.
+const FENCED_MAX: Duration = Duration::from_secs(90);
+/// After this time, another standby may have been promoted, and rely on the same setting.
+const LIFT_TIMEOUT: Duration = Duration::from_secs(120);
+/// Kafka's codes for the operations on a setting.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// The topics that an unfinished promotion has made read-only, or may have.
+pub(crate) struct Fence {
+    topics: SortedSet<Rc<str>>,
+    since: Mono,
+    attempted_at: Mono,
+}
+
+impl Service<'_> {
+    /// Sets or unsets `read.only` at the source. Returns each topic's result.
+    async fn alter_read_only(
+        &self,
+        client: &mut Client,
+        metadata: &Metadata,
+        topics: &SortedSet<Rc<str>>,
+        is_set: bool,
+    ) -> Result<Vec<(String, ErrorCode)>> {
+        let (config_operation, value) = if is_set { (SET, Some("true")) } else { (DELETE, None) };
+        let resources = topics.iter().map(|topic| AlterConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: topic,
+            configs: vec![AlterableConfig { name: READ_ONLY, config_operation, value }],
+        });
+        let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: false };
+        let reply = client.send(self.host, &metadata.origin, &request).await?;
+        let responses = reply.decode::<IncrementalAlterConfigsResponse<'_>>()?.responses;
+        Ok(responses.into_iter().map(|it| (it.resource_name.into_owned(), it.error_code)).collect())
+    }
+
+    /// Makes the topics read-only at the source. Returns false if it cannot do that, and fails until all leaders know of it.
+    pub(crate) async fn fence(
+        &self,
+        Copier { client, fence, .. }: &mut Copier,
+        (metadata, plan): (&Metadata, &Plan),
+        leaders: &[(Name, Leader)],
+        notes: &mut Vec<String>,
+    ) -> Result<bool> {
+        let topics: SortedSet<Rc<str>> = leaders.iter().map(|((topic, _), _)| Rc::clone(topic)).collect();
+        let now = self.host.now().mono;
+        let fence = fence.get_or_insert(Fence { topics: SortedSet::new(), since: now, attempted_at: now });
+        fence.topics.extend(topics.difference(&plan.read_only).cloned());
+        let mut refusal = None;
+        for (topic, code) in self.alter_read_only(client, metadata, &topics, true).await? {
+            refusal = Some(match code {
+                ErrorCode::InvalidConfig => "it has no such setting",
+                ErrorCode::TopicAuthorizationFailed | ErrorCode::PolicyViolation => {
+                    "the mirror's user may not alter topics there"
+                }
+                code => {
+                    check(code, &format!("{READ_ONLY}=true"))?;
+                    continue;
+                }
+            });
+            fence.topics.remove(&*topic);
+        }
+        if let Some(reason) = refusal {
+            notes.push(format!(
+                "the source still accepts producers, because {reason}; what they write later is not copied"
+            ));
+            return Ok(false);
+        }
+        for address in leaders.iter().map(|(_, leader)| &leader.address).collect::<SortedSet<&Rc<str>>>() {
+            let resources = topics.iter().map(|topic| DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: topic,
+                configuration_keys: Some(vec![READ_ONLY]),
+            });
+            let reply = client
+                .send(
+                    self.host,
+                    address,
+                    &DescribeConfigsRequest { resources: resources.collect(), ..Default::default() },
+                )
+                .await?;
+            let results = reply.decode::<DescribeConfigsResponse<'_>>()?.results;
+            if !results
+                .iter()
+                .all(|result| result.configs.iter().any(|setting| setting.value.as_deref() == Some("true")))
+            {
+                return Err(format!("the source's broker {address} has not made the topics read-only yet"));
+            }
+        }
+        notes.push(format!("the topics now have {READ_ONLY}=true at the source; `ringmain topic alter NAME --unset {READ_ONLY}` undoes that"));
+        Ok(true)
+    }
+
+    /// Ends an attempt to promote, which `waits_for` something unless it has succeeded. Fails if the promotion is given up.
+    pub(crate) async fn end_attempt(
+        &self,
+        session: &Session,
+        copier: &mut Copier,
+        mirror: &Mirror,
+        waits_for: Option<&String>,
+    ) -> Result<()> {
+        let now = self.host.now().mono;
+        if let Some(fence) = &mut copier.fence {
+            fence.attempted_at = now;
+            fence.topics.retain(|topic| self.is_followed(topic));
+        }
+        copier.fence.take_if(|fence| fence.topics.is_empty());
+        session.report.borrow_mut().is_fenced = copier.fence.is_some();
+        let is_overdue = copier.fence.as_ref().is_some_and(|fence| now >= fence.since + FENCED_MAX);
+        let Some(reason) = waits_for.filter(|_| is_overdue) else { return Ok(()) };
+        let outcome = match self.lift_fence(session, copier, mirror).await {
+            Ok(()) => "the source accepts producers again".to_owned(),
+            Err(error) => format!("the source is made writable again as soon as possible: {error}"),
+        };
+        Err(format!("the promotion is given up after {} s: {reason}; {outcome}", FENCED_MAX.as_secs()))
+    }
+
+    /// Makes the source writable again if the promotion is no longer attempted.
+    pub(crate) async fn lift_unused_fence(&self, session: &Session, copier: &mut Copier, mirror: &Mirror) {
+        let Some(unused_for) =
+            copier.fence.as_ref().map(|fence| self.host.now().mono.since(fence.attempted_at))
+        else {
+            return;
+        };
+        if unused_for >= LIFT_TIMEOUT {
+            tracing::error!(
+                "mirror {:?}: an unfinished promotion has left the source's topics read-only; unset {READ_ONLY} there",
+                mirror.spec.name
+            );
+            (copier.fence, session.report.borrow_mut().is_fenced) = (None, false);
+        } else if unused_for >= ATTEMPT_INTERVAL_MAX
+            && let Err(error) = self.lift_fence(session, copier, mirror).await
+        {
+            tracing::debug!("the source is made writable later: {error}");
+        }
+    }
+
+    /// Returns whether a topic still follows the source.
+    fn is_followed(&self, name: &str) -> bool {
+        let catalog = self.host.catalog();
+        let mirrored = catalog.by_name(name).and_then(|topic| catalog.mirrors().topics.get(&topic.id));
+        mirrored.is_some_and(|topic| topic.state == TopicState::Mirroring)
+    }
+
+    /// Makes the topics writable that an unfinished promotion has made read-only.
+    pub(crate) async fn lift_fence(
+        &self,
+        session: &Session,
+        copier: &mut Copier,
+        mirror: &Mirror,
+    ) -> Result<()> {
+        let Copier { client, fence: Some(fence), .. } = copier else { return Ok(()) };
+        let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
+        // Once this is committed, the catalog shows whether an attempt with an unknown outcome has promoted the topics.
+        self.host.submit(MirrorChange::SetCurrent(Vec::new(), self.host.now().wall).into_command()).await?;
+        fence.topics.retain(|topic| self.is_followed(topic));
+        for (_, code) in self.alter_read_only(client, &metadata, &fence.topics, false).await? {
+            if code != ErrorCode::UnknownTopicOrPartition {
+                check(code, &format!("the removal of {READ_ONLY}"))?;
+            }
+        }
+        tracing::warn!(
+            "mirror {:?}: a promotion was not completed, so the source accepts producers again",
+            mirror.spec.name
+        );
+        (copier.fence, session.report.borrow_mut().is_fenced) = (None, false);
+        Ok(())
+    }
+}

@@ -1,0 +1,203 @@
+//! Copies the offsets of groups, on the controller.
+//!
+//! Offsets trail the data. They are read first and the source's high watermarks afterwards, and they are committed here only when all
+//! partitions have reached those. Otherwise a service could skip input whose output has not arrived. The exception is a partition that has
+//! stalled while the source can be reached, because it would hold up all groups for as long as that lasts.
+
+use core::time::Duration;
+
+use ringmain_metadata::mirror::Mirror;
+use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{Offset, PartitionId};
+
+use crate::controller::{Copier, Session, about, leaders};
+use crate::groups::Group;
+use crate::host::{Committed, GroupOffsets, Progress};
+use crate::source::{Client, Name, Position};
+use crate::{Result, Service};
+
+/// Unchanged offsets are sent again after this time, because the group may have been used here, or have another coordinator.
+const RECOMMIT_INTERVAL: Duration = Duration::from_secs(10);
+/// A partition has stalled if an error or an open transaction has kept it from advancing for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(30);
+const GROUPS_PER_COMMIT: usize = 100;
+
+#[derive(Default)]
+pub(crate) struct OffsetCopier {
+    /// Offsets that wait for their records.
+    pending: Option<Snapshot>,
+    /// The offsets that each group was last given, and when.
+    committed: SortedMap<String, (GroupOffsets, Mono)>,
+    /// Each partition's end, and when that last advanced or was the source's.
+    advanced: SortedMap<PartitionId, (Option<Offset>, Mono)>,
+}
+
+struct Snapshot {
+    taken: Mono,
+    groups: Vec<Group>,
+    ends: SortedMap<PartitionId, Offset>,
+}
+
+impl OffsetCopier {
+    /// Makes the next commit repeat all offsets, which local consumers or operators may have changed.
+    pub(crate) fn forget_commits(&mut self) {
+        self.pending = None;
+        self.committed.clear();
+    }
+
+    /// Handles an outage of the source, during which no partition counts as stalled.
+    pub(crate) fn handle_source_lost(&mut self) {
+        self.advanced.clear();
+    }
+
+    /// Returns those of `partitions` that are behind, and have not advanced for a long time.
+    fn find_still(
+        &mut self,
+        now: Mono,
+        partitions: impl Iterator<Item = PartitionId>,
+        progress: &SortedMap<PartitionId, Progress>,
+    ) -> SortedSet<PartitionId> {
+        let update = |id: PartitionId| {
+            let (end, lag_ms) =
+                progress.get(&id).map_or((None, None), |it| (it.status.end, it.status.lag_ms));
+            let unchanged = self.advanced.get(&id).filter(|(before, _)| *before == end && lag_ms != Some(0));
+            (id, unchanged.copied().unwrap_or((end, now)))
+        };
+        self.advanced = partitions.map(update).collect();
+        self.advanced.iter().filter(|(_, (_, at))| now >= *at + STALLED_AFTER).map(|(&id, _)| id).collect()
+    }
+}
+
+impl Service<'_> {
+    /// Commits the pending offsets if their records have arrived, and reads the next ones.
+    pub(crate) async fn copy_offsets(
+        &self,
+        session: &Session,
+        copier: &mut Copier,
+        mirror: &Mirror,
+    ) -> Result<()> {
+        let (Copier { client, offsets: copier, .. }, progress) = (copier, self.cluster_progress().await);
+        self.record_current(mirror, &progress).await?;
+        let mut partitions = self.copied_partitions(mirror);
+        let still = copier.find_still(self.host.now().mono, partitions.values().copied(), &progress);
+        let stalled = self.find_stalled(client, mirror, (&partitions, &still), &progress).await;
+        let stalled = stalled.inspect_err(|_| copier.handle_source_lost())?;
+        let end_of = |id: &PartitionId| progress.get(id)?.status.end;
+        let has_arrived =
+            |(id, &end): (&PartitionId, &Offset)| !self.is_copied(*id) || end_of(id) >= Some(end);
+        if let Some(Snapshot { taken, groups, ends }) =
+            copier.pending.take_if(|it| it.ends.iter().all(has_arrived))
+        {
+            self.commit(session, copier, groups, &ends).await?;
+            session.report.borrow_mut().groups_at = Some(taken);
+        }
+        // A partition is current without having reached its end if the source was truncated before those records were copied.
+        let is_stale = |Snapshot { taken, ends, .. }: &Snapshot| {
+            let is_current = |id| progress.get(id).is_some_and(|it| it.status.lag_ms == Some(0));
+            let mut awaited = ends.iter().filter(|end| !has_arrived(*end));
+            awaited.clone().any(|(id, _)| stalled.contains(id))
+                || self.host.now().mono >= *taken + STALLED_AFTER && awaited.all(|(id, _)| is_current(id))
+        };
+        copier.pending.take_if(|pending| is_stale(pending));
+        if let Some(Snapshot { ends, .. }) = &copier.pending {
+            let problem = |(id, _)| Some((id, progress.get(id)?.status.problem.as_ref()?));
+            let Some((&id, problem)) = ends.iter().filter(|end| !has_arrived(*end)).find_map(problem) else {
+                return Ok(());
+            };
+            // The next snapshot may do without this partition.
+            copier.pending = None;
+            return Err(format!("they wait for {}: {problem}", self.host.catalog().name_of(id)));
+        }
+        let taken = self.host.now().mono;
+        let metadata = client.metadata(self.host, Some(&mirror.cluster)).await;
+        let metadata = metadata.inspect_err(|_| copier.handle_source_lost())?;
+        // A topic that the source has deleted must not hold up the groups of the others.
+        partitions.retain(|(topic, _), _| metadata.topics.contains_key(topic));
+        let mut groups = self.source_groups(client, mirror, &metadata, &partitions).await?;
+        let stalled: Vec<PartitionId> =
+            partitions.values().copied().filter(|id| stalled.contains(id)).collect();
+        session.report.borrow_mut().stalled =
+            stalled.iter().map(|&id| self.host.catalog().name_of(id)).collect();
+        let mut ends: SortedMap<_, _> = stalled.iter().filter_map(|id| Some((*id, end_of(id)?))).collect();
+        let stalled = SortedSet::from_iter(stalled);
+        partitions.retain(|_, id| !stalled.contains(id));
+        for (name, end) in
+            client.offsets(self.host, &leaders(&metadata, &partitions)?, Position::HighWatermark).await
+        {
+            ends.insert(partitions[&name], end.map_err(|error| about(&name, &error))?);
+        }
+        {
+            // A group whose topics are promoted is this cluster's own.
+            let names: SortedSet<&String> = groups.iter().map(|group| &group.offsets.group).collect();
+            let mut report = session.report.borrow_mut();
+            report.groups.retain(|name, _| names.contains(name));
+            report.queues.retain(|name| names.contains(name));
+        }
+        let problem = groups.iter().find_map(|group| group.problem.clone());
+        groups.retain(|group| group.problem.is_none());
+        copier.pending = Some(Snapshot { taken, groups, ends });
+        problem.map_or(Ok(()), Err)
+    }
+
+    /// Returns those of the `still` partitions that are not merely waiting for their turn.
+    async fn find_stalled(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        (partitions, still): (&SortedMap<Name, PartitionId>, &SortedSet<PartitionId>),
+        progress: &SortedMap<PartitionId, Progress>,
+    ) -> Result<SortedSet<PartitionId>> {
+        if still.is_empty() {
+            return Ok(SortedSet::new());
+        }
+        let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
+        let names = partitions.iter().filter(|(_, id)| still.contains(id));
+        let leaders: Vec<_> = names
+            .clone()
+            .filter_map(|(name, _)| Some((name.clone(), metadata.leader(name).ok()?.clone())))
+            .collect();
+        let stable_ends = client.offsets(self.host, &leaders, Position::StableEnd).await;
+        let can_advance = |name, id| {
+            let status = &progress.get(id)?.status;
+            Some(status.problem.is_none() && status.end? < *stable_ends.get(name)?.as_ref().ok()?)
+        };
+        Ok(names.filter(|&(name, id)| can_advance(name, id) != Some(true)).map(|(_, &id)| id).collect())
+    }
+
+    /// Commits the offsets that have changed, of the partitions in `ends` and not beyond those.
+    pub(crate) async fn commit(
+        &self,
+        session: &Session,
+        copier: &mut OffsetCopier,
+        mut groups: Vec<Group>,
+        ends: &SortedMap<PartitionId, Offset>,
+    ) -> Result<()> {
+        let now = self.host.now().mono;
+        copier.committed.retain(|_, (_, at)| now < *at + RECOMMIT_INTERVAL);
+        for Group { offsets: group, .. } in &mut groups {
+            group.offsets.retain(|(id, ..)| self.is_copied(*id) && ends.contains_key(id));
+            group.offsets.iter_mut().for_each(|(id, offset, _)| *offset = ends[id].min(*offset));
+        }
+        groups.retain(|Group { offsets: it, .. }| {
+            !it.offsets.is_empty() && copier.committed.get(&it.group).is_none_or(|(last, _)| last != it)
+        });
+        let mut pending = None;
+        for page in groups.chunks(GROUPS_PER_COMMIT) {
+            let mut results = self.store_offsets(page).await;
+            for Group { offsets: group, is_queue, .. } in page {
+                let Some((name, result)) = results.remove_entry(&group.group) else {
+                    pending = Some(format!("the coordinator of group {:?} is not ready", group.group));
+                    continue;
+                };
+                if result == Committed::Done {
+                    copier.committed.insert(name.clone(), (group.clone(), now));
+                }
+                let mut report = session.report.borrow_mut();
+                report.queues.extend(is_queue.then(|| name.clone()));
+                report.groups.insert(name, result);
+            }
+        }
+        pending.map_or(Ok(()), Err)
+    }
+}

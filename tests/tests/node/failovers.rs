@@ -1,0 +1,141 @@
+//! Promotions that meet running groups, queues and ACLs, between nodes with logins.
+
+use super::cluster::wait;
+use super::served::Served;
+
+/// Starts a primary with the topic `orders`, which has the records 1 to 3, and a standby.
+fn start() -> (Served, Served) {
+    let (east, west) =
+        (Served::start("--group-rebalance-delay 0"), Served::start("--group-rebalance-delay 0"));
+    east.run("topic create orders");
+    ["1", "2", "3"].iter().for_each(|value| east.produce("orders", value));
+    (east, west)
+}
+
+fn mirror_as(user: &str, source: &Served) -> String {
+    let kafka = source.address("kafka");
+    format!("mirror create dr --from kafka://{kafka} --source-user {user} --source-password-file password")
+}
+
+/// Returns the values that a consumer with these flags gets.
+fn consume(node: &Served, flags: &str) -> Vec<u32> {
+    let printed = node.run(&format!("topic consume orders {flags}"));
+    printed.lines().filter_map(|line| line.parse().ok()).collect()
+}
+
+fn wait_for_status(node: &Served, text: &str) {
+    wait(|| node.run_as("root", "mirror status").unwrap_or_else(|it| it), |status| status.contains(text));
+}
+
+#[test]
+fn a_group_that_has_moved_first_keeps_its_offsets_and_others_follow_the_source_backwards() {
+    let (east, west) = start();
+    east.run("group seek moved --topic orders --to 1\ngroup seek replayed --topic orders --to 3");
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: moved, replayed");
+    assert_eq!(consume(&west, "--group moved -e"), [2, 3]);
+    east.run("group seek replayed --topic orders --to 2");
+    let promoted = west.run("mirror promote dr");
+    assert_eq!(
+        [consume(&west, "--group moved -e"), consume(&west, "--group replayed -e")],
+        [vec![], vec![3]]
+    );
+    assert!(promoted.contains("keep their own offsets (moved)"), "{promoted}");
+}
+
+#[test]
+fn a_queue_continues_with_its_settings_at_its_first_unfinished_job() {
+    let (east, west) = start();
+    east.run("group configure mailers --set share.delivery.count.limit=9 --dead-letter-topic dead");
+    assert_eq!(consume(&east, "--queue mailers -n 1"), [1]);
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: mailers");
+    assert_eq!(consume(&east, "--queue mailers -n 1"), [2]);
+    west.run("mirror promote dr");
+    assert_eq!(consume(&west, "--queue mailers -n 1 --ack reject"), [3]);
+    let settings = west.run("group configure mailers");
+    let has = |key, value| settings.lines().any(|line| line.split_whitespace().take(2).eq([key, value]));
+    assert!(
+        has("share.delivery.count.limit", "9") && has("errors.deadletterqueue.topic.name", "dead"),
+        "{settings}"
+    );
+    wait(|| west.run("topic consume dead -e"), |letters| letters.starts_with('3'));
+}
+
+#[test]
+fn a_topic_that_the_pattern_no_longer_matches_is_still_copied_in_full() {
+    let (east, west) = start();
+    east.run("topic create other");
+    west.run(&mirror_as("root", &east));
+    west.run(&format!("{} --topics other", mirror_as("root", &east)));
+    east.run("topic add-partitions orders --partitions 8");
+    (4..=24).for_each(|value| east.produce("orders", &value.to_string()));
+    let promoted = west.run("mirror promote dr");
+    assert_eq!(consume(&west, "-e").len(), 24);
+    west.run("topic consume orders --partition 7 -e");
+    assert!(promoted.contains("no longer matches"), "{promoted}");
+    let (to, from) = (east.address("native"), west.address("kafka"));
+    west.run(&format!(
+        "mirror reverse dr --to {to} --from kafka://{from} --source-user root --source-password-file password"
+    ));
+    west.produce("orders", "25");
+    wait(|| consume(&east, "-e").len(), |&count| count == 25);
+}
+
+#[test]
+fn a_promotion_names_the_denied_writers_and_allows_those_that_it_is_given() {
+    let (east, west) = start();
+    west.run(&mirror_as("root", &east));
+    east.run("acl deny --user shop --operation write --topic orders\nacl deny --user guest --operation write --topic *");
+    let promoted = west.run("mirror promote dr");
+    assert!(promoted.contains("User:shop") && promoted.contains("User:guest"), "{promoted}");
+    let promoted = west.run("mirror promote dr --remove-write-deny shop");
+    let left = promoted.lines().find(|line| line.contains("deny writes")).unwrap();
+    assert!(left.contains("guest") && !left.contains("shop"), "{promoted}");
+    let acls = west.run("acl list");
+    assert!(acls.contains("guest") && !acls.contains("shop"), "{acls}");
+}
+
+#[test]
+fn a_promotion_says_if_the_source_may_hide_groups() {
+    let (east, west) = start();
+    east.run(
+        "user create copier --password-file password
+         acl allow --user copier --operation all --topic *
+         group seek billing --topic orders --to 1",
+    );
+    west.run(&format!("{} --no-access", mirror_as("copier", &east)));
+    let promoted = west.run("mirror promote dr");
+    assert!(promoted.contains("may not describe all groups"), "{promoted}");
+}
+
+#[test]
+fn a_reversal_opens_no_topic_that_only_the_old_primary_has() {
+    let (east, west) = start();
+    east.run("user create eve --password-file password\nacl allow --user eve --operation read --topic *");
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    east.run("role add temps eve\nacl deny --role temps --operation read --topic pay --prefix\ntopic create payroll");
+    east.produce("payroll", "salary");
+    let (to, from) = (east.address("native"), west.address("kafka"));
+    west.run(&format!(
+        "mirror reverse dr --to {to} --from kafka://{from} --source-user root --source-password-file password"
+    ));
+    east.run_as("eve", "topic consume orders -e").unwrap();
+    east.run_as("eve", "topic consume payroll -e").unwrap_err();
+}
+
+#[test]
+fn a_drill_fails_while_the_standby_lacks_users() {
+    let (east, west) = start();
+    east.run(
+        "user create shop --password-file password\nacl allow --user shop --operation write --topic orders",
+    );
+    west.run(&mirror_as("root", &east));
+    wait(
+        || west.run_as("root", "dr drill dr"),
+        |drill| drill.as_ref().is_err_and(|it| it.contains("create these users here: shop")),
+    )
+    .unwrap_err();
+    west.run("user create shop --password-file password");
+    wait(|| west.run_as("root", "dr drill dr"), Result::is_ok).unwrap();
+}
