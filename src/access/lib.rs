@@ -7,6 +7,7 @@ pub mod plain;
 pub mod published;
 pub mod quotas;
 pub mod scram;
+pub mod user_export;
 pub mod users;
 
 pub mod audit;

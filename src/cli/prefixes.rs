@@ -4,6 +4,7 @@ use ringmain_client::{BackupReport, TimestampMs};
 use ringmain_commands::backup::Prefixes;
 use ringmain_commands::failure::{EXIT_USAGE, Failure};
 use ringmain_tier::verify::Prefix;
+use ringmain_wire::native::backups::BackupList;
 
 /// The stores that `serve --restore` reads.
 pub(super) struct ObjectStores;
@@ -24,7 +25,7 @@ fn read<T>(
 }
 
 impl Prefixes for ObjectStores {
-    fn list(&self, url: &str, credentials: &str) -> Result<(Vec<TimestampMs>, Vec<TimestampMs>), Failure> {
+    fn list(&self, url: &str, credentials: &str) -> Result<BackupList, Failure> {
         read(url, credentials, async |prefix| prefix.list_backups().await)
     }
 

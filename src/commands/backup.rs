@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use ringmain_admin::documents::{BackupReportDocument, BackupsDocument, GapDocument};
 use ringmain_client::{BackupReport, ErrorCode, TimestampMs};
+use ringmain_wire::native::backups::BackupList;
 use ringmain_wire::plural::{counted, size};
 use serde::Serialize;
 
@@ -89,11 +90,11 @@ pub struct SourceArguments {
 
 /// Reads a prefix without its cluster. Each method takes the URL and the source of the credentials.
 pub trait Prefixes {
-    /// Returns the times of the cluster's backups, and of those that copies of it may have made.
+    /// Lists the backups.
     ///
     /// # Errors
     /// Fails if the URL is invalid or the store cannot be read.
-    fn list(&self, url: &str, credentials: &str) -> Result<(Vec<TimestampMs>, Vec<TimestampMs>), Failure>;
+    fn list(&self, url: &str, credentials: &str) -> Result<BackupList, Failure>;
 
     /// Like [`Client::verify_backup`](ringmain_client::Client::verify_backup).
     ///
@@ -228,11 +229,17 @@ fn gaps(GapsArguments { acknowledge, broker }: &GapsArguments, format: Format) -
 }
 
 fn list(source: &SourceArguments, format: Format, prefixes: &dyn Prefixes) -> Result<(), Failure> {
-    let (times, others) = match &source.from {
+    let document = BackupsDocument::new(&match &source.from {
         Some(url) => prefixes.list(url, &source.tier_credentials)?,
-        None => (with_client(&source.broker, async |client| Ok(client.list_backups().await?))?, Vec::new()),
-    };
-    let document = BackupsDocument::new(&times, &others);
+        None => with_client(&source.broker, async |client| Ok(client.describe_backups().await?))?,
+    });
+    for backup in document.backups.iter().filter(|it| it.incomplete.is_some() && format == Format::Text) {
+        let message = format!(
+            "the backup of {0} cannot be restored in full; see `ringmain backup verify --at {0}`",
+            backup.at
+        );
+        note(format, "incomplete_backup", &message);
+    }
     for other in document.other_backups.iter().filter(|_| format == Format::Text) {
         note(
             format,
@@ -245,7 +252,7 @@ fn list(source: &SourceArguments, format: Format, prefixes: &dyn Prefixes) -> Re
     }
     match format {
         Format::Json => write_document(&document),
-        Format::Text if times.is_empty() => {
+        Format::Text if document.backups.is_empty() => {
             note(format, "no_backups", "there are no backups; make one with `ringmain backup now`");
             Ok(())
         }

@@ -43,7 +43,7 @@ impl Command {
             Self::Storage(StorageChange::PurgeTrashed { id, .. }) => {
                 format!("topic {} purged from the trash", name_of(*id))
             }
-            Self::Storage(_) | Self::Restore(_) | Self::MirrorOptions(_) => return None,
+            Self::Storage(_) | Self::Restore(_) | Self::Mirror(_) => return None,
         }))
     }
 }

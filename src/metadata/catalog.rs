@@ -24,6 +24,7 @@ use ringmain_wire::plural::agreeing;
 use super::config::{SettingsInForce, TopicSettings};
 use super::layout::{Layout, LayoutChange, Placements};
 use super::level::Level;
+use super::mirror_updates::MirrorUpdate;
 use super::restores::Restores;
 use super::runtime_settings::{Overrides, Setting};
 
@@ -147,6 +148,8 @@ pub struct Catalog {
     pub(super) names: SortedMap<String, TopicId>,
     /// The most recently deleted topics, oldest first. Only recorded once the cluster supports transactions.
     deleted: VecDeque<TopicId>,
+    /// The names of encrypted topics that were deleted for good and have had no successor, oldest first.
+    pub(super) purged_encrypted: VecDeque<String>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
     /// Sorted by node.
@@ -290,6 +293,7 @@ impl Catalog {
                 topic.configure(configs);
                 topic.wants_replicas &= assignment.is_none();
                 changes.created = topic.partition_ids().collect();
+                self.purged_encrypted.retain(|purged| purged != name);
                 self.names.insert(name.clone(), *id);
                 self.topics.insert(*id, topic);
                 self.assign(*id, 0, assignment.clone());
@@ -330,7 +334,7 @@ impl Catalog {
                 self.permissions.alter(alter);
                 self.storage.mirrors.handle_altered_acls(alter);
             }
-            Record::MirrorOptions(change) => self.storage.mirrors.set_options(change),
+            Record::Mirror(update) => changes = self.apply_mirror_update(MirrorUpdate::clone(update)),
             Record::AlterQuota(alter) => self.quotas.alter(alter),
             Record::Layout(change) => {
                 if let LayoutChange::Forget(node) = change {
@@ -345,6 +349,7 @@ impl Catalog {
                     if self.storage.hidden.remove(id).is_none() {
                         self.names.remove(&topic.name);
                     }
+                    self.handle_purged(&topic);
                     self.storage.drop_starts(*id);
                     self.storage.mirrors.topics.remove(id);
                     self.restores.forget(*id);

@@ -251,15 +251,7 @@ pub fn describe_group<'a>(
 
 /// Describes the broker's startup settings that have a Kafka key, and the settings that provide topic defaults.
 pub fn describe_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> Vec<DescribedSetting<'a>> {
-    let own = started_with.into_iter().map(|(key, kind, value)| DescribedSetting {
-        key: key.into(),
-        value: value.clone(),
-        kind,
-        source: Source::Broker,
-        read_only: true,
-        about: "",
-        synonyms: vec![(key.into(), value, Source::Broker)],
-    });
+    let own = started_with.into_iter().map(|(key, kind, value)| DescribedSetting::fixed(key, kind, value));
     let defaults = TOPIC_SETTINGS.iter().filter_map(|known| {
         let descriptions = known.report(None);
         Some(DescribedSetting { key: known.broker_key?.into(), read_only: true, ..descriptions })
@@ -270,6 +262,12 @@ pub fn describe_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> 
 }
 
 impl<'a> DescribedSetting<'a> {
+    /// Describes a setting that no client can change.
+    pub fn fixed(key: &'a str, kind: Kind, value: Cow<'a, str>) -> Self {
+        let synonyms = vec![(key.into(), value.clone(), Source::Broker)];
+        Self { key: key.into(), value, kind, source: Source::Broker, read_only: true, about: "", synonyms }
+    }
+
     /// Describes a setting that was set at runtime.
     pub fn dynamic(key: &'a str, value: String, kind: Kind, source: Source, about: &'static str) -> Self {
         let (key, value) = (Cow::Borrowed(key), Cow::<str>::Owned(value));

@@ -37,7 +37,7 @@ use super::layout::assignment::Assignment;
 use super::layout::{self, LayoutChange};
 use super::level::Level;
 use super::{permissions, quotas, users};
-use crate::mirror_acls::SetMirrorOptions;
+use crate::mirror_updates::MirrorUpdate;
 use crate::offsets_topic::offsets_topic;
 use crate::restores::{self, RestoreChange};
 use crate::runtime_settings::Update;
@@ -87,8 +87,8 @@ pub enum Command {
     Settings(Vec<Update>),
     /// Change a gap, a retention hold or a resuming partition.
     Restore(RestoreChange),
-    /// Replace the further options of a mirror.
-    MirrorOptions(SetMirrorOptions),
+    /// Change a mirror in a way that [`StorageChange::Mirror`] lacks.
+    Mirror(Box<MirrorUpdate>),
 }
 
 impl Command {
@@ -102,7 +102,7 @@ impl Command {
             | Self::Layout(_)
             | Self::Storage(_)
             | Self::Restore(_)
-            | Self::MirrorOptions(_)
+            | Self::Mirror(_)
             | Self::Settings(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
@@ -362,7 +362,7 @@ impl Controller {
                 }
                 overrides::decide(catalog, &updates, self.level)
             }
-            Command::MirrorOptions(change) => mirror::decide_options(catalog, change, self.level),
+            Command::Mirror(change) => mirror::decide_update(catalog, change, self.level),
             Command::Restore(change) => restores::decide(catalog, change, self.level),
             Command::Storage(change) => {
                 // A restore copies ciphertext, and so needs no key.

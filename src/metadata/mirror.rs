@@ -6,7 +6,7 @@ use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::{AlterQuota, Quotas};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, PartitionStatus, Scratch, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
@@ -17,10 +17,13 @@ use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
 use crate::mirror_acls::AclState;
+use crate::mirror_updates::StartKey;
 use crate::storage::ClusterRestore;
 
 /// The client id with which mirrors connect to their sources.
 pub const CLIENT_ID: &str = "ringmain-mirror";
+/// The read-only setting with which DescribeConfigs names the cluster that a topic or a user is copied from.
+pub const SOURCE_CLUSTER: &str = "mirror.source.cluster.id";
 
 /// A change to [`Mirrors`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -81,6 +84,28 @@ pub struct Mirror {
     pub acls: SortedMap<Acl, AclState>,
     /// The quotas that it has copied.
     pub quotas: Quotas,
+    /// See [`MirrorUpdate::TrackUser`](crate::mirror_updates::MirrorUpdate::TrackUser).
+    pub users: SortedMap<String, Vec<String>>,
+    /// The [starts](MirroredTopic::starts) of topics that it has not created yet.
+    pub starts: SortedMap<StartKey, Vec<Offset>>,
+    /// A drill has cut it off from its source.
+    pub is_disconnected: bool,
+}
+
+impl Mirror {
+    /// Returns the mirror without its lists.
+    pub fn outline(&self) -> Self {
+        Self {
+            spec: self.spec.clone(),
+            options: self.options.clone(),
+            cluster: self.cluster.clone(),
+            scratch: self.scratch.clone(),
+            is_promoted: self.is_promoted,
+            is_paused: self.is_paused,
+            is_disconnected: self.is_disconnected,
+            ..Self::default()
+        }
+    }
 }
 
 /// A topic of a mirror.
@@ -99,9 +124,37 @@ pub struct MirroredTopic {
     pub stopped: SortedMap<PartitionIndex, String>,
     /// Once it is promoted: its partitions at that time.
     pub promoted: Vec<PartitionStatus>,
+    /// The first offset to copy in each partition. Those beyond the list are copied in full.
+    pub starts: Vec<Offset>,
+    /// Since when a promotion may have made it read-only at the source.
+    pub fenced_at: Option<TimestampMs>,
 }
 
 impl Mirrors {
+    /// Returns the first offset of a partition that its mirror copies.
+    pub fn start(&self, id: PartitionId) -> Offset {
+        self.topics
+            .get(&id.topic)
+            .and_then(|topic| topic.starts.get(id.index.get() as usize))
+            .copied()
+            .unwrap_or_default()
+    }
+
+    /// Returns the id of the cluster from which a topic's records come, unless producers write to it.
+    pub fn source_of_topic(&self, id: TopicId) -> Option<&str> {
+        let topic = self.topics.get(&id)?;
+        let mirror = self.by_name.get(&topic.mirror)?;
+        (topic.state != TopicState::Promoted || mirror.scratch.is_some()).then_some(&*mirror.cluster)
+    }
+
+    /// Returns the id of the cluster that a user with this fingerprint follows.
+    pub fn source_of_user(&self, name: &str, fingerprint: &String) -> Option<&str> {
+        let follows = |mirror: &&Mirror| {
+            !mirror.is_promoted && mirror.users.get(name).is_some_and(|it| it.contains(fingerprint))
+        };
+        self.by_name.values().find(follows).map(|mirror| &*mirror.cluster)
+    }
+
     /// Returns a topic if only its mirror may append to it.
     pub fn unpromoted(&self, id: TopicId) -> Option<&MirroredTopic> {
         self.topics.get(&id).filter(|topic| topic.state != TopicState::Promoted)
@@ -158,11 +211,27 @@ impl Catalog {
                 return self.apply(&Record::ProducerIds { next: producers_from });
             }
             MirrorChange::Follow { mirror, id, source, at, new } => {
-                let (state, stopped, promoted) = Default::default();
-                let is_first_copy = new.is_some();
+                let (state, stopped, promoted, fenced_at) = Default::default();
+                let name =
+                    new.as_ref().map(|new| &new.name).or(self.topics.get(&id).map(|topic| &topic.name));
+                let starts = by_name
+                    .get_mut(&mirror)
+                    .zip(name)
+                    .and_then(|(mirror, name)| mirror.starts.remove(&(name.clone(), source)));
+                let (is_first_copy, starts) = (new.is_some(), starts.unwrap_or_default());
                 topics.insert(
                     id,
-                    MirroredTopic { mirror, source, state, current_at: at, is_first_copy, stopped, promoted },
+                    MirroredTopic {
+                        mirror,
+                        source,
+                        state,
+                        current_at: at,
+                        is_first_copy,
+                        stopped,
+                        promoted,
+                        starts,
+                        fenced_at,
+                    },
                 );
                 if let Some(NewTopic { name, partitions, replication_factor, configs }) = new {
                     return self.apply(&Record::CreateTopic {

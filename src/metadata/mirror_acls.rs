@@ -3,7 +3,6 @@
 use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
 use ringmain_wire::native::mirror::MirrorOptions;
 use ringmain_wire::native::permissions::AclEntry;
-use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::mirror::Mirrors;
 
@@ -16,14 +15,6 @@ pub enum AclState {
     Present,
     /// It was removed here. That is remembered even if the source lacks it, because the source may be about to copy it from here.
     Removed,
-}
-
-/// Replaces a mirror's [`MirrorOptions`]. This is version 1 of its record: the type must not change once it is released.
-#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names say it all")]
-pub struct SetMirrorOptions {
-    pub mirror: String,
-    pub options: MirrorOptions,
 }
 
 impl Mirrors {
@@ -60,20 +51,26 @@ impl Mirrors {
         {
             mirror.acls.extend(alter.remove.iter().map(|acl| (acl.clone(), AclState::Removed)));
             for acl in &alter.add {
-                let before =
-                    mirror.acls.get_mut(acl).map(|state| core::mem::replace(state, AclState::Present));
-                self.copied_acls.extend((before == Some(AclState::Pending)).then(|| acl.clone()));
+                match mirror.acls.get_mut(acl) {
+                    // The mirror may never have wanted it. If it does, it tracks it again.
+                    Some(AclState::Removed) => drop(mirror.acls.remove(acl)),
+                    Some(state @ AclState::Pending) => {
+                        *state = AclState::Present;
+                        self.copied_acls.insert(acl.clone());
+                    }
+                    _ => {}
+                }
             }
         }
     }
 
-    pub(crate) fn set_options(&mut self, change: &SetMirrorOptions) {
-        let Some(mirror) = self.by_name.get_mut(&change.mirror) else { return };
-        mirror.options.clone_from(&change.options);
+    pub(crate) fn set_options(&mut self, name: &str, options: MirrorOptions) {
+        let Some(mirror) = self.by_name.get_mut(name) else { return };
+        mirror.options = options;
         let adopted = mirror
             .acls
             .iter()
-            .filter(|(_, state)| **state == AclState::Present && change.options.adopts_acls);
+            .filter(|(_, state)| **state == AclState::Present && mirror.options.adopts_acls);
         self.copied_acls.extend(adopted.map(|(acl, _)| acl.clone()));
     }
 

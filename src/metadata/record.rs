@@ -20,7 +20,7 @@ use crate::config::{has_empty_policy, has_encryption};
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
 use crate::level::Level;
-use crate::mirror_acls::SetMirrorOptions;
+use crate::mirror_updates::MirrorUpdate;
 use crate::restores::RestoreChange;
 use crate::runtime_settings::Update;
 use crate::storage::StorageChange;
@@ -117,8 +117,8 @@ pub enum Record {
     Settings(Vec<Update>),
     /// Changes a gap, a retention hold or a resuming partition.
     Restore(RestoreChange),
-    /// Replaces the further options of a mirror.
-    MirrorOptions(SetMirrorOptions),
+    /// Changes a mirror in a way that [`StorageChange::Mirror`] lacks.
+    Mirror(Box<MirrorUpdate>),
 }
 
 /// The body of [`MEMBERS`].
@@ -186,7 +186,7 @@ formats! {
     /// Older releases would place the partitions elsewhere.
     ASSIGNED = [KINDS, 12, 1], ASSIGNMENTS;
     RESTORE = [KINDS, 13, 1], RESTORES;
-    MIRROR_OPTIONS = [KINDS, 14, 1], COPIES;
+    MIRROR = [KINDS, 14, 1], COPIES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -256,7 +256,7 @@ impl Record {
             Self::Storage(change) if change.creates_encrypted_topic() => STORAGE_WITH_ENCRYPTION,
             Self::Storage(_) => STORAGE,
             Self::Restore(_) => RESTORE,
-            Self::MirrorOptions(_) => MIRROR_OPTIONS,
+            Self::Mirror(_) => MIRROR,
         }
     }
 
@@ -297,7 +297,7 @@ impl Record {
             Self::Layout(change) => archive(&change),
             Self::Storage(change) => archive(&change),
             Self::Restore(change) => archive(&change),
-            Self::MirrorOptions(change) => archive(&change),
+            Self::Mirror(change) => archive(&change),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
                 archive(&MembersChange { cluster, founder, members })
@@ -334,7 +334,7 @@ impl Record {
             }
             LAYOUT => Self::Layout(read(body)?),
             STORAGE | STORAGE_WITH_ENCRYPTION => Self::Storage(read(body)?),
-            MIRROR_OPTIONS => Self::MirrorOptions(read(body)?),
+            MIRROR => Self::Mirror(read(body)?),
             RESTORE => Self::Restore(read(body)?),
             _ => read::<TopicRecord>(body)?.into(),
         })

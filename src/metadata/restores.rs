@@ -34,8 +34,10 @@ pub enum RestoreChange {
     BeginResume { partition: PartitionId, plan: Resume, at: TimestampMs },
     /// Opens that partition again. Its epochs begin at `epoch_base` from now on.
     EndResume { partition: PartitionId, epoch_base: LeaderEpoch },
-    /// Records that the tier lacks a partition's records before `end`, so that their offsets are not used again if the replicas are lost too.
+    /// Records that a partition had records up to `end` that it may not find in the bucket, so that it never uses their offsets again.
     ReserveOffsets { partition: PartitionId, end: Offset },
+    /// Records names that belonged to encrypted topics in the cluster of a backup.
+    RememberEncrypted(Vec<String>),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -168,6 +170,7 @@ impl Restores {
             RestoreChange::ReserveOffsets { partition, end } => {
                 self.reserved_ends.insert(partition, end);
             }
+            RestoreChange::RememberEncrypted(_) => {}
         }
     }
 }
@@ -186,6 +189,9 @@ impl Catalog {
     pub(crate) fn apply_restore(&mut self, change: &RestoreChange) {
         if let &RestoreChange::EndResume { partition, .. } = change {
             self.restores.disks.extend(self.replaced_first_disk(partition).map(|disk| (partition, disk)));
+        }
+        if let RestoreChange::RememberEncrypted(names) = change {
+            self.remember_encrypted(names.iter().cloned());
         }
         self.restores.apply(change);
     }
@@ -212,7 +218,7 @@ pub(crate) fn decide(
     level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let is_needed = match &mut change {
-        RestoreChange::AcceptGaps(_) => true,
+        RestoreChange::AcceptGaps(_) | RestoreChange::RememberEncrypted(_) => true,
         RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {
             catalog.topic_of(*partition).is_some()
         }

@@ -25,12 +25,20 @@ const FREE_BYTES_ENOUGH: i64 = 20 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for a purge to show in the free space, which is sampled every 10 s.
 const SAMPLE_DELAY: Duration = Duration::from_secs(12);
+/// The number of names of purged encrypted topics that are remembered.
+const PURGED_ENCRYPTED_MAX: usize = 10_000;
 
 /// Precedes the id in the name under which the offsets of a hidden topic are kept while another topic has its name.
 const RESERVED: &str = "/deleted/";
 
 fn reserved_name(id: TopicId) -> String {
     format!("{RESERVED}{id}")
+}
+
+/// Returns the names under which producers have written to a topic, if it is encrypted.
+fn encrypted_names(topic: &Topic) -> impl Iterator<Item = &str> {
+    let former = topic.originals().filter(|_| !topic.accepts_dead_letters());
+    topic.settings_in_force().is_encrypted.then(|| former.chain([&*topic.name])).into_iter().flatten()
 }
 
 impl Catalog {
@@ -47,13 +55,26 @@ impl Catalog {
         Some(*at)
     }
 
-    /// Returns whether an encrypted topic of this name is hidden, or has come back under another. Its producers may still be running.
-    pub fn hides_encrypted(&self, name: &str) -> bool {
-        let had_name = |topic: &&Topic| {
-            topic.name == name || !topic.accepts_dead_letters() && topic.originals().any(|it| it == name)
-        };
-        self.by_name(name).is_none()
-            && self.stored_topics().filter(had_name).any(|topic| topic.settings_in_force().is_encrypted)
+    /// Returns the names that encrypted topics have lost, by a deletion or by coming back under another. Their producers may still be
+    /// running.
+    pub fn former_encrypted_names(&self) -> impl Iterator<Item = &str> {
+        let names = self
+            .stored_topics()
+            .flat_map(encrypted_names)
+            .chain(self.purged_encrypted.iter().map(String::as_str));
+        names.filter(|name| self.by_name(name).is_none())
+    }
+
+    /// Handles a topic that is deleted for good.
+    pub(crate) fn handle_purged(&mut self, topic: &Topic) {
+        let names: Vec<String> =
+            encrypted_names(topic).filter(|name| self.by_name(name).is_none()).map(str::to_owned).collect();
+        self.remember_encrypted(names);
+    }
+
+    pub(crate) fn remember_encrypted(&mut self, names: impl IntoIterator<Item = String>) {
+        self.purged_encrypted.extend(names);
+        self.purged_encrypted.drain(..self.purged_encrypted.len().saturating_sub(PURGED_ENCRYPTED_MAX));
     }
 
     /// Returns the hidden topic that groups' offsets for `name` belong to: the last to have that name, if no topic has it now, or the

@@ -1,7 +1,5 @@
 //! Reads the source's ACLs, quotas and users, and copies the quotas. A mirror removes only those that it has copied.
 
-use std::rc::Rc;
-
 use ringmain_access::permissions::{self, Acl, Kind, USER};
 use ringmain_access::quotas::{AlterQuota, Entity, Quotas};
 use ringmain_metadata::catalog::{Catalog, Topic};
@@ -17,13 +15,15 @@ use ringmain_wire::kafka::describe_client_quotas::{
 use ringmain_wire::kafka::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use ringmain_wire::native::mirror::{MISSING_USERS, TopicState, is_for_all_topics};
+use ringmain_wire::native::mirror::{MISSING_USERS, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 
 use crate::acls::AclMemory;
 use crate::admin::some_of;
 use crate::connection::check;
-use crate::scope::{Limits, Scope};
+use crate::pattern::Filter;
+use crate::scope::{Limits, Scope, with_prefix};
+use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
 use crate::topics::Plan;
 use crate::{Result, Service};
@@ -44,12 +44,15 @@ impl Service<'_> {
         notes: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
         let (name, acls) = (&mirror.spec.name, self.source_acls(client, metadata, notes).await?);
+        let acls: Option<SortedSet<Acl>> =
+            acls.map(|acls| acls.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect());
+        let planned: SortedSet<String> = plan.topics.iter().map(|name| local_name(mirror, name)).collect();
         let scope = if mirror.options.copies_all_acls {
             Scope::Everything
-        } else if is_for_all_topics(&mirror.spec.topics) {
+        } else if mirror.options.is_for_all_topics(&mirror.spec.topics) {
             Scope::all_but_own_topics(&self.host.catalog())
         } else {
-            let mut topics: SortedSet<String> = plan.topics.iter().map(ToString::to_string).collect();
+            let mut topics = planned.clone();
             topics.extend(self.host.catalog().topics_of_mirror(name).map(|(topic, _)| topic.name.clone()));
             let mut groups = SortedSet::new();
             if acls.iter().flatten().any(|acl| acl.kind == Kind::Group) {
@@ -66,12 +69,18 @@ impl Service<'_> {
                 is_reversed: mirror.options.adopts_acls,
             })
         };
-        let quotas = self.source_quotas(client, metadata, notes).await?;
+        // With a prefix, this cluster has clients of its own.
+        let quotas = if mirror.options.prefix.is_empty() {
+            self.source_quotas(client, metadata, notes).await?
+        } else {
+            Quotas::default()
+        };
+        let copied_users = Filter::of_users(mirror)?;
         let request = DescribeUserScramCredentialsRequest { users: None };
         let reply = client.send(self.host, &metadata.origin, &request).await?;
         let users: DescribeUserScramCredentialsResponse<'_> = reply.decode()?;
 
-        let (catalog, none) = (self.host.catalog(), Mirror::default());
+        let (catalog, none) = (self.host.catalog(), Quotas::default());
         let is_for_one_user =
             |acl: &Acl| acl.principal.strip_prefix(USER).is_some_and(|name| name != permissions::ANY);
         let is_by_user = matches!(scope, Scope::Limited(_))
@@ -81,19 +90,18 @@ impl Service<'_> {
             .results
             .iter()
             .map(|result| &result.user)
-            .filter(|user| catalog.users().get(user).is_none())
+            .filter(|user| catalog.users().get(user).is_none() && !copied_users.matches(user))
             // The source's other users have no business with a limited mirror's topics.
             .filter(|user| !is_by_user || catalog.permissions().of_user(user).next().is_some())
             .filter(|user| mirror.spec.source.login.as_ref().is_none_or(|login| login.user != **user));
         let users: Vec<_> = users.collect();
         notes.extend((!users.is_empty()).then(|| format!("{MISSING_USERS}: {}", some_of(&users))));
-        let mirror = catalog.mirrors().by_name.get(name).unwrap_or(&none);
         let is_attached = |(topic, mirrored): &(&Topic, &MirroredTopic)| {
-            let source = metadata.topics.get(&*topic.name);
+            let source = metadata.topics.get(source_name(mirror, &topic.name));
             mirrored.state == TopicState::Mirroring
                 && source.is_some_and(|it| [it.id, TopicId::default()].contains(&mirrored.source))
         };
-        let mut attached: SortedSet<&str> = plan.topics.iter().map(|name| &**name).collect();
+        let mut attached: SortedSet<&str> = planned.iter().map(|name| &**name).collect();
         let mut detached = SortedSet::new();
         for it @ (topic, _) in catalog.topics_of_mirror(name) {
             if is_attached(&it) {
@@ -110,17 +118,20 @@ impl Service<'_> {
         let former = trashed.chain(catalog.stored_topics().flat_map(Topic::originals));
         detached.extend(
             former
-                .filter(|name| !attached.contains(name) && !metadata.topics.contains_key(*name))
+                .filter(|name| {
+                    !attached.contains(name) && !metadata.topics.contains_key(source_name(mirror, name))
+                })
                 .map(str::to_owned),
         );
         let plan =
             |source| memory.plan(&catalog, name, &source, (&scope, &detached), self.host.now().mono, notes);
         let mut commands = acls.map(plan).unwrap_or_default();
-        commands.extend(plan_quotas(&catalog, name, &mirror.quotas, &quotas));
+        let copied = catalog.mirrors().by_name.get(name).map_or(&none, |mirror| &mirror.quotas);
+        commands.extend(plan_quotas(&catalog, name, copied, &quotas));
         Ok(commands)
     }
 
-    /// Returns the source's groups that have offsets in `topics`.
+    /// Returns the source's groups that have offsets in `topics`, which are local names.
     async fn groups_of(
         &self,
         client: &mut Client,
@@ -128,12 +139,12 @@ impl Service<'_> {
         metadata: &Metadata,
         topics: &SortedSet<String>,
     ) -> Result<SortedSet<String>> {
-        let topics = metadata.topics.iter().filter(|(name, _)| topics.contains(&***name));
+        let topics = metadata.topics.keys().filter(|name| topics.contains(&local_name(mirror, name)));
         // The topics may not exist here yet, and their ids do not matter.
-        let partitions = topics.flat_map(|(name, topic)| {
-            (0..).take(topic.leaders.len()).map(|index| ((Rc::clone(name), index), PartitionId::METADATA))
-        });
-        let groups = self.source_groups(client, mirror, metadata, &partitions.collect()).await?.into_iter();
+        let partitions =
+            topics.flat_map(|name| metadata.partitions(name)).map(|name| (name, PartitionId::METADATA));
+        let groups =
+            self.source_groups(client, mirror, metadata, &partitions.collect(), false).await?.into_iter();
         Ok(groups.map(|group| group.offsets).filter(|it| !it.offsets.is_empty()).map(|it| it.group).collect())
     }
 

@@ -5,25 +5,29 @@ use core::fmt::Display;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
-use ringmain_metadata::mirror_acls::SetMirrorOptions;
+use ringmain_metadata::mirror_updates::{Definition, MirrorUpdate};
+use ringmain_service::rpc;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::{
-    ALL_ACLS, CreateMirrorRequest, FENCED, MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch,
-    TopicState, TopicStatus,
+    ALL_ACLS, CreateMirrorRequest, FENCED, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
+    OAUTHBEARER, PartitionStatus, Scratch, TopicState, TopicStatus,
 };
 use ringmain_wire::scram::Mechanism;
 
 use crate::acls::{AclMemory, describe_additions};
 use crate::host::{Committed, Progress};
-use crate::service::source_name;
+use crate::pattern::Filter;
+use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Position};
-use crate::{Result, Service, pattern};
+use crate::{Result, Service, pattern, users};
 
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;
 /// The limit on a mirror's options, most of which are certificates.
 const SPEC_BYTES_MAX: usize = 512 << 10;
+/// The limit on the offsets at which it starts.
+const STARTS_BYTES_MAX: usize = 256 << 10;
 /// A mirror moves the cluster's producer ids to a random one of this many ranges. All stay exact as JSON numbers.
 const PRODUCER_RANGES: u64 = 4095;
 const PRODUCER_RANGE_BITS: u32 = 40;
@@ -39,21 +43,38 @@ pub(crate) fn access_problem(error: &str) -> String {
     format!("ACLs and quotas are not copied: {error}; --no-access leaves them out")
 }
 
-fn check_spec(spec: &MirrorSpec) -> Result<()> {
+fn check_mirror(mirror @ Mirror { spec, options, .. }: &Mirror) -> Result<()> {
     check_name(&spec.name).map_err(|refusal| refusal.message.replacen("topic", "mirror", 1))?;
-    if !rkyv::to_bytes::<rkyv::rancor::Error>(spec).is_ok_and(|bytes| bytes.len() <= SPEC_BYTES_MAX) {
+    if rpc::encode(spec).len() + rpc::encode(options).len() > SPEC_BYTES_MAX {
         return Err(format!("a mirror's options and certificates may have {SPEC_BYTES_MAX} bytes at most"));
     }
-    match spec.source.login.as_ref().map(|login| &login.mechanism) {
-        Some(name) if name != "PLAIN" && Mechanism::named(name).is_none() => {
-            Err(format!("{name:?} is not supported; use SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN"))
+    let scratch = mirror.scratch.as_ref().map(|scratch| &scratch.prefix);
+    for prefix in scratch.into_iter().chain(Some(&options.prefix).filter(|prefix| !prefix.is_empty())) {
+        if prefix.starts_with('_') || check_name(prefix).is_err() {
+            return Err(format!("{prefix:?} cannot precede the names of topics"));
         }
-        _ => pattern::compile(&spec.topics).map(drop),
     }
+    if options.copies_all_acls && !options.prefix.is_empty() {
+        return Err("a mirror with a prefix copies only the ACLs of its topics".to_owned());
+    }
+    let mechanism = spec.source.login.as_ref().map(|login| &*login.mechanism);
+    if (mechanism == Some(OAUTHBEARER)) != options.token_endpoint.is_some() {
+        return Err(format!("{OAUTHBEARER} needs a token endpoint, and no other mechanism takes one"));
+    }
+    if let Some(name) =
+        mechanism.filter(|&name| !["PLAIN", OAUTHBEARER].contains(&name) && Mechanism::named(name).is_none())
+    {
+        return Err(format!(
+            "{name:?} is not supported; use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or {OAUTHBEARER}"
+        ));
+    }
+    Filter::of_topics(mirror).and(Filter::of_groups(mirror)).and(Filter::of_users(mirror)).map(drop)
 }
 
 fn outline(mirror: &Mirror) -> MirrorStatus {
     let MirrorSpec { name, source, topics, throttle, copies_access } = &mirror.spec;
+    let all_acls = mirror.options.copies_all_acls.then(|| ALL_ACLS.to_owned());
+    let flags = mirror.options.flags().map(|flags| format!("the mirror has {flags}"));
     MirrorStatus {
         name: name.clone(),
         brokers: source.brokers.clone(),
@@ -62,7 +83,7 @@ fn outline(mirror: &Mirror) -> MirrorStatus {
         throttle: *throttle,
         copies_access: *copies_access,
         is_promoted: mirror.is_promoted,
-        notes: mirror.options.copies_all_acls.then(|| ALL_ACLS.to_owned()).into_iter().collect(),
+        notes: [all_acls, flags].into_iter().flatten().collect(),
         ..MirrorStatus::default()
     }
 }
@@ -83,15 +104,10 @@ impl Service<'_> {
                 return names.iter().map(|name| self.status(name, &progress)).collect();
             }
             MirrorRequest::Create { spec, is_dry_run, adopt } => {
-                self.create(CreateMirrorRequest { spec, is_dry_run, adopt, ..Default::default() }, None)
-                    .await?
+                self.create(CreateMirrorRequest { spec, is_dry_run, adopt, ..Default::default() }).await?
             }
             MirrorRequest::CreateScratch { of, name, scratch } => {
-                let spec = MirrorSpec { name, copies_access: false, ..self.mirror(&of)?.spec };
-                if scratch.prefix.starts_with('_') || check_name(&scratch.prefix).is_err() {
-                    return Err(format!("{:?} cannot precede the names of topics", scratch.prefix));
-                }
-                self.create(CreateMirrorRequest { spec, ..Default::default() }, Some(scratch)).await?
+                self.create_scratch(&of, name, scratch).await?
             }
             MirrorRequest::Promote { name, topics, is_forced } => {
                 self.promote(&name, topics.as_deref(), is_forced).await?
@@ -113,19 +129,20 @@ impl Service<'_> {
         Ok(vec![status])
     }
 
-    pub(crate) async fn create(
-        &self,
-        request: CreateMirrorRequest,
-        scratch: Option<Scratch>,
-    ) -> Result<MirrorStatus> {
-        let CreateMirrorRequest { spec, mut options, is_dry_run, adopt } = request;
-        let before = self.mirror(&spec.name).ok();
-        options.adopts_acls |= before.as_ref().is_some_and(|before| before.options.adopts_acls);
-        check_spec(&spec)?;
-        let mut client = Client::new(spec.source.clone());
-        let metadata = client.metadata(self.host, None).await?;
-        let mirror =
-            Mirror { spec, options, cluster: metadata.cluster.clone(), scratch, ..Mirror::default() };
+    pub(crate) async fn create(&self, request: CreateMirrorRequest) -> Result<MirrorStatus> {
+        let CreateMirrorRequest { spec, options, is_dry_run, adopt } = request;
+        let (before, start) = (self.mirror(&spec.name).unwrap_or_default().options, options.start);
+        let options = MirrorOptions {
+            adopts_acls: options.adopts_acls || before.adopts_acls,
+            start: start.or(before.start),
+            ..options
+        };
+        let mut mirror = Mirror { spec, options, ..Mirror::default() };
+        let (mut client, metadata) = self.connect(&mut mirror).await?;
+        if let Some(start) = start {
+            mirror.starts =
+                self.find_starts(&mut client, &mirror, &metadata, start).await?.into_iter().collect();
+        }
         if is_dry_run {
             return self.dry_run(&mut client, &mirror, &metadata).await;
         }
@@ -147,23 +164,69 @@ impl Service<'_> {
             })
         };
         let adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
+        self.define(mirror, adopted).await
+    }
+
+    async fn create_scratch(&self, of: &str, name: String, scratch: Scratch) -> Result<MirrorStatus> {
+        let Mirror { spec, options, .. } = self.mirror(of)?;
+        let starts = (self.host.catalog().topics_of_mirror(of))
+            .filter(|(_, mirrored)| !mirrored.starts.is_empty())
+            .map(|(topic, mirrored)| {
+                (([&*scratch.prefix, &topic.name].concat(), mirrored.source), mirrored.starts.clone())
+            })
+            .collect();
+        let spec = MirrorSpec { name, copies_access: false, ..spec };
+        let options = MirrorOptions { copies_all_acls: false, adopts_acls: false, users: None, ..options };
+        let mut mirror = Mirror { spec, options, scratch: Some(scratch), starts, ..Mirror::default() };
+        self.connect(&mut mirror).await?;
+        self.define(mirror, Vec::new()).await
+    }
+
+    /// Checks a new mirror, and gives it the id of its source.
+    async fn connect(&self, mirror: &mut Mirror) -> Result<(Client, Metadata)> {
+        check_mirror(mirror)?;
+        let mut client = Client::new(mirror);
+        let metadata = client.metadata(self.host, None).await?;
+        mirror.cluster.clone_from(&metadata.cluster);
+        Ok((client, metadata))
+    }
+
+    /// Stores a mirror, has it follow the `adopted` topics, and copies what it can at once.
+    async fn define(&self, mirror: Mirror, adopted: Vec<MirrorChange>) -> Result<MirrorStatus> {
+        let before = self.mirror(&mirror.spec.name).ok();
         let range = if mirror.scratch.is_some() { 0 } else { 1 + self.host.random() % PRODUCER_RANGES };
-        let Mirror { spec, options, cluster, scratch, .. } = mirror.clone();
-        let set = MirrorChange::Set {
+        let Mirror { spec, options, cluster, scratch, starts, .. } = mirror.clone();
+        let producers_from = ProducerId((range << PRODUCER_RANGE_BITS).cast_signed());
+        let definition = Definition {
             spec,
+            options,
             cluster,
             scratch,
-            producers_from: ProducerId((range << PRODUCER_RANGE_BITS).cast_signed()),
+            producers_from,
+            starts: starts.into_iter().collect(),
         };
-        for change in [set].into_iter().chain(adopted) {
-            self.host.submit(change.into_command()).await?;
+        if rpc::encode(&definition.starts).len() > STARTS_BYTES_MAX {
+            return Err(
+                "--start applies to too many partitions; add the topics in several steps with --topics"
+                    .to_owned(),
+            );
         }
-        self.host
-            .submit(Command::MirrorOptions(SetMirrorOptions { mirror: mirror.spec.name.clone(), options }))
-            .await?;
+        // The older record does not prevent a downgrade.
+        let set = if definition.starts.is_empty()
+            && definition.options == before.clone().unwrap_or_default().options
+        {
+            definition.change().into_command()
+        } else {
+            MirrorUpdate::Set(Box::new(definition)).into_command()
+        };
+        for command in [set].into_iter().chain(adopted.into_iter().map(MirrorChange::into_command)) {
+            self.host.submit(command).await?;
+        }
         // The mirror exists by now, so a failure is reported as one of its problems.
         let session = self.session(&mirror);
-        let scope = |it: &Mirror| (it.spec.topics.clone(), it.options.copies_all_acls);
+        let scope = |it: &Mirror| {
+            (it.spec.topics.clone(), it.options.excluded_topics.clone(), it.options.copies_all_acls)
+        };
         session.copier.lock().await.acls.has_new_scope |=
             before.is_some_and(|before| scope(&before) != scope(&mirror));
         drop(self.survey(&session, &mut *session.copier.lock().await, &mirror).await);
@@ -193,12 +256,14 @@ impl Service<'_> {
             status.notes.extend(planned.iter().flat_map(|commands| describe_additions(commands)));
             status.problems.extend(planned.err().map(|error| access_problem(&error)));
         }
-        let partitions = |topic: &std::rc::Rc<str>| {
-            (0..metadata.topics[topic].leaders.len() as i32)
-                .map(|index| (topic.clone(), index))
-                .collect::<Vec<_>>()
-        };
-        let names = plan.topics.iter().flat_map(partitions);
+        match self.plan_users(client, mirror, metadata, &mut status.notes).await {
+            Ok(users) if users.copy.is_empty() => {}
+            Ok(users) => status
+                .notes
+                .push(format!("it would copy these users: {}", some_of(&Vec::from_iter(users.copy.keys())))),
+            Err(error) => status.problems.push(users::problem(&error)),
+        }
+        let names = plan.topics.iter().flat_map(|topic| metadata.partitions(topic));
         let leaders: Vec<_> =
             names.filter_map(|name| Some((name.clone(), metadata.leader(&name).ok()?.clone()))).collect();
         let starts = client.offsets(self.host, &leaders, Position::Start).await;
@@ -211,8 +276,12 @@ impl Service<'_> {
                 index: PartitionIndex(name.1.cast_unsigned()),
                 ..PartitionStatus::default()
             };
-            let partitions = partitions(topic).into_iter().map(describe).collect();
-            status.topics.push(TopicStatus { name: topic.to_string(), partitions, ..TopicStatus::default() });
+            let partitions = metadata.partitions(topic).map(describe).collect();
+            status.topics.push(TopicStatus {
+                name: local_name(mirror, topic),
+                partitions,
+                ..TopicStatus::default()
+            });
         }
         Ok(status)
     }
@@ -258,7 +327,7 @@ impl Service<'_> {
         }
         status.topics.sort_by(|one, other| one.name.cmp(&other.name));
         status.pattern =
-            pattern::extend(&status.pattern, status.topics.iter().map(|it| source_name(&mirror, &it.name)));
+            pattern::extend(&mirror, status.topics.iter().map(|it| source_name(&mirror, &it.name)));
         let report = session.report.borrow();
         status.notes.extend(report.notes.iter().cloned().chain(report.describe_groups_in_use()));
         status.groups = report.groups_with(&Committed::Done);

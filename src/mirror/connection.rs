@@ -5,12 +5,13 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use ringmain_metadata::mirror::CLIENT_ID;
+use ringmain_metadata::mirror::{CLIENT_ID, Mirror};
+use ringmain_shard::time::Mono;
 use ringmain_wire::kafka::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use ringmain_wire::kafka::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ringmain_wire::kafka::{Api, ErrorCode, Request, Response};
-use ringmain_wire::native::mirror::{Source, SourceLogin};
+use ringmain_wire::native::mirror::{Secret, Source, SourceLogin, TokenEndpoint};
 use ringmain_wire::scram::{AwaitsChallenge, Mechanism};
 
 use crate::Result;
@@ -18,11 +19,31 @@ use crate::host::{Host, Stream};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest lifetime of a login that is believed.
+const SESSION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// How a mirror reaches its source.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Settings {
+    pub(crate) source: Source,
+    token_endpoint: Option<TokenEndpoint>,
+    /// No connection gets a response, as if the network dropped all packets.
+    is_disconnected: bool,
+}
+
+impl Settings {
+    pub(crate) fn of(mirror: &Mirror) -> Self {
+        let (source, token_endpoint) = (mirror.spec.source.clone(), mirror.options.token_endpoint.clone());
+        Self { source, token_endpoint, is_disconnected: mirror.is_disconnected }
+    }
+}
 
 /// After an error, a connection must be dropped.
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
     versions: Vec<ApiVersion>,
+    /// When it is to be replaced, because its login is about to expire.
+    pub(crate) replace_at: Option<Mono>,
 }
 
 /// A response that has not been decoded.
@@ -55,11 +76,20 @@ async fn within<T>(host: &Host, span: Duration, work: impl Future<Output = Resul
 }
 
 impl Connection {
-    pub(crate) async fn open(host: &Host, source: &Source, address: &str) -> Result<Self> {
+    pub(crate) async fn open(host: &Host, settings: &Settings, address: &str) -> Result<Self> {
+        let source = &settings.source;
+        let token = match settings.token_endpoint.as_ref().zip(source.login.as_ref()) {
+            Some((endpoint, client)) => Some(host.token(endpoint, client).await?),
+            None => None,
+        };
         let open = async {
+            if settings.is_disconnected {
+                core::future::pending::<()>().await;
+            }
             let mut connection = Self {
                 stream: host.connector.connect(address, source.tls.as_ref()).await?,
                 versions: Vec::new(),
+                replace_at: None,
             };
             let reply = connection.exchange(host, &ApiVersionsRequest::default(), 0).await;
             let reply = reply.map_err(|error| {
@@ -67,7 +97,7 @@ impl Connection {
             })?;
             connection.versions = reply.decode::<ApiVersionsResponse<'_>>()?.api_keys;
             if let Some(login) = &source.login {
-                connection.authenticate(host, login).await?;
+                connection.authenticate(host, login, token).await?;
             }
             Ok(connection)
         };
@@ -101,7 +131,7 @@ impl Connection {
         Ok(Reply { frame: within(host, REQUEST_TIMEOUT, self.stream.exchange(request)).await?, version })
     }
 
-    async fn authenticate(&mut self, host: &Host, login: &SourceLogin) -> Result<()> {
+    async fn authenticate(&mut self, host: &Host, login: &SourceLogin, token: Option<Secret>) -> Result<()> {
         let SourceLogin { mechanism, user, password } = login;
         let reply = self.send(host, &SaslHandshakeRequest { mechanism }).await?;
         let SaslHandshakeResponse { error_code, mechanisms } = reply.decode()?;
@@ -112,9 +142,27 @@ impl Connection {
         let mut step = async |message: String| {
             let reply = self.send(host, &SaslAuthenticateRequest { auth_bytes: message.as_bytes() }).await?;
             let response: SaslAuthenticateResponse<'_> = reply.decode()?;
-            check(response.error_code, &format!("user {user:?}; check the password and the mechanism"))?;
+            let what = match &token {
+                Some(_) => {
+                    format!("the token of client {user:?}: {:?}", response.error_message.unwrap_or_default())
+                }
+                None => format!("user {user:?}; check the password and the mechanism"),
+            };
+            check(response.error_code, &what)?;
+            let lifetime = u64::try_from(response.session_lifetime_ms)
+                .ok()
+                .filter(|&ms| ms > 0)
+                .map(Duration::from_millis);
+            self.replace_at = lifetime.map(|lifetime| host.now().mono + lifetime.min(SESSION_MAX) * 3 / 4);
             Result::Ok(response.auth_bytes.to_vec())
         };
+        if let Some(Secret(token)) = &token {
+            if step(format!("n,,\x01auth=Bearer {token}\x01\x01")).await?.is_empty() {
+                return Ok(());
+            }
+            // A challenge is a refusal, whose reason follows its confirmation (RFC 7628).
+            return step("\x01".to_owned()).await.and(Err("the source has refused the token".to_owned()));
+        }
         let Some(scram) = Mechanism::named(mechanism) else {
             return step(format!("\0{user}\0{}", password.0)).await.map(drop);
         };

@@ -1,4 +1,4 @@
-//! The controller's part of a mirror: keeps topics, ACLs, quotas and settings current, and has groups' offsets copied.
+//! The controller's part of a mirror: keeps topics, ACLs, quotas, users and settings current, and has groups' offsets copied.
 
 use core::cell::RefCell;
 use core::time::Duration;
@@ -12,13 +12,14 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use crate::acls::AclMemory;
+use crate::connection::Settings;
 use crate::fence::Fence;
 use crate::fetcher::tombstone_lifetime;
 use crate::follower::FETCH_WAIT;
 use crate::host::{Committed, Progress};
 use crate::offsets::OffsetCopier;
 use crate::promotion::GroupWait;
-use crate::service::source_name;
+use crate::service::{local_name, source_name};
 use crate::source::{Client, Leader, Metadata, Name};
 use crate::topics::Plan;
 use crate::{Result, Service};
@@ -125,15 +126,17 @@ pub(crate) fn paused(name: &str) -> String {
 impl Service<'_> {
     pub(crate) fn session(&self, mirror: &Mirror) -> Rc<Session> {
         let new = || {
+            let fence = self.stored_fence(mirror);
+            let report = Report { is_fenced: fence.is_some(), ..Report::default() };
             let copier = Copier {
-                client: Client::new(mirror.spec.source.clone()),
+                client: Client::new(mirror),
                 acls: AclMemory::default(),
                 offsets: OffsetCopier::default(),
                 sees_all_groups: None,
-                fence: None,
+                fence,
                 group_wait: None,
             };
-            Rc::new(Session { copier: Mutex::new(copier), report: RefCell::default() })
+            Rc::new(Session { copier: Mutex::new(copier), report: RefCell::new(report) })
         };
         Rc::clone(self.state.sessions.borrow_mut().entry(mirror.spec.name.clone()).or_insert_with(new))
     }
@@ -186,7 +189,7 @@ impl Service<'_> {
         }
     }
 
-    /// Brings topics, ACLs and quotas up to date, and reports what fails.
+    /// Brings topics, ACLs, quotas and users up to date, and reports what fails.
     pub(crate) async fn survey(
         &self,
         session: &Session,
@@ -194,8 +197,8 @@ impl Service<'_> {
         mirror: &Mirror,
     ) -> Result<(Metadata, Plan)> {
         let Copier { client, acls, sees_all_groups, .. } = copier;
-        if client.source != mirror.spec.source {
-            (*client, *sees_all_groups) = (Client::new(mirror.spec.source.clone()), None);
+        if client.settings != Settings::of(mirror) {
+            (*client, *sees_all_groups) = (Client::new(mirror), None);
         }
         let (mut problems, mut notes) = (Vec::new(), Vec::new());
         let survey = async {
@@ -214,10 +217,14 @@ impl Service<'_> {
                 };
                 problems.extend(copy.await.err().map(|error: String| crate::admin::access_problem(&error)));
             }
+            let lacks_acls = !problems.is_empty();
+            // A new user's deny ACLs must be here before it can log in.
+            if !lacks_acls {
+                problems.extend(self.copy_users(client, mirror, &metadata, &mut notes).await.err());
+            }
             for (topic, command) in core::mem::take(&mut plan.commands) {
                 let result = match &command {
-                    // Only the ACLs have failed so far.
-                    _ if !problems.is_empty() && self.would_expose(&topic, &command) => {
+                    _ if lacks_acls && self.would_expose(&local_name(mirror, &topic), &command) => {
                         Err("ACLs here would grant it, and those of the source are not copied".to_owned())
                     }
                     Command::Alter(alter) if alter.changes_originals() => {
@@ -291,7 +298,7 @@ impl Service<'_> {
     }
 
     /// Like [`submit_for`](Self::submit_for), with lines in the audit log.
-    async fn submit_audited(&self, mirror: &Mirror, command: Command) -> Result<()> {
+    pub(crate) async fn submit_audited(&self, mirror: &Mirror, command: Command) -> Result<()> {
         let description = command.describe(&self.host.catalog()).filter(|_| self.is_current(mirror));
         let result = self.submit_for(mirror, command).await;
         let verb = if result.is_ok() { "changed" } else { "may have changed" };

@@ -4,9 +4,12 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use ringmain_metadata::config::READ_ONLY;
+use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedSet;
+use ringmain_wire::ids::{TimestampMs, TopicId};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -18,6 +21,7 @@ use ringmain_wire::native::mirror::TopicState;
 
 use crate::connection::check;
 use crate::controller::{Copier, Session};
+use crate::service::{local_name, source_name};
 use crate::source::{Client, Leader, Metadata, Name};
 use crate::topics::{Plan, TOPIC_RESOURCE};
 use crate::{Result, Service};
@@ -37,24 +41,74 @@ pub(crate) struct Fence {
     topics: SortedSet<Rc<str>>,
     since: Mono,
     attempted_at: Mono,
+    /// See [`LIFT_TIMEOUT`].
+    lift_until: Mono,
+    /// Since when the topics have had no open transaction, and all their records have been here.
+    pub(crate) drained_at: Option<Mono>,
+}
+
+/// What to do with `read.only`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    /// Only find out whether it can be set.
+    Validate,
+    Set,
+    Unset,
 }
 
 impl Service<'_> {
-    /// Sets or unsets `read.only` at the source. Returns each topic's result.
+    /// Returns the fence that an earlier controller has left.
+    pub(crate) fn stored_fence(&self, mirror: &Mirror) -> Option<Fence> {
+        let (catalog, now) = (self.host.catalog(), self.host.now());
+        let followed =
+            catalog.topics_of_mirror(&mirror.spec.name).filter(|(_, it)| it.state == TopicState::Mirroring);
+        let (topics, times): (SortedSet<Rc<str>>, Vec<TimestampMs>) = followed
+            .filter_map(|(topic, it)| Some((Rc::from(source_name(mirror, &topic.name)), it.fenced_at?)))
+            .unzip();
+        let age = Duration::from_millis(
+            now.wall.get().saturating_sub(times.into_iter().max()?.get()).max(0).cast_unsigned(),
+        );
+        Some(Fence {
+            topics,
+            since: now.mono,
+            attempted_at: now.mono,
+            lift_until: now.mono + LIFT_TIMEOUT.saturating_sub(age),
+            drained_at: None,
+        })
+    }
+
+    /// Records for later controllers whether these topics of the source are fenced.
+    async fn store_fence(&self, mirror: &Mirror, topics: &SortedSet<Rc<str>>, is_fenced: bool) -> Result<()> {
+        let id = |name: &Rc<str>| Some(self.host.catalog().by_name(&local_name(mirror, name))?.id);
+        let ids: Vec<TopicId> = topics.iter().filter_map(id).collect();
+        // Older releases keep it in memory only.
+        if ids.is_empty() || self.host.node.role().await.level < Level::COPIES {
+            return Ok(());
+        }
+        self.host
+            .submit(MirrorUpdate::Fence(ids, is_fenced.then(|| self.host.now().wall)).into_command())
+            .await
+    }
+
+    /// Changes `read.only` at the source. Returns each topic's result.
     async fn alter_read_only(
         &self,
         client: &mut Client,
         metadata: &Metadata,
         topics: &SortedSet<Rc<str>>,
-        is_set: bool,
+        change: Change,
     ) -> Result<Vec<(String, ErrorCode)>> {
-        let (config_operation, value) = if is_set { (SET, Some("true")) } else { (DELETE, None) };
+        let (config_operation, value) =
+            if change == Change::Unset { (DELETE, None) } else { (SET, Some("true")) };
         let resources = topics.iter().map(|topic| AlterConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: topic,
             configs: vec![AlterableConfig { name: READ_ONLY, config_operation, value }],
         });
-        let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: false };
+        let request = IncrementalAlterConfigsRequest {
+            resources: resources.collect(),
+            validate_only: change == Change::Validate,
+        };
         let reply = client.send(self.host, &metadata.origin, &request).await?;
         let responses = reply.decode::<IncrementalAlterConfigsResponse<'_>>()?.responses;
         Ok(responses.into_iter().map(|it| (it.resource_name.into_owned(), it.error_code)).collect())
@@ -64,27 +118,40 @@ impl Service<'_> {
     pub(crate) async fn fence(
         &self,
         Copier { client, fence, .. }: &mut Copier,
-        (metadata, plan): (&Metadata, &Plan),
+        (mirror, metadata, plan): (&Mirror, &Metadata, &Plan),
         leaders: &[(Name, Leader)],
         notes: &mut Vec<String>,
     ) -> Result<bool> {
         let topics: SortedSet<Rc<str>> = leaders.iter().map(|((topic, _), _)| Rc::clone(topic)).collect();
         let now = self.host.now().mono;
-        let fence = fence.get_or_insert(Fence { topics: SortedSet::new(), since: now, attempted_at: now });
-        fence.topics.extend(topics.difference(&plan.read_only).cloned());
+        let fence = fence.get_or_insert(Fence {
+            topics: SortedSet::new(),
+            since: now,
+            attempted_at: now,
+            lift_until: now + LIFT_TIMEOUT,
+            drained_at: None,
+        });
+        let mut new: SortedSet<Rc<str>> =
+            topics.difference(&plan.read_only).filter(|it| !fence.topics.contains(*it)).cloned().collect();
+        if !new.is_empty() {
+            for (topic, _) in self
+                .alter_read_only(client, metadata, &new, Change::Validate)
+                .await?
+                .iter()
+                .filter(|(_, code)| refusal_of(*code).is_some())
+            {
+                new.remove(&**topic);
+            }
+            self.store_fence(mirror, &new, true).await?;
+            fence.drained_at.take_if(|_| !new.is_empty());
+            fence.topics.extend(new);
+        }
         let mut refusal = None;
-        for (topic, code) in self.alter_read_only(client, metadata, &topics, true).await? {
-            refusal = Some(match code {
-                ErrorCode::InvalidConfig => "it has no such setting",
-                ErrorCode::TopicAuthorizationFailed | ErrorCode::PolicyViolation => {
-                    "the mirror's user may not alter topics there"
-                }
-                code => {
-                    check(code, &format!("{READ_ONLY}=true"))?;
-                    continue;
-                }
-            });
-            fence.topics.remove(&*topic);
+        for (_, code) in self.alter_read_only(client, metadata, &topics, Change::Set).await? {
+            match refusal_of(code) {
+                Some(reason) => refusal = Some(reason),
+                None => check(code, &format!("{READ_ONLY}=true"))?,
+            }
         }
         if let Some(reason) = refusal {
             notes.push(format!(
@@ -127,8 +194,8 @@ impl Service<'_> {
     ) -> Result<()> {
         let now = self.host.now().mono;
         if let Some(fence) = &mut copier.fence {
-            fence.attempted_at = now;
-            fence.topics.retain(|topic| self.is_followed(topic));
+            (fence.attempted_at, fence.lift_until) = (now, now + LIFT_TIMEOUT);
+            fence.topics.retain(|topic| self.is_followed(mirror, topic));
         }
         copier.fence.take_if(|fence| fence.topics.is_empty());
         session.report.borrow_mut().is_fenced = copier.fence.is_some();
@@ -143,12 +210,12 @@ impl Service<'_> {
 
     /// Makes the source writable again if the promotion is no longer attempted.
     pub(crate) async fn lift_unused_fence(&self, session: &Session, copier: &mut Copier, mirror: &Mirror) {
-        let Some(unused_for) =
-            copier.fence.as_ref().map(|fence| self.host.now().mono.since(fence.attempted_at))
-        else {
-            return;
-        };
-        if unused_for >= LIFT_TIMEOUT {
+        let Some(fence) = &copier.fence else { return };
+        let unused_for = self.host.now().mono.since(fence.attempted_at);
+        if self.host.now().mono >= fence.lift_until {
+            if self.store_fence(mirror, &fence.topics, false).await.is_err() {
+                return;
+            }
             tracing::error!(
                 "mirror {:?}: an unfinished promotion has left the source's topics read-only; unset {READ_ONLY} there",
                 mirror.spec.name
@@ -161,10 +228,12 @@ impl Service<'_> {
         }
     }
 
-    /// Returns whether a topic still follows the source.
-    fn is_followed(&self, name: &str) -> bool {
+    /// Returns whether a topic of the source is still followed here.
+    fn is_followed(&self, mirror: &Mirror, name: &str) -> bool {
         let catalog = self.host.catalog();
-        let mirrored = catalog.by_name(name).and_then(|topic| catalog.mirrors().topics.get(&topic.id));
+        let mirrored = catalog
+            .by_name(&local_name(mirror, name))
+            .and_then(|topic| catalog.mirrors().topics.get(&topic.id));
         mirrored.is_some_and(|topic| topic.state == TopicState::Mirroring)
     }
 
@@ -179,17 +248,29 @@ impl Service<'_> {
         let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
         // Once this is committed, the catalog shows whether an attempt with an unknown outcome has promoted the topics.
         self.host.submit(MirrorChange::SetCurrent(Vec::new(), self.host.now().wall).into_command()).await?;
-        fence.topics.retain(|topic| self.is_followed(topic));
-        for (_, code) in self.alter_read_only(client, &metadata, &fence.topics, false).await? {
+        fence.topics.retain(|topic| self.is_followed(mirror, topic));
+        for (_, code) in self.alter_read_only(client, &metadata, &fence.topics, Change::Unset).await? {
             if code != ErrorCode::UnknownTopicOrPartition {
                 check(code, &format!("the removal of {READ_ONLY}"))?;
             }
         }
+        self.store_fence(mirror, &fence.topics, false).await?;
         tracing::warn!(
             "mirror {:?}: a promotion was not completed, so the source accepts producers again",
             mirror.spec.name
         );
         (copier.fence, session.report.borrow_mut().is_fenced) = (None, false);
         Ok(())
+    }
+}
+
+/// Returns why a source that responds with `code` will never make a topic read-only.
+const fn refusal_of(code: ErrorCode) -> Option<&'static str> {
+    match code {
+        ErrorCode::InvalidConfig => Some("it has no such setting"),
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::PolicyViolation => {
+            Some("the mirror's user may not alter topics there")
+        }
+        _ => None,
     }
 }

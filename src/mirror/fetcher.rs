@@ -79,7 +79,7 @@ impl Service<'_> {
 
     /// Finds the source's leaders for the partitions that have none.
     pub(crate) async fn route(&self, mirror: &Mirror) {
-        let (name, mut client) = (&mirror.spec.name, Client::new(mirror.spec.source.clone()));
+        let (name, mut client) = (&mirror.spec.name, Client::new(mirror));
         let mut pause = Duration::from_millis(100);
         while self.is_current(mirror) && !self.followers_at(name, None).is_empty() {
             let unread =
@@ -117,7 +117,7 @@ impl Service<'_> {
 
     /// Copies from one broker until it leads none of the mirror's partitions.
     pub(crate) async fn fetch_from(&self, mirror: &Mirror, address: &Rc<str>) {
-        let mut client = Client::new(mirror.spec.source.clone());
+        let mut client = Client::new(mirror);
         let mut appending: Vec<(Shared, Bytes, Mono)> = Vec::new();
         for round in 0.. {
             let mut followers = self.followers_at(&mirror.spec.name, Some(address));
@@ -147,7 +147,7 @@ impl Service<'_> {
                     let (id, name) =
                         (follower.borrow().log.partition.topic, Rc::clone(&follower.borrow().name.0));
                     result = self
-                        .check_originals(&mut client, address, id, &name)
+                        .check_originals(&mut client, (mirror, address), id, &name)
                         .await
                         .map_err(Failure::Retry)
                         .and(result);
@@ -194,7 +194,9 @@ impl Service<'_> {
             let (follower, Some((name, _))) = (unplaced[&log.partition], named(&log)) else { return };
             let placed = self.last_batch(log).await.map_err(Failure::Retry).and_then(|last| {
                 let source = starts[&name].clone()?..ends[&name].clone()?;
-                Cursor::new(log.end, last, source, firsts[&name].clone()?)
+                let start = Some(self.host.catalog().mirrors().start(log.partition))
+                    .filter(|start| *start <= source.end);
+                Cursor::new(log.end, last, source, firsts[&name].clone()?.max(start.unwrap_or_default()))
             });
             match placed {
                 Ok(cursor) if cursor.fetch_at > log.end => {

@@ -12,12 +12,12 @@ use ringmain_wire::kafka::describe_configs::{
 };
 use ringmain_wire::kafka::list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::native::mirror::is_for_all_topics;
 
 use crate::admin::some_of;
 use crate::connection::check;
 use crate::controller::Session;
 use crate::host::Committed;
+use crate::pattern::Filter;
 use crate::source::{Client, Metadata};
 use crate::{Result, Service};
 
@@ -38,12 +38,16 @@ impl Service<'_> {
         notes: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
         let version = client.connection(self.host, &metadata.origin).await?.version(Api::ListConfigResources);
-        if mirror.scratch.is_some() || !version.is_ok_and(|version| version >= LISTS_GROUPS) {
+        // With a prefix, the same groups have topics of this cluster or of other sources too.
+        if mirror.scratch.is_some()
+            || !mirror.options.prefix.is_empty()
+            || !version.is_ok_and(|version| version >= LISTS_GROUPS)
+        {
             return Ok(Vec::new());
         }
         let mut names: SortedSet<String> = session.report.borrow().queues.clone();
         names.extend(self.host.catalog().groups_with_settings().into_iter().map(str::to_owned));
-        let mut configured = SortedSet::new();
+        let (mut configured, filter) = (SortedSet::new(), Filter::of_groups(mirror)?);
         // The list needs the same permission as the quotas.
         if mirror.spec.copies_access {
             let request = ListConfigResourcesRequest { resource_types: vec![GROUP_RESOURCE] };
@@ -55,9 +59,10 @@ impl Service<'_> {
         let is_copied = |name: &String| match session.report.borrow().groups.get(name) {
             Some(result) => *result == Committed::Done,
             // It has not read anything yet.
-            None => configured.contains(name) && is_for_all_topics(&mirror.spec.topics),
+            None => configured.contains(name) && mirror.options.is_for_all_topics(&mirror.spec.topics),
         };
-        let names: Vec<String> = names.into_iter().filter(is_copied).collect();
+        let names: Vec<String> =
+            names.into_iter().filter(|name| filter.matches(name) && is_copied(name)).collect();
         let (mut commands, mut left_out) = (Vec::new(), Vec::new());
         for page in names.chunks(GROUPS_PER_REQUEST) {
             let resources = page.iter().map(|name| DescribeConfigsResource {

@@ -14,7 +14,8 @@ use ringmain_wire::kafka::{Api, ErrorCode};
 
 use crate::connection::check;
 use crate::host::GroupOffsets;
-use crate::service::local_name;
+use crate::pattern::Filter;
+use crate::service::local_group;
 use crate::source::{Client, Metadata, Name};
 use crate::{Result, Service};
 
@@ -33,30 +34,34 @@ pub(crate) struct Group {
 }
 
 impl Service<'_> {
-    /// Returns the groups that have offsets in `partitions`, or may have.
+    /// Returns the groups that have offsets in `partitions`, or may have. A group with offsets in an open transaction has a problem if
+    /// `require_stable`, and its earlier offsets otherwise.
     pub(crate) async fn source_groups(
         &self,
         client: &mut Client,
         mirror: &Mirror,
         metadata: &Metadata,
         partitions: &SortedMap<Name, PartitionId>,
+        require_stable: bool,
     ) -> Result<Vec<Group>> {
-        let mut groups = SortedMap::new();
+        let (mut groups, filter) = (SortedMap::new(), Filter::of_groups(mirror)?);
         for broker in &metadata.brokers {
             let reply = client.send(self.host, broker, &ListGroupsRequest::default()).await?;
             let listed: ListGroupsResponse<'_> = reply.decode()?;
             check(listed.error_code, "its groups")?;
+            let listed: Vec<_> =
+                listed.groups.into_iter().filter(|group| filter.matches(&group.group_id)).collect();
             let is_queue = |group: &ListedGroup<'_>| group.group_type.eq_ignore_ascii_case("share");
-            for group in &listed.groups {
+            for group in &listed {
                 let offsets =
-                    GroupOffsets { group: local_name(mirror, &group.group_id), offsets: Vec::new() };
+                    GroupOffsets { group: local_group(mirror, &group.group_id), offsets: Vec::new() };
                 let has_members = !["Empty", "Dead"].contains(&&*group.group_state);
                 groups.insert(
                     group.group_id.to_string(),
                     Group { offsets, is_queue: is_queue(group), has_members, problem: None },
                 );
             }
-            let (queues, listed): (Vec<_>, Vec<_>) = listed.groups.into_iter().partition(is_queue);
+            let (queues, listed): (Vec<_>, Vec<_>) = listed.into_iter().partition(is_queue);
             let mut add = |id: &str, code: ErrorCode, offset: Option<(&str, i32, i64, Option<&str>)>| {
                 let Some(group) = groups.get_mut(id) else { return };
                 let partition = offset.map(|(topic, index, ..)| partitions.get(&(Rc::from(topic), index)));
@@ -112,7 +117,7 @@ impl Service<'_> {
                     group_id: &page[0].group_id,
                     topics: None,
                     groups: wanted.collect(),
-                    require_stable: true,
+                    require_stable,
                 };
                 let reply = client.send(self.host, broker, &request).await?;
                 let response: OffsetFetchResponse<'_> = reply.decode()?;

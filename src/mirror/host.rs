@@ -17,12 +17,13 @@ use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
-use ringmain_wire::native::mirror::{PartitionStatus, SourceTls};
+use ringmain_wire::kafka::format_uuid;
+use ringmain_wire::native::mirror::{PartitionStatus, Secret, SourceLogin, SourceTls, TokenEndpoint};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse};
 use ringmain_wire::peer::queues::ShareReply;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::Result;
+use crate::{Result, Tokens};
 
 /// How long a node may take to report. It is short, so that a node that hangs does not delay `cluster health`.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,6 +36,13 @@ pub trait Connector {
         address: &'a str,
         tls: Option<&'a SourceTls>,
     ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>>>;
+
+    /// Gets an access token for a client's id and secret, and its lifetime if the provider states one.
+    fn request_token<'a>(
+        &self,
+        endpoint: &'a TokenEndpoint,
+        client: &'a SourceLogin,
+    ) -> LocalBoxFuture<'a, Result<(Secret, Option<Duration>)>>;
 }
 
 /// A connection to a broker of the source.
@@ -54,6 +62,8 @@ pub struct Host {
     pub connector: Rc<dyn Connector>,
     /// Lets a tier upload or delete its part of the records first.
     pub prepare_deletion: PrepareDeletion,
+    /// The access tokens for the sources.
+    pub tokens: Tokens,
 }
 
 impl Host {
@@ -76,6 +86,17 @@ impl Host {
 
     pub(crate) async fn is_controller(&self) -> bool {
         self.node.role().await.is_controller()
+    }
+
+    /// Returns this cluster's id in Kafka's format.
+    pub(crate) async fn cluster_id(&self) -> Result<String> {
+        self.node
+            .role()
+            .await
+            .cluster
+            .as_ref()
+            .map(format_uuid)
+            .ok_or_else(|| "this cluster has not formed yet".to_owned())
     }
 
     /// Has the controller decide on a command. On success, the [`catalog`](Self::catalog) has its effect.

@@ -1,4 +1,4 @@
-//! Mirrors: copies topics, groups' offsets, ACLs and quotas from a Kafka or Ringmain cluster. No IO: it is a future over [`host::Host`].
+//! Mirrors: copies topics, groups' offsets, ACLs, quotas and users from a Kafka or Ringmain cluster. No IO: it is a future over [`host::Host`].
 //!
 //! Each partition's leader fetches its records from the source. The controller copies everything else, and serves requests. Three rules
 //! keep a mirrored partition a prefix of its source:
@@ -7,8 +7,9 @@
 //! 2. After a change of leader on either side, or any error, the last local batch is fetched again and compared.
 //! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
 //!
-//! Reading order: `host`, `connection` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`, `groups`,
-//! `offsets`, `commits`, `group_settings`, `access` and `controller` (the rest), `promotion`, `fence`, `admin`, and `service`, which runs them.
+//! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
+//! `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `users` and `controller` (the rest), `promotion`, `fence`, `admin`,
+//! and `service`, which runs them.
 
 pub mod host;
 
@@ -30,9 +31,13 @@ mod promotion;
 mod scope;
 mod service;
 mod source;
+mod starts;
+mod tokens;
 mod topics;
+mod users;
 
 pub use service::{Service, State};
+pub use tokens::Tokens;
 
 /// An error is a message for the operator.
 pub type Result<T> = core::result::Result<T, String>;

@@ -114,7 +114,7 @@ impl Service<'_> {
         let metadata = metadata.inspect_err(|_| copier.handle_source_lost())?;
         // A topic that the source has deleted must not hold up the groups of the others.
         partitions.retain(|(topic, _), _| metadata.topics.contains_key(topic));
-        let mut groups = self.source_groups(client, mirror, &metadata, &partitions).await?;
+        let mut groups = self.source_groups(client, mirror, &metadata, &partitions, false).await?;
         let stalled: Vec<PartitionId> =
             partitions.values().copied().filter(|id| stalled.contains(id)).collect();
         session.report.borrow_mut().stalled =
@@ -177,7 +177,12 @@ impl Service<'_> {
         copier.committed.retain(|_, (_, at)| now < *at + RECOMMIT_INTERVAL);
         for Group { offsets: group, .. } in &mut groups {
             group.offsets.retain(|(id, ..)| self.is_copied(*id) && ends.contains_key(id));
-            group.offsets.iter_mut().for_each(|(id, offset, _)| *offset = ends[id].min(*offset));
+            // Before the start, a consumer would find its offset out of range, and might skip to the end.
+            let start = |id| self.host.catalog().mirrors().start(id);
+            group
+                .offsets
+                .iter_mut()
+                .for_each(|(id, offset, _)| *offset = ends[id].min(start(*id).max(*offset)));
         }
         groups.retain(|Group { offsets: it, .. }| {
             !it.offsets.is_empty() && copier.committed.get(&it.group).is_none_or(|(last, _)| last != it)

@@ -1,6 +1,8 @@
-//! Patterns for topic names.
+//! Patterns for the names of topics, groups and users.
 
 use regex_lite::Regex;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_wire::collections::SortedSet;
 
 use crate::Result;
 
@@ -18,14 +20,55 @@ pub(crate) fn compile(pattern: &str) -> Result<Regex> {
         previous = character;
     }
     Regex::new(&format!("^(?:{regex})$"))
-        .map_err(|error| format!("{pattern:?} is not a pattern for topics: {error}"))
+        .map_err(|error| format!("{pattern:?} is not a pattern for names: {error}"))
 }
 
-/// Returns a pattern that also matches `names`.
-pub(crate) fn extend<'a>(pattern: &str, names: impl Iterator<Item = &'a str>) -> String {
-    let regex = compile(pattern).ok();
-    let others = names.filter(|name| regex.as_ref().is_some_and(|regex| !regex.is_match(name)));
-    others.fold(pattern.to_owned(), |pattern, name| pattern + "," + &name.replace('.', "\\."))
+/// Selects the names that one pattern matches, apart from those that a second one matches and the first does not spell out.
+pub(crate) struct Filter {
+    included: Regex,
+    excluded: Regex,
+    named: SortedSet<String>,
+}
+
+impl Filter {
+    fn new(included: &str, excluded: &str) -> Result<Self> {
+        let named = included
+            .split(',')
+            .map(|part| part.trim().replace("\\.", "."))
+            .filter(|part| !part.contains('*'));
+        Ok(Self { included: compile(included)?, excluded: compile(excluded)?, named: named.collect() })
+    }
+
+    pub(crate) fn of_topics(mirror: &Mirror) -> Result<Self> {
+        Self::new(&mirror.spec.topics, &mirror.options.excluded_topics)
+    }
+
+    pub(crate) fn of_groups(mirror: &Mirror) -> Result<Self> {
+        Self::new(mirror.options.groups.as_deref().unwrap_or("*"), &mirror.options.excluded_groups)
+    }
+
+    pub(crate) fn of_users(mirror: &Mirror) -> Result<Self> {
+        Self::new(mirror.options.users.as_deref().unwrap_or_default(), "")
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.named.iter().map(String::as_str)
+    }
+
+    pub(crate) fn spells_out(&self, name: &str) -> bool {
+        self.named.contains(name)
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.spells_out(name) || self.included.is_match(name) && !self.excluded.is_match(name)
+    }
+}
+
+/// Returns a mirror's pattern for topics, extended so that it also selects `names`.
+pub(crate) fn extend<'a>(mirror: &Mirror, names: impl Iterator<Item = &'a str>) -> String {
+    let filter = Filter::of_topics(mirror).ok();
+    let others = names.filter(|name| filter.as_ref().is_some_and(|filter| !filter.matches(name)));
+    others.fold(mirror.spec.topics.clone(), |pattern, name| pattern + "," + &name.replace('.', "\\."))
 }
 
 #[cfg(test)]
@@ -43,5 +86,11 @@ mod tests {
         assert_eq!(matching("orders.*"), ["orders", "orders-eu", "orders.v2"]);
         assert_eq!(matching(r"orders\.*,[a-z]{2,3}"), ["orders.v2", "pay"]);
         assert!(super::compile("(").is_err());
+    }
+
+    #[test]
+    fn an_exclusion_spares_only_the_names_that_are_spelled_out() {
+        let filter = super::Filter::new(r"*, tmp\.kept", "tmp*").unwrap();
+        assert_eq!(["orders", "tmp.other", "tmp.kept"].map(|name| filter.matches(name)), [true, false, true]);
     }
 }

@@ -29,6 +29,9 @@ const STILL_FOR: [Duration; 2] = [Duration::from_millis(500), Duration::from_sec
 const COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(6);
 /// How long groups may keep the producers of both clusters waiting.
 const FENCED_GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long the offsets of a committed transaction may stay unstable after its records. Those that are unstable for longer belong to an
+/// application that keeps retrying at a read-only source, whose transactions cannot commit.
+const MARKER_DELAY_MAX: Duration = Duration::from_secs(15);
 const FINISH_ATTEMPTS: usize = 40;
 const FINISH_PAUSE: Duration = Duration::from_millis(50);
 
@@ -65,11 +68,12 @@ impl Service<'_> {
         is_forced: bool,
     ) -> Result<MirrorStatus> {
         let (mirror, pattern) = (self.mirror(name)?, pattern::compile(topics.unwrap_or("*"))?);
+        let is_selected = |topic: &str| pattern.is_match(topic);
         let selected = || -> Vec<(TopicId, TopicState, bool)> {
             let catalog = self.host.catalog();
             let all = catalog
                 .topics_of_mirror(name)
-                .filter(|(topic, _)| pattern.is_match(source_name(&mirror, &topic.name)));
+                .filter(|(topic, _)| is_selected(source_name(&mirror, &topic.name)));
             all.map(|(topic, mirrored)| (topic.id, mirrored.state, mirrored.stopped.is_empty())).collect()
         };
         if let Some(topics) = topics.filter(|_| selected().is_empty()) {
@@ -99,9 +103,7 @@ impl Service<'_> {
             ));
         } else {
             let mut copier = session.copier.lock().await;
-            let drained = self
-                .drain(&session, &mut copier, &mirror, &|topic| pattern.is_match(topic), &mut notes)
-                .await;
+            let drained = self.drain(&session, &mut copier, &mirror, &is_selected, &mut notes).await;
             match drained {
                 Ok(()) if mirroring().all(|(.., is_running)| is_running) => begin().await?,
                 Ok(()) => waiting_for.push("a partition has just stopped".to_owned()),
@@ -187,12 +189,17 @@ impl Service<'_> {
             |id| progress.get(id).is_some_and(|it| it.has_caught_up && it.status.lag_ms < Some(LAG_MAX_MS));
         require(partitions.iter().filter(|(_, id)| !is_near(id)), "the mirror is still catching up")?;
 
-        let is_fenced =
-            mirror.scratch.is_none() && self.fence(copier, (&metadata, &plan), &leaders, notes).await?;
-        let client = &mut copier.client;
+        let is_fenced = mirror.scratch.is_none()
+            && self.fence(copier, (mirror, &metadata, &plan), &leaders, notes).await?;
+        let Copier { client, fence, .. } = copier;
+        let require_stable = !is_fenced
+            || fence
+                .as_ref()
+                .and_then(|it| it.drained_at)
+                .is_none_or(|at| self.host.now().mono < at + MARKER_DELAY_MAX);
         let ends = self.all_offsets(client, &leaders, Position::LogEnd).await?;
         self.host.sleep(STILL_FOR[usize::from(!is_fenced)]).await;
-        let groups = self.source_groups(client, mirror, &metadata, &partitions).await?;
+        let groups = self.source_groups(client, mirror, &metadata, &partitions, require_stable).await?;
         let stable = self.all_offsets(client, &leaders, Position::StableEnd).await?;
         let later = self.all_offsets(client, &leaders, Position::LogEnd).await?;
         let progress = self.cluster_progress().await;
@@ -216,6 +223,9 @@ impl Service<'_> {
 
         let ends: SortedMap<PartitionId, Offset> =
             partitions.iter().map(|(name, &id)| (id, ends[name])).collect();
+        if let Some(fence) = fence {
+            fence.drained_at.get_or_insert(self.host.now().mono);
+        }
         groups.iter().find_map(|group| group.problem.clone()).map_or(Ok(()), Err)?;
         // Their next commits would not be copied, and they would read those records twice.
         let is_reading = |it: &&Group| {
@@ -224,7 +234,7 @@ impl Service<'_> {
         let reading: Vec<GroupOffsets> =
             groups.iter().filter(is_reading).map(|it| it.offsets.clone()).collect();
         if !reading.is_empty() {
-            let names = some_of(&reading.iter().map(|it| source_name(mirror, &it.group)).collect::<Vec<_>>());
+            let names = some_of(&reading.iter().map(|it| &it.group).collect::<Vec<_>>());
             if GroupWait::update(&mut copier.group_wait, self.host.now().mono, reading, is_fenced) {
                 return Err(format!(
                     "groups have members at the source and have not committed the end ({names})"

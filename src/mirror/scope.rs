@@ -164,6 +164,17 @@ pub(crate) fn implies(wide: &Acl, narrow: &Acl) -> bool {
         && covers(wide, narrow)
 }
 
+/// Returns an ACL of the source as it applies to topics whose names have gained a prefix.
+pub(crate) fn with_prefix(acl: Acl, prefix: &str) -> Acl {
+    match acl.kind {
+        Kind::Topic if is_wildcard(&acl) && !prefix.is_empty() => {
+            Acl { name: prefix.to_owned(), is_prefix: true, ..acl }
+        }
+        Kind::Topic => Acl { name: [prefix, &acl.name].concat(), ..acl },
+        _ => acl,
+    }
+}
+
 fn is_wildcard(acl: &Acl) -> bool {
     !acl.is_prefix && acl.name == ANY
 }

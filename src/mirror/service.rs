@@ -94,8 +94,7 @@ impl<'s> Service<'s> {
             {
                 return result;
             }
-            let result =
-                self.create(*request, None).await.map(|status| StorageResponse::Mirrors(vec![status]));
+            let result = self.create(*request).await.map(|status| StorageResponse::Mirrors(vec![status]));
             result.map_err(|message| Refusal { reason: Reason::InvalidRequest, message })
         })
     }
@@ -108,7 +107,7 @@ impl<'s> Service<'s> {
                     rpc::encode(&self.handle(*request).await.map(StorageResponse::Mirrors))
                 }
                 Rpc::CreateMirror(request) => rpc::encode(
-                    &self.create(*request, None).await.map(|status| StorageResponse::Mirrors(vec![status])),
+                    &self.create(*request).await.map(|status| StorageResponse::Mirrors(vec![status])),
                 ),
                 Rpc::MirrorProgress => rpc::encode(&self.progress().await),
                 Rpc::Commit(groups) => rpc::encode(&self.commit_here(groups).await),
@@ -150,31 +149,18 @@ impl<'s> Service<'s> {
         key
     }
 
-    /// Returns a mirror, without the ACLs and quotas that it has copied.
+    /// Returns the [outline](Mirror::outline) of a mirror.
     pub(crate) fn mirror(&self, name: &str) -> crate::Result<Mirror> {
-        let catalog = self.host.catalog();
-        let &Mirror { ref spec, ref options, ref cluster, ref scratch, is_promoted, is_paused, .. } = catalog
-            .mirrors()
-            .by_name
-            .get(name)
-            .ok_or_else(|| ringmain_metadata::mirror::unknown_mirror(name))?;
-        let (spec, cluster, scratch) = (spec.clone(), cluster.clone(), scratch.clone());
-        Ok(Mirror {
-            spec,
-            options: options.clone(),
-            cluster,
-            scratch,
-            is_promoted,
-            is_paused,
-            ..Mirror::default()
-        })
+        let mirror = self.host.catalog().mirrors().by_name.get(name).map(Mirror::outline);
+        mirror.ok_or_else(|| ringmain_metadata::mirror::unknown_mirror(name))
     }
 
     /// Returns whether a mirror still exists as it is.
     pub(crate) fn is_current(&self, mirror: &Mirror) -> bool {
+        let state = |it: &Mirror| (it.is_promoted, it.is_paused, it.is_disconnected);
         self.host.catalog().mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| {
-            (&it.spec, &it.options, &it.cluster, it.is_promoted, it.is_paused)
-                == (&mirror.spec, &mirror.options, &mirror.cluster, mirror.is_promoted, mirror.is_paused)
+            (&it.spec, &it.options, &it.cluster, state(it))
+                == (&mirror.spec, &mirror.options, &mirror.cluster, state(mirror))
         })
     }
 
@@ -311,12 +297,23 @@ fn deletion(follower: &Follower) -> Option<ringmain_wire::ids::Offset> {
     Some(follower.source_start.min(follower.log.high_watermark)).filter(|&offset| offset > follower.log.start)
 }
 
-/// Returns the local name of a topic or group of the source.
+fn scratch_prefix(mirror: &Mirror) -> &str {
+    mirror.scratch.as_ref().map_or("", |scratch| &scratch.prefix)
+}
+
+/// Returns the local name of a topic of the source.
 pub(crate) fn local_name(mirror: &Mirror, name: &str) -> String {
-    [mirror.scratch.as_ref().map_or("", |scratch| &scratch.prefix), name].concat()
+    [scratch_prefix(mirror), &mirror.options.prefix, name].concat()
 }
 
 /// The inverse of [`local_name`].
 pub(crate) fn source_name<'a>(mirror: &Mirror, name: &'a str) -> &'a str {
-    mirror.scratch.as_ref().and_then(|scratch| name.strip_prefix(&scratch.prefix)).unwrap_or(name)
+    name.strip_prefix(scratch_prefix(mirror))
+        .and_then(|name| name.strip_prefix(&mirror.options.prefix))
+        .unwrap_or(name)
+}
+
+/// Returns the local name of a group of the source.
+pub(crate) fn local_group(mirror: &Mirror, name: &str) -> String {
+    [scratch_prefix(mirror), name].concat()
 }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use ringmain_metadata::mirror::Mirror;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, TopicId};
 use ringmain_wire::kafka::list_offsets::{
@@ -12,10 +13,9 @@ use ringmain_wire::kafka::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use ringmain_wire::kafka::{ErrorCode, Request};
-use ringmain_wire::native::mirror::Source;
 
 use crate::Result;
-use crate::connection::{Connection, Reply, check};
+use crate::connection::{Connection, Reply, Settings, check};
 use crate::host::Host;
 
 /// A partition of the source: its topic's name, and its index.
@@ -58,7 +58,7 @@ pub(crate) enum Position {
 }
 
 pub(crate) struct Client {
-    pub(crate) source: Source,
+    pub(crate) settings: Settings,
     connections: SortedMap<Rc<str>, Connection>,
     /// The brokers of the last metadata, in case those of the source's settings are gone.
     known: Vec<Rc<str>>,
@@ -79,6 +79,12 @@ pub(crate) fn by_topic<'a, T>(
 }
 
 impl Metadata {
+    pub(crate) fn partitions(&self, topic: &Rc<str>) -> impl Iterator<Item = Name> {
+        (0..)
+            .take(self.topics.get(topic).map_or(0, |topic| topic.leaders.len()))
+            .map(|index| (Rc::clone(topic), index))
+    }
+
     pub(crate) fn leader(&self, (topic, index): &Name) -> Result<&Leader> {
         let topic =
             self.topics.get(topic).ok_or("the source has no such topic, or hides it from this user")?;
@@ -88,14 +94,18 @@ impl Metadata {
 }
 
 impl Client {
-    pub(crate) fn new(source: Source) -> Self {
-        Self { source, connections: SortedMap::new(), known: Vec::new() }
+    pub(crate) fn new(mirror: &Mirror) -> Self {
+        Self { settings: Settings::of(mirror), connections: SortedMap::new(), known: Vec::new() }
     }
 
     async fn take_connection(&mut self, host: &Host, address: &str) -> Result<Connection> {
-        match self.connections.remove(address) {
+        match self
+            .connections
+            .remove(address)
+            .filter(|it| it.replace_at.is_none_or(|at| host.now().mono < at))
+        {
             Some(connection) => Ok(connection),
-            None => Connection::open(host, &self.source, address).await,
+            None => Connection::open(host, &self.settings, address).await,
         }
     }
 
@@ -113,7 +123,11 @@ impl Client {
         request: &R,
     ) -> Result<Reply> {
         let mut connection = self.take_connection(host, address).await?;
-        let hint = if self.source.login.is_none() { "; the source may need a user and password" } else { "" };
+        let hint = if self.settings.source.login.is_none() {
+            "; the source may need a user and password"
+        } else {
+            ""
+        };
         let reply = connection.send(host, request).await;
         let reply = reply.map_err(|error| format!("{} to {address} has failed: {error}{hint}", R::API))?;
         self.connections.insert(Rc::clone(address), connection);
@@ -123,7 +137,7 @@ impl Client {
     /// Returns the metadata from the first broker that responds for the cluster `expected`.
     pub(crate) async fn metadata(&mut self, host: &Host, expected: Option<&str>) -> Result<Metadata> {
         let mut addresses: Vec<Rc<str>> =
-            self.source.brokers.iter().map(|address| address.as_str().into()).collect();
+            self.settings.source.brokers.iter().map(|address| address.as_str().into()).collect();
         let others: Vec<_> = self.known.iter().filter(|known| !addresses.contains(known)).cloned().collect();
         addresses.extend(others);
         addresses.sort_by_key(|address| !self.connections.contains_key(address));

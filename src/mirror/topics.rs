@@ -9,7 +9,7 @@ use ringmain_metadata::config::{
     self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
 };
 use ringmain_metadata::controller::{AlterTopic, Command, default_replication_factor};
-use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic};
+use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic, SOURCE_CLUSTER};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode;
@@ -21,16 +21,17 @@ use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
 
 use crate::connection::check;
 use crate::fetcher::{FIRST_COPY_TIME_MIN, tombstone_lifetime};
+use crate::pattern::Filter;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
-use crate::{Result, Service, pattern};
+use crate::{Result, Service};
 
 /// The problem of a plaintext copy of an encrypted topic.
 const NOT_ENCRYPTED: &str =
     "it is encrypted at the source, but not here; delete the topic here to copy it again";
 
-const UNMATCHED: &str =
-    "--topics no longer matches these topics; they are copied until they are promoted, or deleted here";
+const UNMATCHED: &str = "the mirror's pattern no longer matches these topics; they are copied until they are promoted, or deleted here";
+const CYCLE: &str = "these topics are not copied, because they are copies of what this cluster has";
 const SHORT_TOMBSTONE_LIFETIME: &str = "a key that is deleted during the first copy can stay if that takes longer than delete.retention.ms; raise it at the source until then";
 
 /// Kafka's codes for the resource type of topics, and for a value that is set on the topic itself.
@@ -51,7 +52,9 @@ pub(crate) struct Plan {
     pub(crate) problems: Vec<(Rc<str>, String)>,
     /// The source's encrypted topics, including those whose names are in use here.
     pub(crate) encrypted: Vec<Rc<str>>,
-    /// The names whose ACLs the source's topics inherit.
+    /// The source's compacted topics.
+    pub(crate) compacted: SortedSet<Rc<str>>,
+    /// The local names whose ACLs the topics inherit.
     pub(crate) originals: SortedSet<String>,
     /// The source's topics that are read-only.
     pub(crate) read_only: SortedSet<Rc<str>>,
@@ -107,14 +110,21 @@ fn translate(described: &[DescribeConfigsResourceResult<'_>], replicas: u16) -> 
     (settings, notes)
 }
 
-/// Fails if the value of [`ACL_INHERIT_FROM`] may have been cut to the longest string of Kafka's protocol.
-fn check_whole(names: Option<&String>) -> Result<()> {
-    match names {
-        Some(names) if names.len() >= i16::MAX as usize => Err(format!(
+/// Returns the value of a described setting.
+pub(crate) fn value_of<'a>(described: &'a [DescribeConfigsResourceResult<'_>], key: &str) -> Option<&'a str> {
+    described.iter().find(|it| it.name == key)?.value.as_deref()
+}
+
+/// Returns the local names of the topics whose ACLs a topic of the source inherits.
+fn inherited(mirror: &Mirror, described: &[DescribeConfigsResourceResult<'_>]) -> Result<Vec<String>> {
+    let names = value_of(described, ACL_INHERIT_FROM).map(str::to_owned);
+    // It may have been cut to the longest string of Kafka's protocol.
+    if names.as_ref().is_some_and(|names| names.len() >= i16::MAX as usize) {
+        return Err(format!(
             "its setting {ACL_INHERIT_FROM} is too long to be copied; give its queues several dead-letter topics"
-        )),
-        _ => Ok(()),
+        ));
     }
+    Ok(originals::names(names.as_ref()).map(|name| [&mirror.options.prefix, name].concat()).collect())
 }
 
 fn entries(settings: Settings) -> Vec<ConfigEntry> {
@@ -138,7 +148,7 @@ impl Service<'_> {
     pub(crate) async fn check_originals(
         &self,
         client: &mut Client,
-        address: &Rc<str>,
+        (mirror, address): (&Mirror, &Rc<str>),
         id: TopicId,
         name: &str,
     ) -> Result<()> {
@@ -159,16 +169,10 @@ impl Service<'_> {
             .await?;
         for result in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
             check(result.error_code, "its settings")?;
-            let names = result
-                .configs
-                .iter()
-                .find(|it| it.name == ACL_INHERIT_FROM)
-                .and_then(|it| Some(it.value.as_ref()?.to_string()));
-            check_whole(names.as_ref())?;
-            let is_inherited = |name: &str| {
+            let is_inherited = |name: &String| {
                 self.host.catalog().by_id(id).is_some_and(|topic| topic.originals().any(|it| it == name))
             };
-            if !originals::names(names.as_ref()).all(is_inherited) {
+            if !inherited(mirror, &result.configs)?.iter().all(is_inherited) {
                 return Err(format!("its records wait until the setting {ACL_INHERIT_FROM} is copied"));
             }
         }
@@ -214,13 +218,12 @@ impl Service<'_> {
         mirror: &Mirror,
         metadata: &Metadata,
     ) -> Result<Plan> {
-        let pattern = pattern::compile(&mirror.spec.topics)?;
-        let matching =
-            metadata.topics.keys().filter(|name| !name.starts_with("__") && pattern.is_match(name));
+        let (filter, cluster) = (Filter::of_topics(mirror)?, self.host.cluster_id().await?);
+        let matching = metadata.topics.keys().filter(|name| !name.starts_with("__") && filter.matches(name));
         let (mut names, mut plan): (SortedSet<Rc<str>>, _) = (matching.cloned().collect(), Plan::default());
         // A topic that was dropped would be neither complete nor writable.
         for name in self.followed_topics(mirror) {
-            if !pattern.is_match(&name) {
+            if !filter.matches(&name) {
                 plan.notes.entry(UNMATCHED.to_owned()).or_default().push(Rc::clone(&name));
             }
             names.insert(name);
@@ -245,11 +248,19 @@ impl Service<'_> {
                     );
                     continue;
                 }
-                let is_read_only = result
-                    .configs
-                    .iter()
-                    .any(|it| it.name == READ_ONLY && it.value.as_deref() == Some("true"));
-                plan.read_only.extend(is_read_only.then(|| Rc::clone(name)));
+                // Two clusters that mirror each other, or a ring of them, would add their prefixes without end.
+                let prefix = &mirror.options.prefix;
+                let is_cycle = value_of(&result.configs, SOURCE_CLUSTER)
+                    .is_some_and(|source| source == cluster || name.contains(prefix));
+                if is_cycle
+                    && !prefix.is_empty()
+                    && self.host.catalog().by_name(&local_name(mirror, name)).is_none()
+                {
+                    plan.notes.entry(CYCLE.to_owned()).or_default().push(Rc::clone(name));
+                    continue;
+                }
+                plan.read_only
+                    .extend((value_of(&result.configs, READ_ONLY) == Some("true")).then(|| Rc::clone(name)));
                 let planned = check(result.error_code, "its settings")
                     .and_then(|()| self.plan_topic(mirror, metadata, name, &result.configs, &mut plan));
                 plan.problems.extend(planned.err().map(|problem| (Rc::clone(name), problem)));
@@ -271,21 +282,19 @@ impl Service<'_> {
         let replication_factor =
             local.map_or_else(|| default_replication_factor(&catalog), |topic| topic.replication_factor);
         let (mut settings, mut notes) = translate(described, replication_factor);
-        let inherited = described
-            .iter()
-            .find(|it| it.name == ACL_INHERIT_FROM)
-            .and_then(|it| Some(it.value.as_ref()?.to_string()));
-        check_whole(inherited.as_ref())?;
-        if let Some(names) = settings.get(ACL_INHERIT_FROM) {
-            plan.originals.extend(originals::names(Some(names)).map(str::to_owned));
+        let inherited = inherited(mirror, described)?;
+        if !inherited.is_empty() {
+            let names = inherited.join(",");
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
+            settings.insert(ACL_INHERIT_FROM.to_owned(), names);
+            plan.originals.extend(inherited);
         }
         // Only an operator of this cluster takes names out.
         for original in local.into_iter().flat_map(Topic::originals) {
             originals::inherit(&mut settings, original);
         }
         if mirror.scratch.is_some() {
-            originals::inherit(&mut settings, name);
+            originals::inherit(&mut settings, &[&*mirror.options.prefix, name].concat());
         }
         let in_force = SettingsInForce::of(&settings);
         let is_first_copy =
@@ -295,6 +304,7 @@ impl Service<'_> {
         {
             notes.push(SHORT_TOMBSTONE_LIFETIME.to_owned());
         }
+        plan.compacted.extend(in_force.is_compacted().then(|| Rc::clone(name)));
         let is_encrypted = in_force.is_encrypted;
         plan.encrypted.extend(is_encrypted.then(|| Rc::clone(name)));
         let mut commands = Vec::new();

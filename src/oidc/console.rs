@@ -68,7 +68,7 @@ pub struct ConsoleClient {
 
 impl ConsoleClient {
     /// Returns the `Authorization` header and the body for a grant. Okta refuses a client that is named in both.
-    fn form(&self, grant: &[(&str, &str)], uses_header: bool) -> (Option<String>, String) {
+    pub(crate) fn form(&self, grant: &[(&str, &str)], uses_header: bool) -> (Option<String>, String) {
         let mut form = Serializer::new(String::new());
         form.extend_pairs(grant);
         if let Some(secret) = self.secret.as_ref().filter(|_| uses_header) {

@@ -1,5 +1,7 @@
-//! The client of an OpenID Connect provider. It keeps a [`TokenVerifier`] supplied with the provider's keys, and logs console users in.
+//! The client of an OpenID Connect provider. It keeps a [`TokenVerifier`] supplied with the provider's keys, logs console users in, and
+//! gets tokens for mirrors.
 
+mod client_credentials;
 mod console;
 mod http;
 
@@ -15,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use url::Url;
 
+pub use self::client_credentials::request_token;
 pub use self::console::{Authorization, ConsoleClient, ConsoleLogin, LoginError};
 use self::http::parse_url;
 

@@ -32,6 +32,10 @@ pub struct Handle {
 pub struct LogState<'a> {
     /// The topic's name.
     pub topic: &'a str,
+    /// The names of the topics whose ACLs it inherits, separated by commas.
+    pub originals: Option<&'a str>,
+    /// Whether it is encrypted.
+    pub is_encrypted: bool,
     /// The topic's number of partitions.
     pub topic_partitions: u32,
     /// The current leader epoch.

@@ -181,7 +181,18 @@ impl LetterBatch {
             (dead_letter::DELIVERY_COUNT, &numbers[2]),
             (dead_letter::MESSAGE, message),
         ];
-        headers.extend(description.map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))));
+        // The topic may be another by the time the letter is sent back.
+        let protection = [
+            (dead_letter::INHERITED, cx.log.originals),
+            (dead_letter::ENCRYPTED, cx.log.is_encrypted.then_some("on")),
+        ];
+        let protection = protection.into_iter().filter_map(|(name, text)| Some((name, text?)));
+        headers.extend(
+            description
+                .into_iter()
+                .chain(protection)
+                .map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))),
+        );
         let fields = headers.iter().copied().chain([(key.unwrap_or_default(), value)]);
         let bytes: usize = fields
             .map(|(name, value)| name.len() + value.map_or(0, <[u8]>::len) + FIELD_OVERHEAD_BYTES)

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, select};
+use ringmain_mirror::Tokens;
 use ringmain_mirror::host::{Connector, Host};
 use ringmain_node::services::Ports;
 use ringmain_service::port::{AdminRequest, AdminResponse};
@@ -45,7 +46,7 @@ impl Services {
                 async move { tier.prepare_deletion(id, offset).await }.boxed_local()
             }
         });
-        let host = Host { node: Rc::clone(&node), connector, prepare_deletion };
+        let host = Host { node: Rc::clone(&node), connector, prepare_deletion, tokens: Tokens::default() };
         Box::pin(async move {
             let state = ringmain_mirror::State::default();
             let mirrors = ringmain_mirror::Service { host: &host, state: &state };

@@ -4,13 +4,14 @@ use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::mirror::{MirrorChange, unknown_mirror};
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_service::port::Status;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, ProducerId, TimestampMs};
-use ringmain_wire::native::backups::{BackupRequest, BackupResponse, RestoreGap};
+use ringmain_wire::native::backups::{BackupRequest, BackupResponse, MirrorDetails, RestoreGap};
 use ringmain_wire::native::storage::{
     BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse,
 };
@@ -26,7 +27,7 @@ use crate::{check, ownership, restore, resume, scrub, upload};
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Part of the problems that are consequences of others.
 const OVERDUE: &str = "overdue";
-const STUCK: &str = "the leader's replica is damaged, so backups have the partition as it was before; see `ringmain cluster health`";
+const STUCK: &str = "the leader's replica is damaged, or the store does not return what it uploads, so backups have the partition as it was before; see `ringmain cluster health`";
 const DAMAGED_READS: &str = "objects were missing or corrupt when consumers read them; the log names them";
 
 /// Returns whether a problem in a node's status keeps that node from uploading.
@@ -98,6 +99,21 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
             let (spec, cluster, scratch) = (mirror.spec, mirror.cluster, mirror.scratch);
             let set = MirrorChange::Set { spec, cluster, scratch, producers_from: ProducerId(0) };
             service.submit(StorageChange::Mirror(Box::new(set))).await?;
+            BackupResponse::Done
+        }
+        BackupRequest::ListBackups => BackupResponse::List(Backups::of_cluster(service).await?.list().await?),
+        BackupRequest::DescribeMirror(name) => {
+            let catalog = service.node.catalog();
+            let mirror =
+                catalog.mirrors().by_name.get(&name).ok_or_else(|| Error::Invalid(unknown_mirror(&name)))?;
+            let source_ids = catalog
+                .topics_of_mirror(&name)
+                .map(|(topic, mirrored)| (topic.id, mirrored.source))
+                .collect();
+            BackupResponse::Mirror(Box::new(MirrorDetails { options: mirror.options.clone(), source_ids }))
+        }
+        BackupRequest::DisconnectMirror { of, name } => {
+            service.submit_command(MirrorUpdate::Disconnect { of, name }.into_command()).await?;
             BackupResponse::Done
         }
         BackupRequest::FindRecords(partitions) => {

@@ -17,6 +17,7 @@ use ringmain_wire::native::storage::BackupReport;
 
 use crate::cut::Selected;
 use crate::cut_reader::{self, describe_loss};
+use crate::incomplete::Sampler;
 use crate::lineage::Backups;
 use crate::listing::Span;
 use crate::object::{Chain, ObjectName, TOPICS};
@@ -138,7 +139,7 @@ fn set_problems(service: &Service, problems: Vec<String>) {
 
 pub(crate) async fn run(service: &Service) -> Infallible {
     let (state, interval) = (&service.check, service.settings.cleanup_interval);
-    let mut checked_at = None::<Mono>;
+    let (mut checked_at, mut sampler) = (None::<Mono>, Sampler::default());
     loop {
         service.node.within(interval.min(STEP_INTERVAL), state.wake.notified()).await;
         if !service.node.role().await.is_controller() {
@@ -155,10 +156,14 @@ pub(crate) async fn run(service: &Service) -> Infallible {
             if scrub::step(service, interval).await? || is_due {
                 check(service, service.settings.backup_interval.is_some()).await?;
                 checked_at = Some(service.node.now());
+                sampler.request();
             }
             Ok(())
         };
         let result: Result<()> = step.await;
+        if let Err(error) = sampler.step(service).await {
+            tracing::debug!("earlier backups are checked later: {error}");
+        }
         if let Err(error) = result {
             tracing::debug!("the bucket is checked later: {error}");
             checked_at = None;
@@ -214,9 +219,7 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
         if backs_up {
             report = Some(backup::back_up(service).await?);
             needs_backup = false;
-            tracing::warn!(
-                "a new backup replaces one that could not be repaired; `ringmain backup verify --at` checks earlier ones"
-            );
+            tracing::warn!("a new backup replaces one that could not be repaired");
         }
         missing = find_missing(service).await?;
         if !backs_up {
@@ -227,6 +230,7 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
     let no_object = cut_reader::no_object(service.tier()?);
     let problems = missing.describe(service, |id| match reports.get(&id) {
         Some(report) if report.is_unreadable => upload::UNREADABLE.to_owned(),
+        Some(report) if report.is_withheld => "the store does not return their object, not even a new one".to_owned(),
         Some(report) if report.needs_backup && needs_backup => format!("{no_object}; run `ringmain backup now`"),
         Some(_) => format!("{no_object} intact, and neither does the cluster; put the objects back, or delete the records up to there"),
         None => format!("{no_object}, and the partition has no leader"),
@@ -235,6 +239,10 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
         tracing::error!("{INCOMPLETE}: {first}; `ringmain tier status` lists all {}", problems.len());
     } else if problems.is_empty() && !service.check.problems.borrow().is_empty() {
         tracing::info!("{url} is complete again");
+    }
+    if report.is_some() && problems.is_empty() {
+        // The backups before the new one are to be marked.
+        service.check.request();
     }
     set_problems(service, problems);
     Ok(report)
@@ -315,7 +323,7 @@ async fn find_missing(service: &Service) -> Result<Missing> {
 
 /// Returns the parts of `offsets` that a reader, which chooses among `objects` with `resolve`, cannot read. Only a later object replaces a
 /// damaged one.
-fn unreadable(
+pub(crate) fn unreadable(
     objects: &[ObjectName],
     damaged: &SortedSet<String>,
     offsets: Range<Offset>,
@@ -360,7 +368,13 @@ async fn repair(
                 // The next backup no longer has a deleted topic.
                 reports.insert(
                     partition,
-                    Repairing { partition, left: 0, needs_backup: true, is_unreadable: false },
+                    Repairing {
+                        partition,
+                        left: 0,
+                        needs_backup: true,
+                        is_unreadable: false,
+                        is_withheld: false,
+                    },
                 );
             } else if !reports.contains_key(&partition) {
                 silent.insert(partition);

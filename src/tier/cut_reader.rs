@@ -230,9 +230,8 @@ pub(crate) async fn read_metadata(remote: &Remote, backup: &Selected) -> Result<
         let is_access =
             matches!(change, Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterQuota(_));
         changes.extend(
-            (is_access
-                || matches!(change, Record::Storage(StorageChange::Mirror(_)) | Record::MirrorOptions(_)))
-            .then_some(change),
+            (is_access || matches!(change, Record::Storage(StorageChange::Mirror(_)) | Record::Mirror(_)))
+                .then_some(change),
         );
         Ok(())
     })

@@ -98,7 +98,7 @@ pub(crate) struct Led {
     pub(crate) repairs: RefCell<Repairs>,
     /// The only replica cannot read these records, so the uploads have skipped them.
     pub(crate) unreadable: RefCell<Vec<Range<Offset>>>,
-    /// The uploads wait for records that this replica cannot read, and another may have.
+    /// The uploads wait for records that this replica cannot read and another may have, or for a store that does not return their object.
     pub(crate) is_stuck: Cell<bool>,
     /// [`Status::compactions`] when the chain was begun.
     pub(crate) compactions_before: Cell<u64>,
@@ -218,7 +218,7 @@ pub(crate) fn upload_now(service: &Service, led: &Led, offset: Offset) {
     }
 }
 
-/// Returns the partitions whose uploads wait for records that this node cannot read.
+/// Returns the partitions whose uploads [are stuck](Led::is_stuck).
 pub(crate) fn stuck(service: &Service) -> SortedSet<PartitionId> {
     service.leaders.led.borrow().iter().filter(|(_, led)| led.is_stuck.get()).map(|(&id, _)| id).collect()
 }

@@ -11,8 +11,8 @@
 //! 4. A partition that has lost records with its disks takes no new ones until it has continued after those in the bucket.
 //!
 //! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
-//! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair`, `resume` and `rollback`. On a node without
-//! a bucket the service runs no task, and only responds to requests.
+//! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair`, `incomplete`, `resume`
+//! and `rollback`. On a node without a bucket the service runs no task, and only responds to requests.
 
 pub mod bucket;
 pub mod cut;
@@ -31,6 +31,7 @@ mod convert;
 mod cut_reader;
 mod fill;
 mod freeze;
+mod incomplete;
 mod leader;
 mod lineage;
 mod listing;

@@ -12,10 +12,12 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_service::rpc;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::native::backups::BackupList;
 use ringmain_wire::native::frame;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cut::{self, CutName, Selected, format_time};
+use crate::incomplete;
 use crate::ownership::{OWNERS, token_of};
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
@@ -118,6 +120,12 @@ impl<'a> Backups<'a> {
         let times =
             |is_own| self.cuts.iter().filter(|cut| self.is_own(cut) == is_own).map(|cut| cut.at).collect();
         (times(true), times(false))
+    }
+
+    /// Like [`times`](Self::times), with those of the backups that are known to be incomplete.
+    pub(crate) async fn list(&self) -> Result<BackupList> {
+        let ((own, others), incomplete) = (self.times(), incomplete::times(self.remote).await?);
+        Ok(BackupList { own, others, incomplete })
     }
 
     /// Returns the key of the cluster's last backup at or before `at`, and a warning if that passes over a later one of a copy. An exact

@@ -26,6 +26,7 @@ pub(crate) struct Repairs {
     /// Some records are gone from the log, so only a new backup can be whole.
     needs_backup: bool,
     is_unreadable: bool,
+    is_withheld: bool,
 }
 
 /// A leader's report on a repair.
@@ -37,11 +38,18 @@ pub(crate) struct Repairing {
     pub(crate) needs_backup: bool,
     /// The leader has met damaged records.
     pub(crate) is_unreadable: bool,
+    /// The store does not return the new object either.
+    pub(crate) is_withheld: bool,
 }
 
 impl Repairs {
     pub(crate) fn is_due(&self) -> bool {
         self.drops_chain || !self.ranges.is_empty()
+    }
+
+    /// Ends the repair, because the store does not return what is uploaded.
+    pub(crate) fn give_up(&mut self) {
+        self.is_withheld = !core::mem::take(&mut self.ranges).is_empty() || self.is_withheld;
     }
 
     fn plan(led: &Led, number: u64, is_full: bool, request: &rpc::Repair) -> Self {
@@ -68,6 +76,7 @@ impl Repairs {
             drops_chain,
             needs_backup: drops_chain || !is_current || is_deleted,
             is_unreadable,
+            is_withheld: false,
         }
     }
 }
@@ -88,8 +97,8 @@ pub(crate) async fn handle_request(service: &Service, request: rpc::Repairs) -> 
         }
         let left =
             repairs.ranges.iter().map(|range| range.end.get().abs_diff(range.start.get())).sum::<u64>();
-        let Repairs { needs_backup, is_unreadable, drops_chain, .. } = *repairs;
-        Repairing { partition, left: left + u64::from(drops_chain), needs_backup, is_unreadable }
+        let Repairs { needs_backup, is_unreadable, is_withheld, drops_chain, .. } = *repairs;
+        Repairing { partition, left: left + u64::from(drops_chain), needs_backup, is_unreadable, is_withheld }
     };
     let all = leader::refresh(service, &partitions.keys().copied().collect::<Vec<_>>()).await;
     all.iter().map(|led| report(led)).collect()

@@ -35,8 +35,9 @@ const PRODUCER_ID_GAP: i64 = 1 << 40;
 /// Restored records are not deleted for their age for as long as their `retention.ms`, within these bounds. New records wait behind them, so
 /// a longer time could fill the disks.
 const HOLD_MS: (u64, u64) = (60 * 60 * 1_000, 24 * 60 * 60 * 1_000);
-/// Holds per record of the metadata log.
+/// Holds, and names of topics, per record of the metadata log.
 const HOLDS_MAX: usize = 4_096;
+const NAMES_MAX: usize = 512;
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -184,6 +185,9 @@ async fn drive_cluster_restore(
     for change in &changes {
         service.submit(StorageChange::Replay(change.encode())).await?;
     }
+    for names in Vec::from_iter(catalog.former_encrypted_names().map(str::to_owned)).chunks(NAMES_MAX) {
+        service.submit_restore(RestoreChange::RememberEncrypted(names.to_vec())).await?;
+    }
     let (users, acls) = (catalog.users().count(), catalog.permissions().count());
     Description::new(format!("{users} users and {acls} ACLs restored from the backup of {time}"))
         .log_as("(restore)", "changed");
@@ -236,7 +240,11 @@ async fn drive_cluster_restore(
 
 /// Prepares a change of the backup's mirrors for a cluster that has all topics already. Returns false if it is not needed.
 fn adapt_mirror_change(catalog: &Catalog, change: &mut Record) -> bool {
-    let Record::Storage(StorageChange::Mirror(change)) = change else { return true };
+    let change = match change {
+        Record::Storage(StorageChange::Mirror(change)) => change,
+        Record::Mirror(update) => return update.adapt_to_restore(catalog),
+        _ => return true,
+    };
     match &mut **change {
         MirrorChange::Follow { id, at, new, .. } => {
             let Some(topic) = catalog.mirrors().topics.get(id) else { return false };

@@ -37,6 +37,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Begins the problem in the status.
 pub(crate) const RESUMING: &str =
     "partitions that have lost their replicas are closed until they have their records back from the bucket";
+const AHEAD: &str = "the prefix has later records, because this is an older snapshot of the cluster or a copy has used the prefix; to keep them, restore the latest backup into a new cluster; to continue without them, stop any copy and run `ringmain tier claim`";
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -152,9 +153,9 @@ impl Bucket {
         catalog.storage().tokens.iter().chain(&self.lost_tokens).copied().collect()
     }
 
-    /// Returns the bucket without the objects of a later owner.
-    pub(crate) fn without_lost_tokens(self) -> Self {
-        Self { lost_tokens: Vec::new(), ..self }
+    /// Returns whether the prefix's owner continues this cluster's history beyond what this node knows.
+    pub(crate) fn is_ahead(&self) -> bool {
+        !self.lost_tokens.is_empty()
     }
 }
 
@@ -199,16 +200,18 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         return Ok(());
     };
     // Only a recovery, which a replicated partition needs, can lose metadata. It replaces the disks before it is recorded.
-    let is_recovered =
-        service.node.catalog().is_replicated(id) || !service.node.catalog().layout().recoveries().is_empty();
-    if !is_recovered && !bucket.lost_tokens.is_empty() {
-        return Err(Error::Retry(
-            "the prefix has later objects, which may be those of a copy of this cluster; if so, stop that and run `ringmain tier claim`".to_owned(),
-        ));
-    }
-    let (mut entry, is_servable) = find(service, bucket, id).await?;
-    let has_level = service.node.role().await.level >= Level::RESTORES;
     let has_lost_disk = service.node.catalog().has_lost_sole_disk(id);
+    let is_recovered = service.node.catalog().is_replicated(id)
+        || has_lost_disk && !service.node.catalog().layout().recoveries().is_empty();
+    let (mut entry, is_servable) = find(service, bucket, id).await?;
+    if !is_recovered && bucket.is_ahead() {
+        // A claim gives these records up. Consumers may have read them, so their offsets stay unused.
+        if entry.end > status.end.max(service.node.catalog().restores().reserved_end(id)) {
+            service.submit_restore(RestoreChange::ReserveOffsets { partition: id, end: entry.end }).await?;
+        }
+        return Err(Error::Retry(AHEAD.to_owned()));
+    }
+    let has_level = service.node.role().await.level >= Level::RESTORES;
     let (begun, is_replicated, has_start, name) = {
         let catalog = service.node.catalog();
         let begun = catalog.restores().resuming.get(&id).copied();

@@ -75,16 +75,21 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
     if let Some(failure) = service.tier()?.failure() {
         return Err(Error::Retry(failure));
     }
-    let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?.without_lost_tokens();
+    let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
     let statuses = service.node.all_statuses(&partitions).await;
     let statuses: SortedMap<_, _> = statuses.into_iter().map(|status| (status.partition, status)).collect();
     let compare = async |id: PartitionId| {
         let backed_up = bucket.latest.as_ref().and_then(|cut| cut.entry(id));
-        let is_tiered = service.node.catalog().storage().starts.contains_key(&id);
-        let tiered = if is_tiered { Some(resume::find(service, &bucket, id).await?.0) } else { None };
+        let needs_listing = {
+            let catalog = service.node.catalog();
+            bucket.is_ahead()
+                || catalog.storage().starts.contains_key(&id)
+                || catalog.restores().reserved_end(id) > Offset::ZERO
+        };
+        let listed = if needs_listing { Some(resume::find(service, &bucket, id).await?.0) } else { None };
         let status = statuses.get(&id);
         let end = status.map_or(Offset::ZERO, |status| status.end);
-        let Some(entry) = tiered.as_ref().or(backed_up).filter(|entry| entry.end > end) else {
+        let Some(entry) = listed.as_ref().or(backed_up).filter(|entry| entry.end > end) else {
             return Ok(());
         };
         // Records of a later epoch have been written in place of those in the bucket already.

@@ -205,6 +205,11 @@ impl Service {
                 }
                 AdminRequest::Backup(request) => {
                     let mut forwarded = None;
+                    if matches!(request, BackupRequest::DisconnectMirror { .. })
+                        && self.node.role().await.level < Level::COPIES
+                    {
+                        return Err(restores::too_early());
+                    }
                     if matches!(request, BackupRequest::BackUpFully | BackupRequest::RestoreWholeTopic { .. })
                     {
                         self.tier()?;
@@ -354,7 +359,7 @@ impl Service {
         self.submit_command(Command::Restore(change)).await.map(drop)
     }
 
-    async fn submit_command(&self, command: Command) -> Result<Decided> {
+    pub(crate) async fn submit_command(&self, command: Command) -> Result<Decided> {
         self.node.submit(command).await.map_err(|Refusal { reason, message }| match reason {
             Reason::TopicExists | Reason::InvalidTopicName | Reason::InvalidRequest => {
                 Error::Invalid(message)

@@ -1,6 +1,7 @@
 //! Uploads the records of one partition.
 
 use core::ops::Range;
+use core::time::Duration;
 
 use ringmain_service::compute;
 use ringmain_service::port::{LocalRecords, Request, Status};
@@ -137,8 +138,13 @@ pub(crate) async fn store(
     let tier = service.tier()?;
     tier.put(&name.key(), parts).await?;
     if let Err(error) = tier.index(&name).await {
+        let is_withheld = matches!(error, Error::Store(_)) && tier.fails_alone(&name, Duration::ZERO).await;
+        if is_withheld {
+            led.is_stuck.set(led.needs_upload(service));
+            led.repairs.borrow_mut().give_up();
+        }
         // The next leader would count a damaged object by its name.
-        if matches!(error, Error::Damaged(_)) {
+        if is_withheld || matches!(error, Error::Damaged(_)) {
             tracing::warn!("an upload is repeated: {error}");
             tier.delete(&name.key()).await?;
         }

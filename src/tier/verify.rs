@@ -9,6 +9,7 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_service::Runtime;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::native::backups::BackupList;
 use ringmain_wire::native::storage::BackupReport;
 
 use crate::bucket::Bucket;
@@ -32,12 +33,12 @@ impl Prefix {
         Self(Remote::new(bucket, runtime, Arc::default()))
     }
 
-    /// Returns the times of the cluster's backups, and of those that copies of it may have made. Both are sorted.
+    /// Lists the backups.
     ///
     /// # Errors
     /// Returns the store's error.
-    pub async fn list_backups(&self) -> Result<(Vec<TimestampMs>, Vec<TimestampMs>), String> {
-        Backups::of_prefix(&self.0).await.map(|backups| backups.times()).map_err(|error| error.to_string())
+    pub async fn list_backups(&self) -> Result<BackupList, String> {
+        async { Backups::of_prefix(&self.0).await?.list().await }.await.map_err(|error| error.to_string())
     }
 
     /// Verifies the backup that a restore at this time would use.

@@ -72,7 +72,13 @@ impl AdminRequest {
 
     /// Creates a request about full backups, gaps or lost partitions.
     pub(crate) fn backup(request: BackupRequest) -> Self {
-        let (changes, is_long) = (request.alters(), !matches!(request, BackupRequest::ListGaps(_)));
+        let (changes, is_long) = (
+            request.alters(),
+            !matches!(
+                request,
+                BackupRequest::ListGaps(_) | BackupRequest::ListBackups | BackupRequest::DescribeMirror(_)
+            ),
+        );
         let api = if changes { Api::AlterBackups } else { Api::DescribeBackups };
         Self { changes, is_dedicated: is_long, is_long, ..Self::query(api, request) }
     }

@@ -3,7 +3,9 @@
 use core::ops::Range;
 
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
-use ringmain_wire::native::backups::{BackupRequest, BackupResponse, FoundRecords};
+use ringmain_wire::native::backups::{
+    BackupList, BackupRequest, BackupResponse, FoundRecords, MirrorDetails,
+};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, MirrorStatus};
 use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
@@ -229,6 +231,48 @@ impl Client {
     pub async fn resume_mirror(&self, name: &str) -> Result<(), ClientError> {
         let request = AdminRequest::backup(BackupRequest::ResumeMirror(name.to_owned()));
         self.send_admin::<BackupResponse>(request).await.map(drop)
+    }
+
+    /// Like [`list_backups`](Self::list_backups), with what is known about each, for the command line. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn describe_backups(&self) -> Result<BackupList, ClientError> {
+        match self.send_admin(AdminRequest::backup(BackupRequest::ListBackups)).await {
+            Ok(BackupResponse::List(list)) => Ok(list),
+            Ok(_) => Err(UNEXPECTED),
+            // Release 0.3.0 lacks the API, and marks no backup.
+            Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
+                Ok(BackupList { own: self.list_backups().await?, ..BackupList::default() })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns what a mirror's status lacks. May change with any release.
+    ///
+    /// # Errors
+    /// As above, and if the mirror does not exist.
+    #[doc(hidden)]
+    pub async fn mirror_details(&self, name: &str) -> Result<MirrorDetails, ClientError> {
+        match self.send_admin(AdminRequest::backup(BackupRequest::DescribeMirror(name.to_owned()))).await {
+            Ok(BackupResponse::Mirror(details)) => Ok(*details),
+            Ok(_) => Err(UNEXPECTED),
+            // Release 0.3.0 lacks the API, and all these options.
+            Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(MirrorDetails::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Simulates the loss of the source of the mirror `of`, on the drill's mirror `name`. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn disconnect_mirror(&self, of: &str, name: &str) -> Result<(), ClientError> {
+        let request = BackupRequest::DisconnectMirror { of: of.to_owned(), name: name.to_owned() };
+        self.send_admin::<BackupResponse>(AdminRequest::backup(request)).await.map(drop)
     }
 
     /// Finds out what the bucket has of partitions that have lost their replicas, for the command line. May change with any release.

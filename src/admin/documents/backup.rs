@@ -1,6 +1,7 @@
 //! JSON documents for backups.
 
 use ringmain_client::{BackupReport, TimestampMs};
+use ringmain_wire::native::backups::BackupList;
 
 use super::responses;
 use crate::time::format_exact_time;
@@ -20,6 +21,9 @@ responses! {
         at: String,
         /// In milliseconds since 1970.
         at_ms: i64,
+        /// Present if it was found corrupt, or without some of its objects.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        incomplete: Option<bool>,
     }
 
     /// The contents of a backup, or of the part that was restored.
@@ -44,11 +48,15 @@ responses! {
 }
 
 impl BackupsDocument {
-    /// Lists the backups of these times.
-    pub fn new(times: &[TimestampMs], others: &[TimestampMs]) -> Self {
-        let describe = |&at: &TimestampMs| BackupDocument { at: format_exact_time(at), at_ms: at.get() };
+    /// Describes a list.
+    pub fn new(BackupList { own, others, incomplete }: &BackupList) -> Self {
+        let describe = |&at: &TimestampMs| BackupDocument {
+            at: format_exact_time(at),
+            at_ms: at.get(),
+            incomplete: incomplete.binary_search(&at).is_ok().then_some(true),
+        };
         Self {
-            backups: times.iter().map(describe).collect(),
+            backups: own.iter().map(describe).collect(),
             other_backups: others.iter().map(describe).collect(),
         }
     }

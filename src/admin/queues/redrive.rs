@@ -3,13 +3,14 @@
 //! A journal topic lists the letters that were sent, and is written in the same transactions. Committed offsets would not do: they expire,
 //! and cannot describe the gaps that a filter leaves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ringmain_client::{
     Bytes, Client, ClientError, Codec, ConsumerConfig, ErrorCode, ProduceRecord, ProducerConfig, Provenance,
     Record, Records, Start, TransactionalProducer,
 };
+use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_wire::native::queues::dead_letter;
 
 use super::settings::{create_topic, entry};
@@ -24,9 +25,13 @@ const SHARED_LETTER_BYTES_MAX: usize = 256 << 10;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of skipped letters that are listed. All are counted.
 const SKIPPED_LISTED_MAX: usize = 20;
+const NOT_SHOWN: &str =
+    "which that topic lacks, or shows only with `describe-configs`; --unprotected sends it anyway";
 
 /// A letter's partition, offset and timestamp. The timestamp tells letters apart if a recreated topic reuses offsets.
 type LetterId = (u32, i64, i64);
+/// The topics to which letters may be sent, with their settings.
+type Targets = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The letters to send back.
 #[derive(Clone, Debug)]
@@ -47,6 +52,8 @@ pub struct Redrive<'a> {
     pub reason: Option<&'a str>,
     /// The most letters to send.
     pub count: u64,
+    /// Whether to send letters to a topic that does not show the encryption or the inherited ACLs that it had.
+    pub unprotected: bool,
     /// Whether to count the letters without sending them.
     pub dry_run: bool,
     /// How long to wait for each read and write.
@@ -60,16 +67,14 @@ pub struct Redrive<'a> {
 pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDocument, ClientError> {
     let mut letters = read(client, request.dead_letter_topic, request.from).await?;
     // Anyone who may write to the dead-letter topic can forge a letter, so its headers alone do not choose the target.
-    let targets = match request.topic {
+    let names = match request.topic {
         Some(topic) => vec![client.topic(topic).await?.name.to_string()],
         None => find(client, request.group).await?.as_ref().map(topics_of).unwrap_or_default(),
     };
-    let mut compacted = Vec::new();
-    for topic in targets.iter().filter(|_| request.topic.is_none()) {
-        let configs = client.describe_topic(topic).await?.configs;
-        if configs.iter().any(|it| it.key == "cleanup.policy" && it.value.contains("compact")) {
-            compacted.push(topic.clone());
-        }
+    let mut targets = Targets::new();
+    for name in names {
+        let configs = client.describe_topic(&name).await?.configs;
+        targets.insert(name, configs.into_iter().map(|entry| (entry.key, entry.value)).collect());
     }
     let journal = format!("{}.redriven", request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
@@ -106,7 +111,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
-        } else if let Some(why) = obstacle(&letter, &origin, &targets, &compacted) {
+        } else if let Some(why) = obstacle(&letter, &origin, &targets, request) {
             report.skipped += 1;
             if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
                 let (partition, offset) = (origin.partition.get(), origin.offset.get());
@@ -201,22 +206,39 @@ fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
 fn obstacle(
     letter: &Record,
     origin: &Provenance,
-    targets: &[String],
-    compacted: &[String],
+    targets: &Targets,
+    request: &Redrive<'_>,
 ) -> Option<String> {
-    if let Some((_, why)) = letter.headers.iter().find(|(name, _)| name == dead_letter::OMITTED.as_bytes()) {
-        Some(format!(
-            "its letter lacks the record ({})",
-            String::from_utf8_lossy(why.as_deref().unwrap_or_default())
-        ))
+    let header = |name: &str| {
+        let (_, value) = letter.headers.iter().find(|(known, _)| known == name.as_bytes())?;
+        Some(String::from_utf8_lossy(value.as_deref().unwrap_or_default()).into_owned())
+    };
+    if let Some(why) = header(dead_letter::OMITTED) {
+        return Some(format!("its letter lacks the record ({why})"));
     } else if letter.key.is_none() && letter.value.is_none() && original_headers(letter).is_empty() {
         // Kafka omits the record without saying so.
-        Some("its letter lacks the record".to_owned())
-    } else if compacted.contains(&origin.topic) {
+        return Some("its letter lacks the record".to_owned());
+    }
+    let Some(settings) = targets.get(&origin.topic) else {
+        return Some("the queue does not read that topic; name it with --topic".to_owned());
+    };
+    let inherited = header(dead_letter::INHERITED);
+    let is_inherited = |name: &str| {
+        name == origin.topic || originals::names(settings.get(ACL_INHERIT_FROM)).any(|it| it == name)
+    };
+    if request.topic.is_none()
+        && settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    {
         Some("it could replace a newer value in that compacted topic; name it with --topic".to_owned())
+    } else if request.unprotected {
+        None
+    } else if header(dead_letter::ENCRYPTED).is_some() && settings.get(ENCRYPTION).is_none_or(|it| it != "on")
+    {
+        Some(format!("it had {ENCRYPTION}=on, {NOT_SHOWN}"))
+    } else if originals::names(inherited.as_ref()).all(is_inherited) {
+        None
     } else {
-        (!targets.contains(&origin.topic))
-            .then(|| "the queue does not read that topic; name it with --topic".to_owned())
+        inherited.map(|names| format!("it had {ACL_INHERIT_FROM}={names}, {NOT_SHOWN}"))
     }
 }
 

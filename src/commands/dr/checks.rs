@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
 use std::time::Duration;
 
 use ringmain_admin::documents::HealthDocument;
@@ -22,7 +23,7 @@ use crate::mirror::{read, request};
 pub(super) const LAG_MAX_MS: u64 = 60_000;
 const SAMPLES: usize = 100;
 const TEST_RECORDS: usize = 1_000;
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) fn failed(message: impl Into<String>) -> Failure {
     Failure::failed("check_failed", message)
@@ -98,6 +99,14 @@ pub(super) async fn caught_up(client: &Client, name: &str, like: &MirrorStatus) 
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Waits until a mirror that has lost its source reports a problem, which its alerts depend on.
+pub(super) async fn detected(client: &Client, name: &str) -> Result<Finding, Failure> {
+    while MirrorDocument::new(&status(client, name).await?).all_problems().is_empty() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok("a scratch mirror reports that its source does not respond".to_owned().into())
 }
 
 /// Waits until every partition has a leader.
@@ -234,6 +243,45 @@ impl Comparison<'_> {
         }
     }
 
+    /// Returns the first offset that both sides still have.
+    async fn common_start(&self, topic: &str, index: PartitionIndex) -> Result<Offset, Failure> {
+        let start = self.reference.offset_of(self.original(topic), index, Start::Beginning).await?;
+        Ok(start.max(self.standby.offset_of(topic, index, Start::Beginning).await?))
+    }
+
+    /// Counts the records of a range, and draws samples from them. Fails if the reference has another number, unless it `is_compacted`.
+    async fn count(
+        &self,
+        (topic, index): (&str, PartitionIndex),
+        range: Range<Offset>,
+        is_compacted: bool,
+        (samples, random): (&mut Samples, &RandomState),
+    ) -> Result<u64, Failure> {
+        let (mut found, mut expected) = (0_u64, 0_u64);
+        let draw = |record: Record| {
+            found += 1;
+            samples.insert(random.hash_one((topic, index, record.offset)), record);
+            if samples.len() > SAMPLES {
+                samples.pop_last();
+            }
+            Ok(())
+        };
+        read::scan(self.standby, topic, index, range.clone(), draw).await?;
+        if is_compacted {
+            return Ok(found);
+        }
+        let count = |_| {
+            expected += 1;
+            Ok(())
+        };
+        read::scan(self.reference, self.original(topic), index, range, count).await?;
+        if found == expected {
+            Ok(found)
+        } else {
+            Err(failed(format!("{topic}/{index} has {found} records instead of {expected}")))
+        }
+    }
+
     /// Counts the records of the period on both sides, and draws samples from them.
     pub(super) async fn counts(&self, samples: &mut Samples) -> Result<Finding, Failure> {
         let (random, mut total, mut compacted) = (RandomState::new(), 0_u64, 0_usize);
@@ -242,33 +290,22 @@ impl Comparison<'_> {
             // Each side compacts on its own schedule.
             let is_compacted = read::is_compacted(self.standby, name).await?;
             compacted += usize::from(is_compacted);
-            for (&PartitionStatus { index, end, .. }, ends) in
-                topic.partitions.iter().zip(read::known_ends(self.standby, name).await?)
-            {
+            for &PartitionStatus { index, end, .. } in &topic.partitions {
                 let end = end.ok_or_else(|| failed(format!("{name}/{index} has no promoted end")))?;
-                let from = self.start_of(original, index, end).await?;
-                let (mut found, mut expected) = (0_u64, 0_u64);
-                let draw = |record: Record| {
-                    found += 1;
-                    samples.insert(random.hash_one((name, index, record.offset)), record);
-                    if samples.len() > SAMPLES {
-                        samples.pop_last();
+                let mut from = self.start_of(original, index, end).await?;
+                let found = loop {
+                    from = from.max(self.common_start(name, index).await?);
+                    let counted =
+                        self.count((name, index), from..end, is_compacted, (samples, &random)).await;
+                    match counted {
+                        // Retention has passed the scan. The later half is further from it.
+                        Err(_) if self.common_start(name, index).await? > from => {
+                            from = Offset(from.get().midpoint(end.get()))
+                        }
+                        counted => break counted?,
                     }
-                    Ok(())
                 };
-                read::scan(self.standby, name, index, from.max(ends.start)..end, draw).await?;
-                if is_compacted {
-                    continue;
-                }
-                let count = |_| {
-                    expected += 1;
-                    Ok(())
-                };
-                read::scan(self.reference, original, index, from..end, count).await?;
-                if found != expected {
-                    return Err(failed(format!("{name}/{index} has {found} records instead of {expected}")));
-                }
-                total += found;
+                total += if is_compacted { 0 } else { found };
             }
         }
         let except = if compacted == 0 {
@@ -287,9 +324,13 @@ impl Comparison<'_> {
         let mut equal = 0_usize;
         for sample @ Record { topic, partition, offset, .. } in samples.values() {
             let range = *offset..offset.plus(1);
-            match read::collect(self.reference, self.original(topic), *partition, range).await?.first() {
+            match read::collect_retained(self.reference, self.original(topic), *partition, range)
+                .await?
+                .first()
+            {
                 Some(original) if read::is_same(original, sample) => equal += 1,
-                None if read::is_compacted(self.standby, topic).await? => {}
+                None if read::is_compacted(self.standby, topic).await?
+                    || self.common_start(topic, *partition).await? > *offset => {}
                 _ => return Err(failed(format!("offset {offset} of {topic}/{partition} differs"))),
             }
         }

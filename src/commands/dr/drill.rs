@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::checks::{self, Comparison, LAG_MAX_MS, Samples, failed};
 use super::report::{Finding, Report, Rpo, Step};
+use super::traffic::{self, Traffic};
 use super::{DrillArguments, hook};
 use crate::clock::{instant, now};
 use crate::common::Format;
@@ -76,6 +77,7 @@ pub(super) struct Drill<'a> {
     /// Precedes the names of all topics and groups that the drill creates.
     prefix: String,
     since: TimestampMs,
+    traffic: Traffic,
     recorder: Recorder,
 }
 
@@ -93,7 +95,8 @@ impl<'a> Drill<'a> {
         let since = TimestampMs((started.get() - arguments.since.as_millis() as i64).max(0));
         let report = Report::new(&mirror.name, cluster, arguments.for_real, started);
         let recorder = Recorder { report, interrupts, is_interrupted: false, wait: arguments.wait, format };
-        Self { standby, mirror, arguments, prefix: format!("{scratch}."), scratch, since, recorder }
+        let traffic = Traffic::new(mirror.clone(), format!("__{scratch}.test"), arguments.sample);
+        Self { standby, mirror, arguments, prefix: format!("{scratch}."), scratch, since, traffic, recorder }
     }
 
     /// Runs the drill: for real if there is a `reversal`.
@@ -103,7 +106,7 @@ impl<'a> Drill<'a> {
                 Some(reversal) => self.for_real(reversal).await,
                 None => {
                     self.with_scratch_topics().await;
-                    self.clean_up().await;
+                    self.clean_up(&self.standby.clone()).await;
                 }
             }
         }
@@ -134,7 +137,7 @@ impl<'a> Drill<'a> {
                     )));
                 }
                 if mirror.copies_access
-                    && !mirror.limits_acls()
+                    && !reversal.options.limits_acls(&mirror.pattern)
                     && !acls_only_in(&reversal.new, &reversal.old).await?.is_empty()
                 {
                     return Err(failed("this cluster has ACLs that the primary lacks".to_owned()));
@@ -152,7 +155,7 @@ impl<'a> Drill<'a> {
         reference: &Client,
         is_primary: bool,
     ) -> Option<BTreeMap<String, Vec<GroupOffset>>> {
-        let Self { mirror, recorder, .. } = self;
+        let Self { mirror, traffic, recorder, .. } = self;
         let mut offsets = BTreeMap::new();
         let read = async {
             let mut groups = mirror.groups.clone();
@@ -165,7 +168,8 @@ impl<'a> Drill<'a> {
             Ok(format!("{topics}, {}, {groups}", counted(partitions, "partition")))
         };
         recorder.step(Step::BASELINE, read).await?;
-        recorder.not_measured(Step::RATES, "compare them in your monitoring, before and after");
+        traffic.groups = offsets.keys().cloned().collect();
+        recorder.step(Step::RATES, traffic.measure(reference)).await?;
         Some(offsets)
     }
 
@@ -212,6 +216,31 @@ impl<'a> Drill<'a> {
         self.recorder.report.add_untimed(step, finding);
     }
 
+    /// Cuts the scratch mirror off from its source, and waits until it notices.
+    async fn detect(&mut self) {
+        if self.recorder.is_interrupted {
+            return;
+        }
+        // Like its creation, this is not interrupted.
+        let disconnected = self.standby.disconnect_mirror(&self.mirror.name, &self.scratch).await;
+        let detect = async {
+            if let Err(error) = disconnected {
+                return traffic::unless_unavailable(error);
+            }
+            let finding = checks::detected(&self.standby, &self.scratch).await?;
+            if self.arguments.for_real {
+                request(&self.standby, MirrorRequest::Delete(self.scratch.clone())).await?;
+            }
+            Ok(finding)
+        };
+        self.recorder.step(Step::DETECT, detect).await;
+    }
+
+    /// Returns whether the drill moves applications that it can see.
+    fn moves_applications(&self) -> bool {
+        self.arguments.for_real && self.arguments.on_switch.is_some() && self.traffic.has_applications()
+    }
+
     /// Promotes, switches and validates. Sets `promoted` as soon as the promotion has happened.
     async fn fail_over(
         &mut self,
@@ -226,8 +255,8 @@ impl<'a> Drill<'a> {
         } else {
             (self.scratch.clone(), self.prefix.clone())
         };
-        self.recorder.not_measured(Step::DETECT, "a drill has no outage to detect");
-        let started = instant();
+        let (started, moves_applications) = (instant(), self.moves_applications());
+        self.detect().await;
         let promotion = async {
             let status = promoted.insert(promote(&standby, &name, None, !is_real, None, format).await?);
             Ok(format!(
@@ -245,21 +274,29 @@ impl<'a> Drill<'a> {
         let recorder = &mut self.recorder;
         recorder.step(Step::PARTITIONS, checks::leaders(&standby, promoted)).await?;
         let has_offsets = recorder.step(Step::OFFSETS, checks::groups(&standby, &prefix, baseline)).await;
+        let scratch_topic = promoted.topics.first().filter(|_| !is_real).map(|topic| topic.name.clone());
+        let test = format!("{}test", self.prefix);
         let round_trip = async {
-            match promoted.topics.first().filter(|_| !is_real) {
-                Some(topic) => checks::round_trip(&standby, &topic.name).await,
-                None => {
-                    let topic = format!("{}test", self.prefix);
-                    standby.create_topic(CreateTopicRequest::new(&topic, 1)).await?;
-                    checks::round_trip(&standby, &topic).await
-                }
+            if scratch_topic.is_none() {
+                standby.create_topic(CreateTopicRequest::new(&test, 1)).await?;
             }
+            checks::round_trip(&standby, scratch_topic.as_ref().unwrap_or(&test)).await
         };
-        let serves = recorder.step(Step::VERIFY, round_trip).await;
-        recorder.not_measured(Step::RESUME, "the drill does not see your applications");
+        let mut serves = recorder.step(Step::VERIFY, round_trip).await;
+        if moves_applications {
+            serves = serves.and(recorder.step(Step::RESUME, self.traffic.resumed(&standby)).await);
+        } else if serves.is_some() {
+            serves = recorder
+                .step(
+                    Step::RESUME,
+                    traffic::join_and_read(&standby, &test, scratch_topic.as_ref().unwrap_or(&test)),
+                )
+                .await;
+        }
         if switched.and(has_offsets).and(serves).is_some() {
             recorder.report.set_rto(started.elapsed());
         }
+        recorder.step(Step::RATES_AFTER, self.traffic.measure(&standby)).await;
         // A topic that was promoted earlier no longer follows the primary.
         let mut promoted = promoted.clone();
         let is_followed = |name: &str| {
@@ -283,16 +320,19 @@ impl<'a> Drill<'a> {
     }
 
     async fn for_real(&mut self, reversal: &Reversal) {
-        let Some(baseline) = self.baseline(&reversal.old, true).await else { return };
-        let mut promoted = None;
-        self.fail_over(&reversal.old, &baseline, &mut promoted).await;
-        // The reverse mirror would copy the test topic.
-        self.clean_up().await;
-        let Some(promoted) = promoted else { return };
-        // Production returns to the primary even if a check has failed.
-        if self.fail_back(reversal, &promoted).await.is_none() {
-            self.recorder.report.advise(FAILBACK_REMEDY);
+        if let Some(baseline) = self.baseline(&reversal.old, true).await {
+            let mut promoted = None;
+            self.fail_over(&reversal.old, &baseline, &mut promoted).await;
+            // The reverse mirror would copy the test topic.
+            self.clean_up(&reversal.new).await;
+            // Production returns to the primary even if a check has failed.
+            if let Some(promoted) = promoted
+                && self.fail_back(reversal, &promoted).await.is_none()
+            {
+                self.recorder.report.advise(FAILBACK_REMEDY);
+            }
         }
+        self.clean_up(&reversal.old).await;
     }
 
     async fn fail_back(&mut self, reversal: &Reversal, promoted: &MirrorStatus) -> Option<()> {
@@ -323,18 +363,25 @@ impl<'a> Drill<'a> {
             checks::caught_up(&self.standby, name, &returned).await
         };
         self.recorder.step(Step::RESTORE, restore).await?;
-        self.recorder.not_measured(Step::WATCH, "watch your monitoring");
+        let moves_applications = self.moves_applications();
+        let watch = async {
+            if moves_applications {
+                self.traffic.resumed(&reversal.old).await?;
+            }
+            self.traffic.measure(&reversal.old).await
+        };
+        self.recorder.step(Step::WATCH, watch).await;
         Some(())
     }
 
-    /// Removes what the drill has created, also after an interrupt. Another interrupt ends this too.
-    async fn clean_up(&mut self) {
-        let Self { standby, scratch, prefix, recorder, .. } = self;
+    /// Removes what the drill has created in a cluster, also after an interrupt. Another interrupt ends this too.
+    async fn clean_up(&mut self, client: &Client) {
+        let Self { scratch, prefix, recorder, .. } = self;
         let was_interrupted = std::mem::take(&mut recorder.is_interrupted);
-        if recorder.step(Step::CLEAN_UP, remove(standby, scratch, prefix)).await.is_none() {
-            recorder
-                .report
-                .advise(&format!("delete mirror {scratch}, and the topics and groups named {prefix}*"));
+        if recorder.step(Step::CLEAN_UP, remove(client, scratch, prefix)).await.is_none() {
+            recorder.report.advise(&format!(
+                "delete mirror {scratch}, and the topics and groups named {prefix}* and __{prefix}*"
+            ));
         }
         recorder.is_interrupted |= was_interrupted;
     }
@@ -352,7 +399,7 @@ async fn remove(client: &Client, mirror: &str, prefix: &str) -> Result<String, F
         outcome = outcome.and(client.delete_group(&listing.group).await);
     }
     let mut topics = client.list_topics(false).await?;
-    topics.retain(|topic| topic.name.starts_with(prefix));
+    topics.retain(|topic| topic.name.trim_start_matches('_').starts_with(prefix));
     for topic in &topics {
         client.purge_topic(client.delete_topic(&topic.name).await?).await?;
     }

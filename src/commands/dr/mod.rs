@@ -4,6 +4,7 @@ mod checks;
 mod drill;
 mod hook;
 mod report;
+mod traffic;
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
@@ -56,6 +57,9 @@ pub struct DrillArguments {
     /// Copy and compare the records of this period.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_timeout)]
     since: Duration,
+    /// Measure rates and latency for this long, before and after the failover.
+    #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = parse_timeout)]
+    sample: Duration,
     /// Fail a step that takes longer than this.
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_timeout)]
     wait: Duration,

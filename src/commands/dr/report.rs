@@ -31,6 +31,7 @@ impl Step {
     pub(super) const WAY_BACK: Self = Self::new("way_back", "the mirror can be reversed");
     pub(super) const BASELINE: Self = Self::new("baseline", "take the baseline");
     pub(super) const RATES: Self = Self::new("rates", "rates, latency and errors");
+    pub(super) const RATES_AFTER: Self = Self::new("rates_after", "rates, latency and errors afterwards");
     pub(super) const COPY: Self = Self::new("copy", "fill the scratch topics");
     pub(super) const DETECT: Self = Self::new("detect", "detect the outage").within(1);
     pub(super) const PROMOTE: Self = Self::new("promote", "promote the standby").within(2);
@@ -85,7 +86,7 @@ pub(super) struct Report {
     /// No step has failed.
     pub(super) passed: bool,
     pub(super) rpo: Option<Rpo>,
-    /// From the start of the promotion until the test records were read back.
+    /// From the simulated outage until traffic has resumed.
     rto_ms: Option<u64>,
     next_drill: Option<String>,
     steps: Vec<Row>,

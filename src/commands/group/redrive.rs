@@ -47,6 +47,9 @@ pub struct RedriveArguments {
     /// Read the letters from this topic [default: the one in the queue's settings].
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
+    /// Also send letters to a topic that has lost its encryption or its inherited ACLs since.
+    #[arg(long)]
+    unprotected: bool,
     /// Only count the letters, without sending them.
     #[arg(long)]
     dry_run: bool,
@@ -77,6 +80,7 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
             value: arguments.value.as_deref(),
             reason: arguments.reason.as_deref(),
             count: arguments.count.unwrap_or(u64::MAX),
+            unprotected: arguments.unprotected,
             dry_run: arguments.dry_run,
             timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
         };

@@ -3,7 +3,7 @@
 use clap::Args;
 use ringmain_admin::documents::mirror::MirrorDocument;
 use ringmain_client::Client;
-use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorOptions, MirrorSpec};
+use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorOptions, MirrorSpec, MirrorStart};
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
@@ -13,6 +13,7 @@ use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
 use crate::size::parse_byte_rate;
+use crate::time::parse_backup_time;
 
 /// The arguments of `ringmain mirror create`.
 #[derive(Debug, Args)]
@@ -32,6 +33,24 @@ pub struct CreateArguments {
     /// The topics to copy, including later ones: regular expressions, separated by commas.
     #[arg(long, value_name = "PATTERN", default_value = "*")]
     topics: String,
+    /// Leave out these topics, unless --topics spells out their names.
+    #[arg(long, value_name = "PATTERN")]
+    exclude_topics: Option<String>,
+    /// Put this before the names of the copies, as in `east.`.
+    #[arg(long, value_name = "TEXT", conflicts_with = "all_acls")]
+    prefix: Option<String>,
+    /// Begin at `latest`, or at a time such as 2026-01-31T12:00 (UTC) or -1h [default: the first records]. Compacted and later topics are copied in full.
+    #[arg(long, value_name = "latest|TIME", allow_hyphen_values = true, value_parser = parse_start)]
+    start: Option<MirrorStart>,
+    /// The groups whose offsets and settings to copy [default: all].
+    #[arg(long, value_name = "PATTERN")]
+    groups: Option<String>,
+    /// Leave out these groups, unless --groups spells out their names.
+    #[arg(long, value_name = "PATTERN")]
+    exclude_groups: Option<String>,
+    /// Copy these users of a Ringmain source with their credentials. Super users are copied only if their names are spelled out.
+    #[arg(long, value_name = "PATTERN")]
+    users: Option<String>,
     /// Limit what each node copies, as in 50MB/s.
     #[arg(long, value_name = "RATE", value_parser = parse_throttle)]
     throttle: Option<u64>,
@@ -48,6 +67,14 @@ pub struct CreateArguments {
     source: SourceArguments,
     #[command(flatten)]
     broker: BrokerArguments,
+}
+
+fn parse_start(text: &str) -> Result<MirrorStart, String> {
+    if text == "latest" {
+        Ok(MirrorStart::Latest)
+    } else {
+        parse_backup_time(text.trim_start_matches('@')).map(MirrorStart::Time)
+    }
 }
 
 fn parse_throttle(text: &str) -> Result<u64, String> {
@@ -73,7 +100,17 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
         throttle: arguments.throttle,
         copies_access: !arguments.no_access,
     };
-    let options = MirrorOptions { copies_all_acls: arguments.all_acls, adopts_acls: false };
+    let options = MirrorOptions {
+        copies_all_acls: arguments.all_acls,
+        adopts_acls: false,
+        prefix: arguments.prefix.clone().unwrap_or_default(),
+        excluded_topics: arguments.exclude_topics.clone().unwrap_or_default(),
+        groups: arguments.groups.clone(),
+        excluded_groups: arguments.exclude_groups.clone().unwrap_or_default(),
+        users: arguments.users.clone(),
+        start: arguments.start,
+        token_endpoint: arguments.source.token_endpoint()?,
+    };
     let request = CreateMirrorRequest { spec, options, is_dry_run: arguments.dry_run, adopt: Vec::new() };
     let create = async |client: &Client| client.create_mirror(request).await.map_err(escaped);
     let mirror = MirrorDocument::new(&single(with_long_request(&arguments.broker, format, create)?)?);

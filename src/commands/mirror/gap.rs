@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use ringmain_admin::documents::RecordDocument;
-use ringmain_client::{Client, PartitionEnds};
+use ringmain_client::Client;
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::mirror::TopicStatus;
 use serde::Serialize;
@@ -33,23 +33,29 @@ pub(super) struct Gap {
     pub(super) file: Option<String>,
 }
 
-/// Compares a topic of the old primary with its promoted copy. Without a gap, it can be adopted.
-pub(super) async fn find(old: &Client, new: &Client, topic: &TopicStatus) -> Result<Vec<Gap>, Failure> {
+/// Compares a topic of the old primary with its promoted copy. Without a gap, it can be adopted. It `is_original` if it has the id that
+/// the mirror has copied.
+pub(super) async fn find(
+    old: &Client,
+    new: &Client,
+    topic: &TopicStatus,
+    is_original: bool,
+) -> Result<Vec<Gap>, Failure> {
     let name = &topic.name;
     let (old_ends, new_ends) = (read::known_ends(old, name).await?, read::known_ends(new, name).await?);
     let mut gaps = Vec::new();
     for index in 0..old_ends.len().max(topic.partitions.len()) {
         let partition = PartitionIndex(index as u32);
         let (start, end) = old_ends.get(index).map_or((Offset::ZERO, Offset::ZERO), |it| (it.start, it.end));
-        let (from, diverged) = match topic.partitions.get(index).zip(new_ends.get(index)) {
+        let (from, diverged) = match topic.partitions.get(index).filter(|_| index < new_ends.len()) {
             // It was added after the mirror last reached the old primary.
             None => (start, false),
-            Some((status, copy)) => {
+            Some(status) => {
                 let unknown = || format!("the promoted end of {name}/{partition} is not known");
                 let promoted = status.end.ok_or_else(|| Failure::failed("no_leader", unknown()))?;
                 let is_copied = !status.is_stopped
                     && promoted <= end
-                    && ends_alike(old, new, name, partition, start..promoted, copy).await?;
+                    && ends_alike(old, new, name, partition, start..promoted).await?.unwrap_or(is_original);
                 if is_copied && promoted == end {
                     continue;
                 }
@@ -69,22 +75,22 @@ pub(super) async fn find(old: &Client, new: &Client, topic: &TopicStatus) -> Res
     Ok(gaps)
 }
 
-/// Returns whether the last records of `range` in the old primary are those of the copy. Either side may have compacted some of them.
+/// Returns whether the last records of `range` in the old primary are those of the copy. Either side may have compacted or deleted some
+/// of them. Returns `None` if the copy has none left.
 async fn ends_alike(
     old: &Client,
     new: &Client,
     topic: &str,
     partition: PartitionIndex,
     range: Range<Offset>,
-    copy: &PartitionEnds,
-) -> Result<bool, Failure> {
+) -> Result<Option<bool>, Failure> {
     let from = Offset(range.end.get() - COMPARED_OFFSETS).max(range.start);
-    let originals = read::collect(old, topic, partition, from..range.end).await?;
-    let copies = read::collect(new, topic, partition, from.max(copy.start)..range.end).await?;
+    let originals = read::collect_retained(old, topic, partition, from..range.end).await?;
+    let copies = read::collect_retained(new, topic, partition, from..range.end).await?;
     let pairs =
         originals.iter().filter_map(|it| Some((it, copies.iter().find(|copy| copy.offset == it.offset)?)));
     let matches: Vec<bool> = pairs.map(|(original, copy)| read::is_same(original, copy)).collect();
-    Ok(originals.is_empty() || (!matches.is_empty() && !matches.contains(&false)))
+    Ok((originals.is_empty() || !matches.is_empty()).then(|| !matches.contains(&false)))
 }
 
 /// Writes the records of a gap, if it has any, to a file below `directory`. Returns when the file and its name are durable.

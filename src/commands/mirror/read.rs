@@ -82,20 +82,28 @@ pub(crate) async fn scan(
     Ok(())
 }
 
-/// Returns the committed records of a short range.
-pub(crate) async fn collect(
+/// Returns the committed records of a short range, without those that retention has removed.
+pub(crate) async fn collect_retained(
     client: &Client,
     topic: &str,
     partition: PartitionIndex,
-    range: Range<Offset>,
+    mut range: Range<Offset>,
 ) -> Result<Vec<Record>, Failure> {
-    let mut records = Vec::new();
-    let keep = |record| {
-        records.push(record);
-        Ok(())
-    };
-    scan(client, topic, partition, range, keep).await?;
-    Ok(records)
+    loop {
+        let mut records = Vec::new();
+        let keep = |record| {
+            records.push(record);
+            Ok(())
+        };
+        let Err(failure) = scan(client, topic, partition, range.clone(), keep).await else {
+            return Ok(records);
+        };
+        let start = client.offset_of(topic, partition, Start::Beginning).await?;
+        if start <= range.start {
+            return Err(failure);
+        }
+        range.start = start;
+    }
 }
 
 /// Returns whether two records are equal apart from their topics.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use clap::Args;
 use ringmain_access::permissions::{Acl, Kind, denials_to_keep};
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
@@ -13,9 +12,10 @@ use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_metadata::config::ENCRYPTION;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
+use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
-    NAME_TAKEN, Source, TopicState, TopicStatus, is_for_all_topics,
+    NAME_TAKEN, Source, TopicState, TopicStatus,
 };
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::plural::counted;
@@ -71,6 +71,9 @@ pub(crate) struct RouteArguments {
     /// Also save such records of encrypted topics. The files are not encrypted.
     #[arg(long)]
     save_plaintext: bool,
+    /// Reverse a mirror that has --start, although the old primary then deletes the records before that start.
+    #[arg(long)]
+    discard_history: bool,
     #[command(flatten)]
     source: SourceArguments,
 }
@@ -86,6 +89,8 @@ pub(crate) struct Reversal {
     pub(crate) old_address: String,
     /// How `old` reaches `new`.
     pub(crate) source: Source,
+    /// The options of the reverse mirror.
+    pub(crate) options: MirrorOptions,
     security: Security,
     save_to: PathBuf,
     saves_plaintext: bool,
@@ -151,7 +156,7 @@ fn default_address(brokers: &[String]) -> Result<String, Failure> {
 
 /// Returns a cluster's id in Kafka's format.
 async fn kafka_id(client: &Client) -> Result<String, Failure> {
-    Ok(BASE64_URL_SAFE_NO_PAD.encode(client.describe_cluster().await?.cluster_id))
+    Ok(format_uuid(&client.describe_cluster().await?.cluster_id))
 }
 
 /// Returns the ACLs that the cluster `one` has and `other` lacks.
@@ -169,6 +174,22 @@ impl Reversal {
         route: &RouteArguments,
         security: Security,
     ) -> Result<Self, Failure> {
+        let options = new.mirror_details(&status.name).await?.options;
+        if !options.prefix.is_empty() {
+            let failure = Failure::failed(
+                "not_reversible",
+                "a mirror with --prefix cannot be reversed, because its topics have other names",
+            );
+            return Err(failure.hint("create a mirror of this cluster on the other one"));
+        }
+        if options.start.is_some() && !route.discard_history {
+            let message = "the mirror has --start, and the old primary would delete the older records that this cluster lacks";
+            return Err(Failure::failed("history_lost", message)
+                .hint("save those that are needed, and add --discard-history"));
+        }
+        let (adopts_acls, token_endpoint) =
+            (status.copies_access || options.users.is_some(), route.source.token_endpoint()?);
+        let options = MirrorOptions { adopts_acls, start: None, token_endpoint, ..options };
         let old_address = route.to.clone().map_or_else(|| default_address(&status.brokers), Ok)?;
         let remedy =
             "give the native address of the mirror's source, which must be a Ringmain cluster, with --to";
@@ -191,7 +212,7 @@ impl Reversal {
         }
         let source = route.source.read(brokers)?;
         let (save_to, saves_plaintext) = (route.save_to.clone(), route.save_plaintext);
-        Ok(Self { new, old, old_address, source, security, save_to, saves_plaintext })
+        Ok(Self { new, old, old_address, source, options, security, save_to, saves_plaintext })
     }
 
     /// Returns the opposite reversal, with the same credentials. The arguments are the addresses of `new` and the listeners of `old`.
@@ -247,8 +268,7 @@ impl Reversal {
             throttle: status.throttle,
             copies_access: status.copies_access,
         };
-        let copies_all_acls = !status.limits_acls() && !is_for_all_topics(&status.pattern);
-        let options = MirrorOptions { copies_all_acls, adopts_acls: status.copies_access };
+        let options = self.options.clone();
         let created = self.old.create_mirror(CreateMirrorRequest { spec, options, is_dry_run, adopt }).await;
         let created = created.map_err(|error| super::escaped(error).into()).and_then(super::single);
         created.map_err(|failure| failure.followed_by(&format!(" (reverse mirror on {})", self.old_address)))
@@ -284,7 +304,8 @@ impl Reversal {
         let done = earlier.map(|mirror| mirror.topics).unwrap_or_default();
         let left: Vec<_> =
             status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name)).collect();
-        let (mut topics, adopt) = self.prepare(&left, &existing, replaces_diverged, timeout, format).await?;
+        let (mut topics, adopt) =
+            self.prepare(name, &left, &existing, replaces_diverged, timeout, format).await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
         let mut remove =
@@ -294,7 +315,7 @@ impl Reversal {
                 |topic: &String| acl.kind == Kind::Topic.number() && !acl.is_prefix && acl.name == *topic;
             let is_mirrored = status.topics.iter().any(|topic| names(&topic.name));
             // The mirror has copied no others. The wider ACLs that stay must not lose the denials that limit them.
-            if status.limits_acls() {
+            if self.options.limits_acls(&status.pattern) {
                 is_mirrored && acl.is_allowed
             } else {
                 is_mirrored || !existing.iter().any(|topic| names(&topic.name))
@@ -308,7 +329,7 @@ impl Reversal {
             self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
             note(format, "acls_removed", &message);
         }
-        let mirror = self.create(status, false, adopt).await?;
+        let mut mirror = self.create(status, false, adopt).await?;
         if let Some(topic) =
             status.topics.iter().find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
         {
@@ -321,8 +342,14 @@ impl Reversal {
                 Failure::failed("not_reversed", message).hint("correct that, and run this command again")
             );
         }
-        for name in self.replace_outdated(&mirror, timeout, format).await? {
-            topics.iter_mut().filter(|topic| topic.name == name).for_each(|topic| topic.action = "replaced");
+        let replaced = self.replace_outdated(&mirror, timeout, format).await?;
+        topics
+            .iter_mut()
+            .filter(|topic| replaced.contains(&topic.name))
+            .for_each(|topic| topic.action = "replaced");
+        if !replaced.is_empty() {
+            // This creates them again at once, and has a status without their problems.
+            mirror = self.create(status, false, Vec::new()).await?;
         }
         let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
         let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();
@@ -394,6 +421,7 @@ impl Reversal {
     /// Fences the old primary's topics, saves and deletes those with a gap, and returns the ids of the others.
     async fn prepare(
         &self,
+        mirror: &str,
         promoted: &[&TopicStatus],
         existing: &[TopicSummary],
         replaces_diverged: bool,
@@ -402,9 +430,12 @@ impl Reversal {
     ) -> Result<(Vec<TopicDocument>, Vec<TopicId>), Failure> {
         let id_of = |topic: &TopicStatus| existing.iter().find(|it| it.name == topic.name).map(|it| it.id);
         let present: Vec<_> = promoted.iter().filter(|topic| id_of(topic).is_some()).collect();
+        let source_ids: BTreeMap<TopicId, TopicId> =
+            self.new.mirror_details(mirror).await?.source_ids.into_iter().collect();
+        let is_original = |topic: &TopicStatus| source_ids.get(&topic.id).copied() == id_of(topic);
         // A wrong --to must be noticed before anything changes.
         for topic in &present {
-            self.gaps(topic, replaces_diverged).await?;
+            self.gaps(topic, is_original(topic), replaces_diverged).await?;
         }
         let names: Vec<_> = present.iter().map(|topic| topic.name.as_str()).collect();
         fence(&self.old, &self.security, &names, timeout, format).await?;
@@ -415,7 +446,7 @@ impl Reversal {
                 topics.push(TopicDocument { name, action: "absent", gaps: Vec::new() });
                 continue;
             };
-            let mut gaps = self.gaps(topic, replaces_diverged).await?;
+            let mut gaps = self.gaps(topic, is_original(topic), replaces_diverged).await?;
             for gap in &mut gaps {
                 gap::save(&self.old, &name, id, gap, &self.save_to).await?;
                 // The final report may never be printed.
@@ -437,8 +468,13 @@ impl Reversal {
         Ok((topics, adopt))
     }
 
-    async fn gaps(&self, topic: &TopicStatus, replaces_diverged: bool) -> Result<Vec<Gap>, Failure> {
-        let gaps = gap::find(&self.old, &self.new, topic).await?;
+    async fn gaps(
+        &self,
+        topic: &TopicStatus,
+        is_original: bool,
+        replaces_diverged: bool,
+    ) -> Result<Vec<Gap>, Failure> {
+        let gaps = gap::find(&self.old, &self.new, topic, is_original).await?;
         if !self.saves_plaintext && gaps.iter().any(|gap| gap.from_offset < gap.to_offset) {
             let configs = self.old.describe_topic(&topic.name).await?.configs;
             if configs.iter().any(|entry| entry.key == ENCRYPTION && entry.value == "on") {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ringmain_client::Endpoint;
-use ringmain_wire::native::mirror::{Secret, Source, SourceLogin, SourceTls};
+use ringmain_wire::native::mirror::{OAUTHBEARER, Secret, Source, SourceLogin, SourceTls, TokenEndpoint};
 
 use crate::failure::Failure;
 use crate::password;
@@ -36,11 +36,20 @@ pub struct SourceArguments {
     /// The file whose first line is that user's password; - reads stdin.
     #[arg(long, value_name = "FILE", requires = "source_user", help_heading = "Source")]
     source_password_file: Option<String>,
-    /// The SASL mechanism [default: SCRAM-SHA-256].
+    /// Log in with OAUTHBEARER, with tokens from this endpoint. The user and the password are then the client's id and secret.
+    #[arg(long, value_name = "URL", requires = "source_user", help_heading = "Source")]
+    source_token_url: Option<String>,
+    /// The scopes of those tokens, separated by spaces.
+    #[arg(long, value_name = "SCOPES", requires = "source_token_url", help_heading = "Source")]
+    source_scope: Option<String>,
+    /// Trust the authorities in this PEM file for that endpoint [default: those of each node's host].
+    #[arg(long, value_name = "FILE", requires = "source_token_url", help_heading = "Source")]
+    source_token_ca: Option<PathBuf>,
+    /// The SASL mechanism [default: SCRAM-SHA-256, or OAUTHBEARER with --source-token-url].
     #[arg(
         long,
         value_name = "NAME",
-        value_parser = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"],
+        value_parser = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", OAUTHBEARER],
         ignore_case = true,
         requires = "source_user",
         help_heading = "Source"
@@ -59,9 +68,10 @@ impl SourceArguments {
             (Some(certificate), Some(key)) => Some((read_pem(certificate)?, Secret(read_pem(key)?))),
             _ => None,
         };
+        let default_mechanism = if self.source_token_url.is_some() { OAUTHBEARER } else { "SCRAM-SHA-256" };
         let login = match (&self.source_user, &self.source_password_file) {
             (Some(user), Some(path)) => Some(SourceLogin {
-                mechanism: self.source_mechanism.as_deref().unwrap_or("SCRAM-SHA-256").to_ascii_uppercase(),
+                mechanism: self.source_mechanism.as_deref().unwrap_or(default_mechanism).to_ascii_uppercase(),
                 user: user.clone(),
                 password: Secret(password::read(path)?),
             }),
@@ -69,6 +79,16 @@ impl SourceArguments {
         };
         let uses_tls = self.source_tls || ca.is_some() || identity.is_some();
         Ok(Source { brokers, tls: uses_tls.then_some(SourceTls { ca, identity }), login })
+    }
+
+    /// Describes the endpoint for tokens, if there is one.
+    pub(super) fn token_endpoint(&self) -> Result<Option<TokenEndpoint>, Failure> {
+        let ca = self.source_token_ca.as_deref().map(read_pem).transpose()?;
+        Ok(self.source_token_url.clone().map(|url| TokenEndpoint {
+            url,
+            scope: self.source_scope.clone(),
+            ca,
+        }))
     }
 }
 

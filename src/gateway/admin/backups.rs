@@ -47,7 +47,7 @@ async fn list(
     watching: WantsStream,
 ) -> Result<Response, Problem> {
     live::respond(app, by, watching, |caller| async move {
-        Ok(BackupsDocument::new(&caller.broker.client().await?.list_backups().await.map_err(problem)?, &[]))
+        Ok(BackupsDocument::new(&caller.broker.client().await?.describe_backups().await.map_err(problem)?))
     })
     .await
 }

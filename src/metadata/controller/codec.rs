@@ -19,8 +19,8 @@ use crate::layout::LayoutChange;
 const STORAGE: &str = "/storage";
 /// A topic name that marks a change of restores, which is encoded in the same way.
 const RESTORE: &str = "/restore";
-/// A topic name that marks the options of a mirror, which are encoded in the same way.
-const MIRROR_OPTIONS: &str = "/mirror-options";
+/// A topic name that marks an update of a mirror, which is encoded in the same way.
+const MIRROR: &str = "/mirror";
 /// A topic name that marks updates of broker settings, if `replaces_all` is set too.
 const SETTINGS: &str = "/settings";
 /// Separates a topic's name from the assignment of its new partitions. No topic's name contains it.
@@ -93,7 +93,7 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
         Command::ProducerIds { count } => ControllerOperation::ProducerIds { count },
         Command::Settings(updates) => alter(SETTINGS, updates.iter().map(encode_update).collect(), true),
         Command::Storage(change) => alter(STORAGE, archived(&change), false),
-        Command::MirrorOptions(change) => alter(MIRROR_OPTIONS, archived(&change), false),
+        Command::Mirror(change) => alter(MIRROR, archived(&change), false),
         Command::Restore(change) => alter(RESTORE, archived(&change), false),
     }))
 }
@@ -140,7 +140,7 @@ fn unarchived<T: Body>(alter: &AlterTopic) -> Option<T> {
 fn decode_reserved(alter: &AlterTopic) -> Option<Command> {
     match alter.name.as_str() {
         STORAGE => unarchived(alter).map(Command::Storage),
-        MIRROR_OPTIONS => unarchived(alter).map(Command::MirrorOptions),
+        MIRROR => unarchived(alter).map(Command::Mirror),
         RESTORE => unarchived(alter).map(Command::Restore),
         SETTINGS if alter.replaces_all => {
             alter.set.iter().map(decode_update).collect::<Option<_>>().map(Command::Settings)

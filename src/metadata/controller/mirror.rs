@@ -6,12 +6,13 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{MirrorSpec, TopicState};
 
 use super::storage::check_free;
-use super::{Command, Decided, Refusal, check_partitions};
+use super::{Command, Decided, Refusal, check_name, check_partitions};
 use crate::catalog::{Catalog, Record};
 use crate::config::READ_ONLY;
 use crate::level::Level;
 use crate::mirror::{MirrorChange, Mirrors, unknown_mirror};
-use crate::mirror_acls::{AclState, SetMirrorOptions};
+use crate::mirror_acls::AclState;
+use crate::mirror_updates::MirrorUpdate;
 use crate::storage::StorageChange;
 
 impl MirrorChange {
@@ -21,17 +22,43 @@ impl MirrorChange {
     }
 }
 
-pub(super) fn decide_options(
+impl MirrorUpdate {
+    /// Wraps the update as a request to the controller.
+    pub fn into_command(self) -> Command {
+        Command::Mirror(Box::new(self))
+    }
+}
+
+pub(super) fn decide_update(
     catalog: &Catalog,
-    change: SetMirrorOptions,
+    update: Box<MirrorUpdate>,
     level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
-    match catalog.mirrors().by_name.get(&change.mirror) {
-        None => Err(Refusal { reason: Reason::InvalidRequest, message: unknown_mirror(&change.mirror) }),
-        Some(mirror) if mirror.options == change.options => Ok((Decided::Valid, None)),
-        Some(_) if level < Level::COPIES => Err(crate::restores::too_early()),
-        Some(_) => Ok((Decided::Valid, Some(Record::MirrorOptions(change)))),
+    let refuse = |message: String| Err(Refusal { reason: Reason::InvalidRequest, message });
+    let mirrors = &catalog.mirrors().by_name;
+    match &*update {
+        _ if level < Level::COPIES => return Err(crate::restores::too_early()),
+        MirrorUpdate::Set(definition) => {
+            decide(catalog, definition.change())?;
+            let old = mirrors.get(&definition.spec.name).map(|old| &old.options.prefix);
+            if let Some(prefix) = old.filter(|&prefix| *prefix != definition.options.prefix) {
+                return refuse(format!("the mirror's prefix is {prefix:?}, and cannot change"));
+            }
+        }
+        MirrorUpdate::TrackUser { mirror, .. } | MirrorUpdate::Disconnect { of: mirror, .. }
+            if !mirrors.contains_key(mirror) =>
+        {
+            return refuse(unknown_mirror(mirror));
+        }
+        MirrorUpdate::Disconnect { name, .. } => {
+            check_name(name)?;
+            if mirrors.get(name).is_some_and(|mirror| mirror.scratch.is_none()) {
+                return refuse(format!("mirror {name:?} does not belong to a drill"));
+            }
+        }
+        MirrorUpdate::TrackUser { .. } | MirrorUpdate::Fence(..) => {}
     }
+    Ok((Decided::Valid, Some(Record::Mirror(update))))
 }
 
 /// Decides on a change. Its sender may have had older metadata.

@@ -80,7 +80,7 @@ pub(crate) fn decide(
                 | Record::AlterQuota(_)
                 | Record::ProducerIds { .. }
                 | Record::Settings(_)
-                | Record::MirrorOptions(_)
+                | Record::Mirror(_)
                 | Record::Storage(StorageChange::Mirror(_))),
             ) if matches!(storage.restore, ClusterRestore::Running(_)) => Some(change),
             _ => return refuse(Reason::InvalidRequest, "this change is not part of a running restore"),

@@ -1,6 +1,6 @@
 use ringmain_access::permissions::{ANY, CLUSTER, Operation};
 use ringmain_metadata::controller::{Controller, Origin, Step};
-use ringmain_metadata::mirror_acls::SetMirrorOptions;
+use ringmain_metadata::mirror_updates::{Definition, MirrorUpdate};
 use ringmain_wire::ids::{ProducerId, ShardId};
 use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec};
 
@@ -164,7 +164,10 @@ fn an_acl_that_was_here_before_is_removed_only_by_a_reversed_mirror() {
     assert_eq!(site.copy(&acls(&[]), &feed(), 5), own);
     assert!(site.notes[0].ends_with("they stay: allow User:ann read on topic \"feed\""), "{:?}", site.notes);
     let options = MirrorOptions { adopts_acls: true, ..MirrorOptions::default() };
-    site.run(vec![Command::MirrorOptions(SetMirrorOptions { mirror: "m".to_owned(), options })]);
+    let spec = site.catalog.mirrors().by_name["m"].spec.clone();
+    site.run(vec![
+        MirrorUpdate::Set(Box::new(Definition { spec, options, ..Definition::default() })).into_command(),
+    ]);
     assert_eq!(site.copy(&acls(&[]), &feed(), 10), acls(&[]));
 }
 
@@ -258,4 +261,13 @@ fn a_reversed_mirror_repeats_no_wider_acl_and_denies_whom_its_source_has_dropped
         acls(&[own[0], own[1], "deny User:bob read topic feed"])
     );
     assert_eq!(site.copy(&acls(&[READ, "allow User:bob read topic feed"]), &scope, 5), acls(&own));
+}
+
+#[test]
+fn an_acl_that_somebody_else_removes_and_adds_again_is_none_of_the_mirrors() {
+    let (mut site, other) = (Site::new(&[]), "deny User:eve read topic payroll");
+    for (add, remove) in [(&[other][..], &[][..]), (&[], &[other]), (&[other], &[])] {
+        site.alter(add, remove);
+    }
+    assert!(site.catalog.mirrors().by_name["m"].acls.is_empty());
 }

@@ -176,7 +176,7 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Returns the client's name for the audit log. A token that is only named like a super user must not appear as that user.
-    pub(crate) fn audit_name(self, from: &Requester) -> Option<Arc<str>> {
+    pub fn audit_name(self, from: &Requester) -> Option<Arc<str>> {
         let is_namesake = from.roles.is_some()
             && self.is_super_user(caller(from), false)
             && !self.is_super_user(caller(from), true);

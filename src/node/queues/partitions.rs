@@ -58,6 +58,8 @@ impl Environment for Partitions<'_> {
         let awaits_start = ringmain_tier::shard::awaits_start(state.tier_port(), &state.catalog, id);
         Ok(LogState {
             topic: &topic.name,
+            originals: topic.configs.get(ringmain_metadata::config::ACL_INHERIT_FROM).map(String::as_str),
+            is_encrypted: topic.settings_in_force().is_encrypted,
             topic_partitions: topic.partitions,
             epoch: partition.leader_epoch(),
             epoch_starts: partition.epochs().rows(),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringmain_metadata::catalog::Topic;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Admission;
 use ringmain_shard::partition::producers::NewProducerPolicy;
@@ -87,8 +88,11 @@ impl ShardHost {
         let holder = Incarnation { producer: header.producer, epoch: header.producer_epoch };
         let is_first = !self.transactions.gates.held.contains_key(&(partition, holder));
         let topic = self.state.catalog.visible_topic_of(partition).filter(|topic| !topic.is_internal());
-        let Some(topic) = topic.filter(|_| !is_first || self.state.needs_verification(partition, &header))
-        else {
+        // A read-only topic rejects the batch. If it joined the transaction first, the marker of each retry would move its end.
+        let needs_coordinator = |topic: &&Topic| {
+            self.state.needs_verification(partition, &header) && !topic.settings_in_force().is_read_only
+        };
+        let Some(topic) = topic.filter(|topic| !is_first || needs_coordinator(topic)) else {
             return self.produce_in_transaction(
                 now,
                 partition,

@@ -1,18 +1,22 @@
-//! DescribeConfigs: lists the settings of topics, of groups and of this broker.
+//! DescribeConfigs: lists the settings of topics, of groups and of this broker, and describes users for mirrors.
 
 use std::borrow::Cow;
 use std::vec;
 
-use ringmain_access::permissions;
+use ringmain_access::audit::Description;
+use ringmain_access::permissions::{self, Operation};
+use ringmain_access::user_export;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::config_descriptions::{self, DescribedSetting, Kind};
 use ringmain_metadata::controller::default_replication_factor;
 use ringmain_metadata::group_settings::GroupSetting;
+use ringmain_metadata::mirror::SOURCE_CLUSTER;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::permissions::internal_topics::is_setting_visible;
 use ringmain_node::host::protocol::{Flow, REQUEST_BYTES_MAX};
 use ringmain_node::host::requester::Requester;
+use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::Listener;
 use ringmain_wire::collections::SortedSet;
@@ -89,9 +93,12 @@ impl LongList for PartialResponse {
             return false;
         };
         let acl_resource = acl_resource_of(resource.kind, &resource.name);
-        let may =
-            has_required_acls(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, acl_resource);
-        let visible_settings = if may {
+        let may = || {
+            has_required_acls(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, acl_resource)
+        };
+        let visible_settings = if resource.kind == user_export::RESOURCE {
+            describe_user(host.authorizer(), &self.from, &resource)
+        } else if may() {
             visible_settings(host, &self.from, &resource)
         } else {
             let refused = Refused::denied(acl_resource.kind);
@@ -152,6 +159,7 @@ fn visible_settings<'a>(
                 settings.retain(|setting| {
                     is_setting_visible(host.authorizer().evaluator(), from, name, &setting.key)
                 });
+                settings.extend(source_cluster(host.state.catalog.mirrors().source_of_topic(topic.id)));
                 Ok(settings)
             }
             None => match host.state.refuse_if_metadata_stale() {
@@ -186,6 +194,44 @@ fn visible_settings<'a>(
         }
         kind => Err((KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
     }
+}
+
+fn source_cluster(id: Option<&str>) -> Option<DescribedSetting<'_>> {
+    id.map(|id| DescribedSetting::fixed(SOURCE_CLUSTER, Kind::Text, id.into()))
+}
+
+/// Describes a user for a mirror. Stored keys allow guessing passwords offline, so neither an anonymous client nor a trial of ACLs gets them.
+fn describe_user<'a>(
+    authorizer: Authorizer<'a>,
+    from: &Requester,
+    Resource { name, keys, .. }: &Resource,
+) -> Result<Vec<DescribedSetting<'a>>, (KafkaError, String)> {
+    let (evaluator, catalog, cluster) =
+        (authorizer.evaluator(), &authorizer.state.catalog, permissions::Resource::CLUSTER);
+    let may = authorizer.permits(from, &Api::DescribeConfigs, Operation::Alter, cluster)
+        && evaluator.allows(from, Operation::Alter, cluster);
+    let Some(reader) = evaluator.audit_name(from).filter(|_| may) else {
+        let refused = Refused::denied(cluster.kind);
+        return Err((refused.code, refused.message));
+    };
+    let user = catalog.users().get(name).ok_or((KafkaError::ResourceNotFound, String::new()))?;
+    let fingerprint = user_export::fingerprint(Some(user));
+    let mut settings = Vec::from_iter(source_cluster(catalog.mirrors().source_of_user(name, &fingerprint)));
+    settings.push(DescribedSetting::fixed(user_export::FINGERPRINT, Kind::Text, fingerprint.into()));
+    settings.push(DescribedSetting::fixed(
+        user_export::IS_SUPER,
+        Kind::Boolean,
+        user.is_super.to_string().into(),
+    ));
+    if keys.as_ref().is_some_and(|keys| keys.contains(user_export::CREDENTIALS)) {
+        Description::new(format!("credentials of user {name:?}")).log_as(&reader, "exported");
+        settings.push(DescribedSetting::fixed(
+            user_export::CREDENTIALS,
+            Kind::Text,
+            user_export::export(user).into(),
+        ));
+    }
+    Ok(settings)
 }
 
 fn startup_settings(host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {

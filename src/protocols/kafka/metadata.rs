@@ -85,7 +85,8 @@ pub(super) fn kafka_metadata(
     let partitions = host.kafka.partitions;
     let mut mutations = host.mutations(context.now.mono, context.from, false);
     let create = |name: &String| {
-        let configs = host.state.catalog.hides_encrypted(name).then(config::encrypted).into_iter().collect();
+        let was_encrypted = host.state.catalog.former_encrypted_names().any(|former| former == name);
+        let configs = was_encrypted.then(config::encrypted).into_iter().collect();
         Command::Create(CreateTopic { name: name.clone(), partitions, configs, ..Default::default() })
     };
     let commands = wanted

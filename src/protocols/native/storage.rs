@@ -72,6 +72,9 @@ fn describe(request: &AdminRequest) -> Option<String> {
         Storage(StorageRequest::Mirror(request)) => request.describe()?,
         Backup(BackupRequest::AcknowledgeGaps) => "gaps of restored topics acknowledged".to_owned(),
         Backup(BackupRequest::ResumeMirror(name)) => format!("mirror {name:?} resumed"),
+        Backup(BackupRequest::DisconnectMirror { name, .. }) => {
+            format!("mirror {name:?} disconnected for a drill")
+        }
         _ => return None,
     })
 }

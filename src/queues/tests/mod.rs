@@ -39,6 +39,8 @@ impl Environment for Log {
         let &Self { start, end, epoch, ref epoch_starts, .. } = self;
         let is_metadata_current = !self.has_stale_metadata;
         let log = LogState {
+            originals: None,
+            is_encrypted: false,
             topic: "jobs",
             topic_partitions: 1,
             epoch,

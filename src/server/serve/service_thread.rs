@@ -17,7 +17,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::bucket::Bucket;
 use ringmain_tier::settings::Settings;
 use ringmain_tier::verify::Prefix;
-use ringmain_wire::native::mirror::SourceTls;
+use ringmain_wire::native::mirror::{Secret, SourceLogin, SourceTls, TokenEndpoint};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -182,5 +182,13 @@ impl Connector for Tokio {
         tls: Option<&'a SourceTls>,
     ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>, String>> {
         super::mirror::connect(address, tls).boxed_local()
+    }
+
+    fn request_token<'a>(
+        &self,
+        endpoint: &'a TokenEndpoint,
+        client: &'a SourceLogin,
+    ) -> LocalBoxFuture<'a, Result<(Secret, Option<Duration>), String>> {
+        ringmain_oidc::request_token(endpoint, client).boxed_local()
     }
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use ringmain_tests::failover::be_node;
-use ringmain_tests::mirror::{kafka, measure, regions};
+use ringmain_tests::mirror::{kafka, measure, regions, sites};
 
 /// Tests mirrors with real brokers, and with Kafka as a source.
 #[derive(Debug, Parser)]
@@ -15,6 +15,8 @@ enum Scenario {
     Regions,
     /// Print the copy rate beside those of a consumer and MirrorMaker 2, and the lag.
     Measure(measure::Options),
+    /// Print the latency, rate and failover times of one cluster whose nodes are far apart.
+    Sites(sites::Options),
 }
 
 fn main() -> ExitCode {
@@ -25,6 +27,7 @@ fn main() -> ExitCode {
         Scenario::Kafka => kafka::run(),
         Scenario::Regions => regions::run(),
         Scenario::Measure(options) => measure::run(&options),
+        Scenario::Sites(options) => sites::run(&options),
     };
     outcome.map_or_else(
         |error| {

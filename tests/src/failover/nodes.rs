@@ -169,7 +169,7 @@ impl Nodes {
     }
 
     /// Returns the address at which a node accepts peers.
-    pub(super) fn peer_address(&self, node: usize) -> String {
+    pub(crate) fn peer_address(&self, node: usize) -> String {
         self.address(node, 1)
     }
 
@@ -190,7 +190,7 @@ impl Nodes {
     }
 
     /// Starts a node with a custom peer list.
-    pub(super) fn start_with_peers(&mut self, node: usize, peers: &str) -> std::io::Result<()> {
+    pub(crate) fn start_with_peers(&mut self, node: usize, peers: &str) -> std::io::Result<()> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log(node))?;
         let mut command = self.command(node, peers);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);

@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use crate::crash::clock::Stopwatch;
 
-/// The delay in each direction.
-const DELAY: Duration = Duration::from_millis(20);
-
 /// The link between two regions. Its proxies run until the process exits.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Link {
+    /// The delay in each direction.
+    delay: Duration,
     is_cut: Arc<(Mutex<bool>, Condvar)>,
 }
 
 impl Link {
+    pub(super) fn new(delay: Duration) -> Self {
+        Self { delay, is_cut: Arc::default() }
+    }
+
     /// Returns an address at which `server` is reached over this link.
     pub(super) fn proxy(&self, server: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -59,7 +62,7 @@ impl Link {
         let link = self.clone();
         thread::spawn(move || {
             let sent = chunks.iter().try_for_each(|(since, chunk)| {
-                while let Some(left) = since.left_of(DELAY) {
+                while let Some(left) = since.left_of(link.delay) {
                     thread::park_timeout(left);
                 }
                 link.wait_while_cut();

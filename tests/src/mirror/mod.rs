@@ -4,6 +4,7 @@ pub mod kafka;
 mod link;
 pub mod measure;
 pub mod regions;
+pub mod sites;
 
 use ringmain_client::blocking::Client;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};

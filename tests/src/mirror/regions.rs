@@ -44,7 +44,7 @@ struct Region<'a> {
 /// # Errors
 /// Fails if a planned switch loses a record, or if the gap that is reported after a forced one is not exactly what is missing.
 pub fn run() -> Outcome {
-    let link = Link::default();
+    let link = Link::new(Duration::from_millis(20));
     with_region(&link, |east| with_region(&link, |west| switch(&link, east, west)))
 }
 

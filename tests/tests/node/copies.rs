@@ -10,6 +10,7 @@ use super::tokens::seconds;
 use super::{directory, exchange};
 
 const SECRET: &str = "salary";
+const KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 
 /// Starts a node with the topic `payroll`. `ann` may do everything with all other topics and all groups, `bob` only with topics that
 /// begin with `copy`, and `cy` may read all topics.
@@ -98,6 +99,27 @@ fn dead_letters_are_written_and_read_only_with_the_rights_for_both_topics() {
 }
 
 #[test]
+fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() {
+    let keys = directory();
+    std::fs::write(keys.path().join("key"), KEY).unwrap();
+    let node = start(&format!("--master-key-file {}", keys.path().join("key").display()));
+    node.run("topic create cards --config encryption=on\ntopic create dead --config encryption=on");
+    node.produce("cards", SECRET);
+    node.run("topic delete payroll\ntopic undelete payroll --as copy\ngroup configure jobs --dead-letter-topic dead");
+    for (topic, setting) in [("copy", "acl.inherit.from=payroll"), ("cards", "encryption=on")] {
+        node.run(&format!("topic consume {topic} --queue jobs -n 1 --ack reject"));
+        let redrive = format!("group redrive jobs --topic {topic}");
+        wait(|| node.run(&format!("{redrive} --dry-run")), |report| report.contains("would send 1"));
+        let report = node.run(&format!("topic delete {topic}\ntopic create {topic}\n{redrive}"));
+        assert!(report.contains("sent 0") && report.contains(setting), "{report}");
+        let report =
+            node.run(&format!("topic delete {topic}\ntopic create {topic} --config {setting}\n{redrive}"));
+        assert!(report.contains("sent 1"), "{report}");
+    }
+    assert_eq!(readers(&node, "copy"), ["cy"]);
+}
+
+#[test]
 fn a_drill_shows_no_records_that_their_topic_denies() {
     let (source, node) = (start(""), Served::start(""));
     node.run(&format!("user create ann --password-file password\n{}", mirror_of(&source)));
@@ -109,7 +131,7 @@ fn a_drill_shows_no_records_that_their_topic_denies() {
     std::fs::write(node.files.path().join("switch"), script).unwrap();
     let seen = |user| std::fs::read_to_string(node.files.path().join(user)).unwrap_or_default();
     // A drill is refused until the mirror is current.
-    let mut drill = node.command("dr drill m --on-switch");
+    let mut drill = node.command("dr drill m --sample 200ms --on-switch");
     drill.arg("sh switch").envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
     wait(|| drill.output().unwrap(), |_| seen("root").contains(SECRET));
     assert_eq!(seen("ann"), "");
@@ -200,30 +222,39 @@ fn a_reversal_keeps_the_acls_beyond_its_topics_and_follows_revocations() {
 #[test]
 fn new_topics_are_encrypted_if_their_predecessor_was_or_the_cluster_says_so() {
     let keys = directory();
-    std::fs::write(keys.path().join("key"), "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=").unwrap();
+    std::fs::write(keys.path().join("key"), KEY).unwrap();
     let signer = Signer::new("one");
-    let node = Served::start(&format!(
+    let flags = format!(
         "--master-key-file {} {}",
         keys.path().join("key").display(),
         flags_for(&signer, keys.path())
-    ));
-    node.run("topic create cards --config encryption=on\ntopic delete cards\nacl allow --user ann --operation all --topic *");
-    let is_encrypted = |topic: &str| {
+    );
+    let tier = format!("file://{}", keys.path().join("tier").display());
+    let original = Served::start(&format!("{flags} --tier {tier}"));
+    original.run(
+        "topic create cards --config encryption=on
+         topic delete cards
+         topic create purged --config encryption=on
+         topic delete purged --now
+         acl allow --user ann --operation all --topic *",
+    );
+    wait(|| original.run_as("root", "backup now"), Result::is_ok).unwrap();
+    let node = Served::start(&format!("{flags} --restore {tier}"));
+    let is_encrypted = |node: &Served, topic: &str| {
         node.run(&format!("topic describe {topic} --format json")).contains(r#""encryption":"on""#)
     };
-    let mut connection = log_in(&node, &signer.token("ann", &[], seconds() + 600));
-    let topics =
-        ["cards", "plain"].map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
-    exchange(
-        &mut connection,
-        9,
-        &MetadataRequest {
-            topics: Some(topics.into()),
-            allow_auto_topic_creation: true,
-            ..Default::default()
-        },
-    );
-    assert_eq!(["cards", "plain"].map(is_encrypted), [true, false]);
+    for node in [&original, &node] {
+        let (mut connection, names) =
+            (log_in(node, &signer.token("ann", &[], seconds() + 600)), ["cards", "purged", "plain"]);
+        let topics =
+            Some(names.map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() }).into());
+        exchange(
+            &mut connection,
+            9,
+            &MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() },
+        );
+        assert_eq!(names.map(|name| is_encrypted(node, name)), [true, true, false]);
+    }
 
     let source = start("");
     assert!(
@@ -233,7 +264,7 @@ fn new_topics_are_encrypted_if_their_predecessor_was_or_the_cluster_says_so() {
             .contains("--master-key-file")
     );
     node.run(&format!("cluster config set topics.encryption on\ntopic create later\n{}", mirror_of(&source)));
-    assert_eq!(["later", "payroll"].map(is_encrypted), [true; 2]);
+    assert_eq!(["later", "payroll"].map(|name| is_encrypted(&node, name)), [true; 2]);
     assert!(
         node.run_as("root", "topic create open --config encryption=off")
             .unwrap_err()

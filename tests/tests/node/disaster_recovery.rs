@@ -2,6 +2,7 @@
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
@@ -78,7 +79,7 @@ impl Site {
 
 #[expect(clippy::disallowed_methods, reason = "polls with a deadline")]
 fn wait_until(mut condition: impl FnMut() -> bool) {
-    let deadline = now() + Duration::from_secs(60);
+    let deadline = now() + Duration::from_secs(120);
     while !condition() {
         assert!(now() < deadline, "timed out");
         std::thread::sleep(Duration::from_millis(50));
@@ -223,24 +224,28 @@ fn a_recreated_topic_is_not_adopted() {
 #[test]
 fn a_drill_leaves_nothing_behind_even_if_it_fails_or_is_interrupted() {
     let (east, west) = mirrored();
-    let report = west.run("dr drill dr --since 5200w --report drill.html");
+    let report = west.run("dr drill dr --since 5200w --sample 200ms --report drill.html");
     assert_eq!(step(&report, "counts")["detail"], "40 records on both sides");
     for (id, result) in
         [("offsets", "passed"), ("samples", "passed"), ("rto", "passed"), ("switch", "not_measured")]
     {
         assert_eq!(step(&report, id)["result"], result, "{report}");
     }
+    for id in ["rates", "detect", "resume", "rates_after"] {
+        assert_eq!(step(&report, id)["result"], "passed", "{report}");
+    }
     let page = std::fs::read_to_string(west.files.path().join("drill.html")).unwrap();
     assert!(page.contains("1000 produced, 1000 consumed"));
     for (command, detail) in [("exit 3", "exit status: 3"), ("kill -INT $PPID; sleep 60", "interrupted")] {
-        let output = west.output("dr drill dr --on-switch", &[command]);
+        let output = west.output("dr drill dr --sample 200ms --on-switch", &[command]);
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(output.status.code(), Some(1));
         assert!(step(&report, "switch")["detail"].as_str().unwrap().ends_with(detail), "{report}");
-        assert_eq!(step(&report, "clean_up")["detail"], "deleted 2 topics and 1 group");
+        assert_eq!(step(&report, "clean_up")["result"], "passed");
     }
     assert_eq!(west.topics(), ["orders", "quiet"]);
     assert!(west.client.list_deleted_topics().unwrap().is_empty());
+    assert!(!west.run("group list").to_string().contains("drill"));
     assert_eq!(west.run("mirror status")["mirrors"].as_array().unwrap().len(), 1);
     produce(&east.client, "orders", 40..44);
     west.wait_for_orders(44);
@@ -251,7 +256,7 @@ fn a_drill_leaves_nothing_behind_even_if_it_fails_or_is_interrupted() {
 #[test]
 fn a_drill_for_real_ends_where_it_began() {
     let (east, west) = mirrored();
-    let drill = format!("dr drill dr --for-real --since 5200w {}", route(&east, &west));
+    let drill = format!("dr drill dr --for-real --since 5200w --sample 200ms {}", route(&east, &west));
     assert_eq!(west.refusal(&drill), "not_accepted");
     let cluster = west.run("cluster info")["cluster_id"].take();
     let more =
@@ -266,6 +271,40 @@ fn a_drill_for_real_ends_where_it_began() {
     west.wait_for_orders(60);
     assert_eq!(consume(&west.client, "orders", 60), consume(&east.client, "orders", 60));
     assert!(!west.send("orders", 0, b"late"));
+    east.stop();
+    west.stop();
+}
+
+#[test]
+fn a_drill_for_real_measures_the_traffic_and_fails_if_that_does_not_follow() {
+    let (east, west) = mirrored();
+    let (cluster, target) = (west.run("cluster info")["cluster_id"].take(), west.files.path().join("target"));
+    let drill = format!("dr drill dr --for-real --sample 2s --wait 15s {}", route(&east, &west));
+    let is_done = AtomicBool::new(false);
+    let write = || {
+        wait_until(|| {
+            let is_switched = std::fs::read_to_string(&target).is_ok_and(|target| target == "standby\n");
+            let site = if is_switched { &west } else { &east };
+            site.send("orders", 0, b"order");
+            is_done.swap(false, Ordering::SeqCst)
+        });
+    };
+    for (command, result) in [("echo $RINGMAIN_DRILL_TARGET >target", "passed"), ("true", "failed")] {
+        let output = std::thread::scope(|scope| {
+            scope.spawn(write);
+            let output =
+                west.output(&drill, &["--cluster", cluster.as_str().unwrap(), "--on-switch", command]);
+            is_done.store(true, Ordering::SeqCst);
+            output
+        });
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert!(!step(&report, "rates")["detail"].as_str().unwrap().starts_with("0.0 "), "{report}");
+        assert_eq!(
+            [&step(&report, "resume")["result"], &step(&report, "watch")["result"]],
+            [result, "passed"],
+            "{report}"
+        );
+    }
     east.stop();
     west.stop();
 }

@@ -4,7 +4,7 @@ use super::cluster::wait;
 use super::served::Served;
 
 /// Starts a primary with the topic `orders`, which has the records 1 to 3, and a standby.
-fn start() -> (Served, Served) {
+pub(super) fn start() -> (Served, Served) {
     let (east, west) =
         (Served::start("--group-rebalance-delay 0"), Served::start("--group-rebalance-delay 0"));
     east.run("topic create orders");
@@ -12,7 +12,7 @@ fn start() -> (Served, Served) {
     (east, west)
 }
 
-fn mirror_as(user: &str, source: &Served) -> String {
+pub(super) fn mirror_as(user: &str, source: &Served) -> String {
     let kafka = source.address("kafka");
     format!("mirror create dr --from kafka://{kafka} --source-user {user} --source-password-file password")
 }
@@ -23,7 +23,7 @@ fn consume(node: &Served, flags: &str) -> Vec<u32> {
     printed.lines().filter_map(|line| line.parse().ok()).collect()
 }
 
-fn wait_for_status(node: &Served, text: &str) {
+pub(super) fn wait_for_status(node: &Served, text: &str) {
     wait(|| node.run_as("root", "mirror status").unwrap_or_else(|it| it), |status| status.contains(text));
 }
 
@@ -132,10 +132,10 @@ fn a_drill_fails_while_the_standby_lacks_users() {
     );
     west.run(&mirror_as("root", &east));
     wait(
-        || west.run_as("root", "dr drill dr"),
+        || west.run_as("root", "dr drill dr --sample 200ms"),
         |drill| drill.as_ref().is_err_and(|it| it.contains("create these users here: shop")),
     )
     .unwrap_err();
     west.run("user create shop --password-file password");
-    wait(|| west.run_as("root", "dr drill dr"), Result::is_ok).unwrap();
+    wait(|| west.run_as("root", "dr drill dr --sample 200ms"), Result::is_ok).unwrap();
 }

@@ -28,6 +28,7 @@ mod identity;
 mod kafka_cluster;
 mod members;
 mod mirror;
+mod mirror_options;
 mod openapi;
 mod outages;
 mod partners;

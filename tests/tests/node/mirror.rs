@@ -342,6 +342,65 @@ fn a_promotion_that_times_out_leaves_the_source_as_it_was() {
 }
 
 #[test]
+fn a_transaction_that_is_retried_at_a_read_only_topic_does_not_move_its_end() {
+    let pair = Pair::start();
+    assert!(run(Some(pair.east.native()), "topic alter orders --set read.only=true").0);
+    let mut producer = pair
+        .source
+        .transactional_producer("writer", Duration::from_secs(600), ProducerConfig::default())
+        .unwrap();
+    for topic in ["orders", "orders", "other"] {
+        let mut transaction = producer.begin().unwrap();
+        transaction.send(topic, &ProduceRecord::new("retried")).unwrap();
+        if topic == "other" {
+            transaction.commit().unwrap();
+        } else {
+            assert!(transaction.flush().unwrap_err().to_string().contains("read.only"));
+            transaction.abort().unwrap();
+        }
+    }
+    assert_eq!(pair.source.offset_of("orders", PartitionIndex(0), Start::End).unwrap(), Offset(1));
+    pair.stop();
+}
+
+#[test]
+fn a_reversal_continues_a_topic_whose_promoted_end_has_expired() {
+    let pair = Pair::start();
+    promote(&pair.mirror, false);
+    for value in ["two", "three"] {
+        send(&pair.mirror, "orders", value).unwrap();
+    }
+    delete_records(&pair.west, 2);
+    let route = format!("--to {} --from kafka://{}", pair.east.native(), pair.west.kafka().unwrap());
+    let reversed = run(Some(pair.west.native()), &format!("mirror reverse {NAME} {route}"));
+    assert!(reversed.0, "{reversed:?}");
+    wait_until_equal(&pair.source, &pair.mirror, "orders");
+    pair.stop();
+}
+
+#[test]
+fn a_new_controller_makes_the_source_of_an_unfinished_promotion_writable() {
+    let Pair { east, source, west, mirror, ports, directory } = Pair::start();
+    let mut producer =
+        source.transactional_producer("writer", Duration::from_secs(600), ProducerConfig::default()).unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("orders", &ProduceRecord::new("open")).unwrap();
+    transaction.flush().unwrap();
+    let attempt = MirrorRequest::Promote { name: NAME.into(), topics: None, is_forced: false };
+    wait(
+        || mirror.mirror(attempt.clone()).unwrap().remove(0).waiting_for.concat(),
+        |reason| reason.contains("transaction"),
+    );
+    west.stop().unwrap();
+    assert!(send(&source, "other", "never").is_err());
+    let (west, _) = start(&directory.path().join("west"), &ports[1]);
+    wait(|| send(&source, "other", "later"), Result::is_ok).unwrap();
+    transaction.abort().unwrap();
+    west.stop().unwrap();
+    east.stop().unwrap();
+}
+
+#[test]
 fn an_open_transaction_holds_up_the_offsets_of_groups_only_for_a_while() {
     let pair = Pair::start();
     let mut producer = pair
@@ -391,7 +450,7 @@ fn a_drill_for_real_passes_on_three_nodes() {
     let cluster = run(west, "cluster info").1["cluster_id"].as_str().unwrap().to_owned();
     let route = format!("--to {} --from kafka://{}", east.native(), nodes[0].kafka().unwrap());
     let (has_passed, report, _) =
-        run(west, &format!("dr drill {NAME} --for-real --cluster {cluster} {route}"));
+        run(west, &format!("dr drill {NAME} --for-real --sample 200ms --cluster {cluster} {route}"));
     assert!(has_passed, "{report}");
     nodes.into_iter().chain([east]).for_each(|node| node.stop().unwrap());
 }

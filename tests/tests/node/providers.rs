@@ -37,7 +37,7 @@ pub(super) fn log_in(node: &Served, token: &str) -> TcpStream {
 
 /// Serves HTTP until the process ends, and returns its URL. `respond` gets that and a whole request, and returns a status with any
 /// further headers, and a body.
-fn mock(respond: impl Fn(&str, &str) -> (String, String) + Send + 'static) -> String {
+pub(super) fn mock(respond: impl Fn(&str, &str) -> (String, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let own = url.clone();

@@ -137,6 +137,34 @@ fn the_url_alone_lists_verifies_and_restores_the_backups_of_the_owner() {
 }
 
 #[test]
+fn the_list_names_earlier_backups_that_cannot_be_restored() {
+    let directory = directory();
+    let [data, tier, aside] = ["data", "tier", "aside"].map(|name| directory.path().join(name));
+    let (node, client, times) = three_backups(data, Settings { object_bytes: 1 << 20, ..settings(&tier) });
+    let first = objects(&tier, &client, "orders").remove(0);
+    super::tier::delete_records(&node, 2);
+    client.back_up().unwrap();
+    let incomplete = |from: Option<&Path>| {
+        let listed = match from {
+            Some(tier) => run(None, &format!("backup list --from file://{}", tier.display())),
+            None => run(Some(node.native()), "backup list"),
+        };
+        let backups = listed.1["backups"].as_array().unwrap().iter();
+        Vec::from_iter(backups.filter(|it| it["incomplete"] == true).map(|it| it["at_ms"].as_i64().unwrap()))
+    };
+    let times = times.map(|at| at.get());
+    fs::rename(&first, &aside).unwrap();
+    wait(|| incomplete(None), |found| *found == times);
+    assert_eq!(incomplete(Some(&tier)), times);
+    fs::rename(&aside, &first).unwrap();
+    let mut cuts = super::tier::files(&tier.join("cuts"));
+    cuts.sort();
+    fs::write(&cuts[1], "corrupt").unwrap();
+    wait(|| incomplete(None), |found| *found == times[1..2]);
+    node.stop().unwrap();
+}
+
+#[test]
 fn retention_spares_restored_records_until_it_is_changed() {
     let directory = directory();
     let tier = directory.path().join("tier");

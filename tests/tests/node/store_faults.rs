@@ -88,6 +88,31 @@ fn an_object_that_the_store_never_reads_counts_as_lost() {
 }
 
 #[test]
+fn a_topic_whose_objects_cannot_be_read_stops_no_repair_of_another() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let (node, client) =
+        start(directory.path().to_owned(), Settings { tier: Some(bucket), ..Settings::default() });
+    for topic in ["orders", "other"] {
+        create(&client, topic, "retention.ms=-1");
+        write(&client, topic, 0..2);
+    }
+    client.back_up().unwrap();
+    let id = client.describe_topic("orders").unwrap().id.to_string();
+    mock.set_rule(move |request| {
+        (request.method == "GET" && request.path.contains(&id))
+            .then(|| Response::error(403, "InvalidObjectState", ""))
+    });
+    let reported = client.back_up().unwrap().problems;
+    assert!(
+        matches!(&reported[..], [one] if one.starts_with("orders/0") && one.contains("does not return")),
+        "{reported:?}"
+    );
+    mock.set_rule(|_| None);
+    wait(|| client.back_up().unwrap().problems, Vec::is_empty);
+    node.stop().unwrap();
+}
+
+#[test]
 fn a_node_restarts_whatever_its_store_responds() {
     let (directory, (mock, bucket)) = (directory(), s3());
     let start = || {

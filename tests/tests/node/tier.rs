@@ -182,7 +182,7 @@ fn the_latest_backup_is_complete_after_older_ones_have_expired() {
 }
 
 #[test]
-fn a_copied_node_uploads_only_after_it_has_claimed_the_prefix() {
+fn a_copied_node_continues_only_after_it_has_claimed_the_prefix_and_reuses_no_offset() {
     let directory = directory();
     let [data, copy, tier] = ["data", "copy", "tier"].map(|name| directory.path().join(name));
     let (node, client) = start(data.clone(), settings(&tier));
@@ -201,15 +201,17 @@ fn a_copied_node_uploads_only_after_it_has_claimed_the_prefix() {
     client.back_up().unwrap();
     node.stop().unwrap();
 
+    // It may as well be the node itself, on an older snapshot of its disk.
     let (node, client) = start(copy, settings(&tier));
-    write(&client, "orders", 2..4);
-    let problems = || client.tier_status().unwrap().remove(0).problems;
-    wait(problems, |problems| problems.concat().contains("tier claim"));
-    assert_eq!(client.claim_tier().unwrap()[0].problems, [""; 0]);
+    let problems = || client.tier_status().unwrap().remove(0).problems.concat();
+    wait(problems, |problems| problems.contains("closed") && problems.contains("has later records"));
+    client.claim_tier().unwrap();
+    write(&client, "orders", 3..5);
+    wait(problems, String::is_empty);
     client.back_up().unwrap();
     client.restore_topic("orders", "restored", None).unwrap();
-    assert_eq!(read(&client, "restored"), [0, 1, 2, 3]);
-    assert_eq!(client.offset_of("restored", PartitionIndex(0), Start::End).unwrap().get(), 4);
+    assert_eq!(read(&client, "restored"), [0, 1, 3, 4]);
+    assert_eq!(client.offset_of("restored", PartitionIndex(0), Start::End).unwrap().get(), 5);
     node.stop().unwrap();
 }
 

@@ -12,6 +12,7 @@ mod header;
 mod message;
 #[cfg(test)]
 mod tests;
+mod uuid;
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
@@ -80,3 +81,4 @@ pub use self::codec::{DecodeError, ELEMENTS_MAX, Elements, Encoded, Records, Rep
 pub use self::errors::ErrorCode;
 pub use self::header::RequestHeader;
 pub use self::message::{Request, Response};
+pub use self::uuid::format_uuid;

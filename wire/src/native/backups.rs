@@ -1,4 +1,4 @@
-//! Messages for full backups, incomplete restores and recoveries. The APIs `DescribeBackups` and `AlterBackups` share them, and need
+//! Messages for full backups, incomplete restores, recoveries, and the options of mirrors. The APIs `DescribeBackups` and `AlterBackups` share them, and need
 //! different permissions.
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
@@ -6,8 +6,9 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
+use super::mirror::MirrorOptions;
 use super::storage::BackupReport;
-use crate::ids::{Offset, PartitionIndex, TimestampMs};
+use crate::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 
 /// An administrative request. Any node takes it, and responds once it is complete, which may take long.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -25,12 +26,22 @@ pub enum BackupRequest {
     ResumeMirror(String),
     /// Finds out what the bucket has of these partitions. Works without a controller. Returns [`BackupResponse::Found`].
     FindRecords(Vec<(String, PartitionIndex)>),
+    /// Returns [`BackupResponse::List`].
+    ListBackups,
+    /// Returns [`BackupResponse::Mirror`] for the mirror with this name.
+    DescribeMirror(String),
+    /// Makes the source of a drill's mirror `name` seem to be lost. If there is no such mirror, it is created without topics, with the
+    /// source of the mirror `of`. Returns [`BackupResponse::Done`].
+    DisconnectMirror { of: String, name: String },
 }
 
 impl BackupRequest {
     /// Returns whether the request must be sent as `AlterBackups`.
     pub const fn alters(&self) -> bool {
-        !matches!(self, Self::ListGaps(_) | Self::FindRecords(_))
+        !matches!(
+            self,
+            Self::ListGaps(_) | Self::FindRecords(_) | Self::ListBackups | Self::DescribeMirror(_)
+        )
     }
 }
 
@@ -41,9 +52,27 @@ pub enum BackupResponse {
     Report(BackupReport),
     Gaps(Vec<RestoreGap>),
     Found(FoundRecords),
+    List(BackupList),
+    Mirror(Box<MirrorDetails>),
 }
 
 bodies! {
+    /// What the status of a mirror lacks.
+    pub struct MirrorDetails {
+        /// Its further options.
+        pub options: MirrorOptions,
+        /// The id of each of its topics, and the id that this had at the source.
+        pub source_ids: Vec<(TopicId, TopicId)>,
+    }
+    /// The times of the backups in a prefix, oldest first.
+    pub struct BackupList {
+        /// Those of the prefix's cluster.
+        pub own: Vec<TimestampMs>,
+        /// Those that copies of it may have made.
+        pub others: Vec<TimestampMs>,
+        /// Those that were found corrupt or without some of their objects.
+        pub incomplete: Vec<TimestampMs>,
+    }
     /// Offsets whose records were missing when a partition was restored.
     pub struct RestoreGap {
         /// The topic.

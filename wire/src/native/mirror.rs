@@ -67,25 +67,57 @@ impl MirrorRequest {
 }
 
 impl CreateMirrorRequest {
-    /// Returns the request for nodes that know no further options, unless it would copy less than was asked for.
+    /// Returns the request for nodes that know no further options, unless it would then copy something else.
     pub fn without_options(self) -> Option<MirrorRequest> {
         let Self { spec, options, is_dry_run, adopt } = self;
-        (!options.copies_all_acls).then_some(MirrorRequest::Create { spec, is_dry_run, adopt })
+        (MirrorOptions { adopts_acls: false, ..options } == MirrorOptions::default())
+            .then_some(MirrorRequest::Create { spec, is_dry_run, adopt })
     }
 
     /// Returns the request's line in the audit log, if it changes something.
     pub fn describe(&self) -> Option<String> {
         let Self { spec, options, is_dry_run, .. } = self;
         let acls = if options.copies_all_acls { ", with all ACLs" } else { "" };
-        (!is_dry_run).then(|| format!("mirror {:?} of {:?} created{acls}", spec.name, spec.source.brokers))
+        let flags = options.flags().map(|flags| format!(", with {flags:?}")).unwrap_or_default();
+        (!is_dry_run)
+            .then(|| format!("mirror {:?} of {:?} created{acls}{flags}", spec.name, spec.source.brokers))
     }
 }
 
-impl MirrorStatus {
-    /// Returns whether the mirror copies only the ACLs that concern its topics.
-    #[doc(hidden)]
-    pub fn limits_acls(&self) -> bool {
-        !is_for_all_topics(&self.pattern) && !self.notes.iter().any(|note| note == ALL_ACLS)
+impl MirrorOptions {
+    /// Returns whether a mirror with these options and this value of [`MirrorSpec::topics`] copies every topic under its own name.
+    pub fn is_for_all_topics(&self, pattern: &str) -> bool {
+        self.prefix.is_empty()
+            && self.excluded_topics.is_empty()
+            && pattern.split(',').any(|part| ["*", ".*", ".+"].contains(&part.trim()))
+    }
+
+    /// Returns whether such a mirror copies only the ACLs that concern its topics.
+    pub fn limits_acls(&self, pattern: &str) -> bool {
+        !self.is_for_all_topics(pattern) && !self.copies_all_acls
+    }
+
+    /// Returns the flags that select and rename what is copied, if there are any.
+    pub fn flags(&self) -> Option<String> {
+        let start = match self.start {
+            None => String::new(),
+            Some(MirrorStart::Latest) => "latest".to_owned(),
+            Some(MirrorStart::Time(time)) => time.to_string(),
+        };
+        let flags = [
+            ("prefix", &*self.prefix),
+            ("exclude-topics", &self.excluded_topics),
+            ("groups", self.groups.as_deref().unwrap_or_default()),
+            ("exclude-groups", &self.excluded_groups),
+            ("users", self.users.as_deref().unwrap_or_default()),
+            ("start", &start),
+        ];
+        let flags: Vec<String> = flags
+            .iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(flag, value)| format!("--{flag} {value}"))
+            .collect();
+        (!flags.is_empty()).then(|| flags.join(" "))
     }
 }
 
@@ -110,9 +142,16 @@ pub const DENIED_WRITES: &str = "these ACLs deny writes to the promoted topics";
 /// The note of a mirror that has [`MirrorOptions::copies_all_acls`].
 pub const ALL_ACLS: &str = "all ACLs of the source are copied, also those beyond the mirror's topics";
 
-/// Returns whether a value of [`MirrorSpec::topics`] stands for all topics.
-pub fn is_for_all_topics(pattern: &str) -> bool {
-    pattern.split(',').any(|part| ["*", ".*", ".+"].contains(&part.trim()))
+/// The SASL mechanism of a source that takes tokens.
+pub const OAUTHBEARER: &str = "OAUTHBEARER";
+
+/// Where a mirror begins in the partitions that exist when it is created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum MirrorStart {
+    /// After their last committed records.
+    Latest,
+    /// At their first records from this time on.
+    Time(TimestampMs),
 }
 
 /// Text that is left out of debug output.
@@ -156,8 +195,32 @@ bodies! {
     pub struct MirrorOptions {
         /// It copies all ACLs of its source, even if it copies only some topics.
         pub copies_all_acls: bool,
-        /// It also removes ACLs that were here before, once its source does. A reversed mirror continues the ACLs of its predecessor.
+        /// It also follows the ACLs and users that both clusters had before. A reversed mirror continues those of its predecessor.
         pub adopts_acls: bool,
+        /// Precedes the names of its topics. It cannot change.
+        pub prefix: String,
+        /// A pattern like [`MirrorSpec::topics`], for topics that are left out unless that names them.
+        pub excluded_topics: String,
+        /// A pattern for the groups to copy; `None` for all.
+        pub groups: Option<String>,
+        /// A pattern for groups that are left out unless that names them.
+        pub excluded_groups: String,
+        /// A pattern for the users to copy with their credentials. It must name super users.
+        pub users: Option<String>,
+        /// Set if it leaves out older records, or has ever done so.
+        pub start: Option<MirrorStart>,
+        /// Set for [`OAUTHBEARER`]. The [`SourceLogin`] then has the client's id and secret.
+        pub token_endpoint: Option<TokenEndpoint>,
+    }
+
+    /// Where a mirror gets access tokens, with the client credentials grant.
+    pub struct TokenEndpoint {
+        /// Its URL.
+        pub url: String,
+        /// The scopes to ask for, separated by spaces.
+        pub scope: Option<String>,
+        /// The trusted CAs in PEM. With `None`, each node trusts those of its host.
+        pub ca: Option<String>,
     }
 
     /// Like [`MirrorRequest::Create`], with further options. It has an API of its own, and the same response.
@@ -192,7 +255,7 @@ bodies! {
 
     /// SASL credentials for a source.
     pub struct SourceLogin {
-        /// `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+        /// `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or [`OAUTHBEARER`].
         pub mechanism: String,
         /// The user.
         pub user: String,

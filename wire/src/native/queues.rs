@@ -32,6 +32,10 @@ pub mod dead_letter {
     pub const MESSAGE: &str = "__dlq.errors.message";
     /// Present if the letter lacks the record's key, value and headers; says why. Kafka has no such header.
     pub const OMITTED: &str = "__dlq.errors.record.omitted";
+    /// Present if the record's topic inherited ACLs; has the value of that setting. Kafka has no such header.
+    pub const INHERITED: &str = "__dlq.errors.acl.inherit.from";
+    /// Present if the record's topic was encrypted. Kafka has no such header.
+    pub const ENCRYPTED: &str = "__dlq.errors.encryption";
 }
 
 /// Why a request, or its part for one partition, has failed.

@@ -32,7 +32,7 @@ use ringmain_tier::cut::CUTS;
 use ringmain_tier::object::TOPICS;
 use ringmain_tier::settings::Settings;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
-use ringmain_wire::native::mirror::SourceTls;
+use ringmain_wire::native::mirror::{Secret, SourceLogin, SourceTls, TokenEndpoint};
 use tokio::sync::oneshot;
 
 use self::bucket::{Change, SimBucket};
@@ -231,6 +231,14 @@ impl Connector for SimRuntime {
     ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>, String>> {
         let source = self.source.as_ref().expect("only a mirror connects");
         core::future::ready(Ok(source.connect(Box::new(self.clone()), address))).boxed_local()
+    }
+
+    fn request_token<'a>(
+        &self,
+        _: &'a TokenEndpoint,
+        _: &'a SourceLogin,
+    ) -> LocalBoxFuture<'a, Result<(Secret, Option<Duration>), String>> {
+        unreachable!("the simulated source needs no login")
     }
 }
 

@@ -1,0 +1,98 @@
+//! The changes to mirrors that the released [`MirrorChange`] lacks.
+
+#![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
+
+use ringmain_wire::ids::{Offset, ProducerId, TimestampMs, TopicId};
+use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, Scratch};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::catalog::{Catalog, PartitionChanges};
+use crate::mirror::{Mirror, MirrorChange};
+
+/// A change to a mirror, or a request for one. This is version 1 of its record: the type must not change once it is released.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum MirrorUpdate {
+    /// Like [`MirrorChange::Set`], and also replaces the options.
+    Set(Box<Definition>),
+    /// Records that a promotion may make these topics read-only at the source from this time on, or with `None` that it has undone that.
+    Fence(Vec<TopicId>, Option<TimestampMs>),
+    /// Records the fingerprints that a user has for as long as it is the mirror's copy. An empty list forgets the user.
+    TrackUser { mirror: String, user: String, fingerprints: Vec<String> },
+    /// Keeps the drill's mirror `name` from reaching its source. If it does not exist, it gets the source of `of`, and no topics.
+    Disconnect { of: String, name: String },
+}
+
+/// A topic's local name, and its id at the source.
+pub type StartKey = (String, TopicId);
+
+/// All that defines a mirror.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Definition {
+    pub spec: MirrorSpec,
+    pub options: MirrorOptions,
+    pub cluster: String,
+    pub scratch: Option<Scratch>,
+    pub producers_from: ProducerId,
+    /// The first offsets to copy in topics that the mirror will create.
+    pub starts: Vec<(StartKey, Vec<Offset>)>,
+}
+
+impl Definition {
+    /// Returns the part that all releases know.
+    pub fn change(&self) -> MirrorChange {
+        let Self { spec, cluster, scratch, producers_from, .. } = self.clone();
+        MirrorChange::Set { spec, cluster, scratch, producers_from }
+    }
+}
+
+impl MirrorUpdate {
+    /// Prepares the update for a cluster that is being restored to `backup`. Returns false if it is not needed.
+    pub fn adapt_to_restore(&mut self, backup: &Catalog) -> bool {
+        if let Self::Set(definition) = self {
+            // A topic may have been deleted and copied in full since.
+            let is_in_force = |(key, starts): &(StartKey, Vec<Offset>)| {
+                let topic = backup.by_name(&key.0).and_then(|topic| backup.mirrors().topics.get(&topic.id));
+                topic.is_some_and(|topic| topic.starts == *starts)
+            };
+            definition.starts.retain(is_in_force);
+        }
+        !matches!(self, Self::Fence(..))
+    }
+}
+
+impl Catalog {
+    pub(crate) fn apply_mirror_update(&mut self, update: MirrorUpdate) -> PartitionChanges {
+        let mirrors = &mut self.storage.mirrors;
+        match update {
+            MirrorUpdate::Set(definition) => {
+                let changes = self.apply_mirror(definition.change());
+                let (Definition { spec, options, starts, .. }, mirrors) =
+                    (*definition, &mut self.storage.mirrors);
+                mirrors.set_options(&spec.name, options);
+                mirrors.by_name.entry(spec.name).and_modify(|mirror| mirror.starts.extend(starts));
+                return changes;
+            }
+            MirrorUpdate::Fence(topics, at) => {
+                for id in topics {
+                    mirrors.topics.entry(id).and_modify(|topic| topic.fenced_at = at);
+                }
+            }
+            MirrorUpdate::TrackUser { mirror, user, fingerprints } => {
+                match mirrors.by_name.get_mut(&mirror) {
+                    Some(mirror) if fingerprints.is_empty() => drop(mirror.users.remove(&user)),
+                    Some(mirror) => drop(mirror.users.insert(user, fingerprints)),
+                    None => {}
+                }
+            }
+            MirrorUpdate::Disconnect { of, name } => {
+                if let Some(Mirror { spec, cluster, .. }) = mirrors.by_name.get(&of).map(Mirror::outline) {
+                    let spec = MirrorSpec { name: name.clone(), copies_access: false, ..spec };
+                    let empty =
+                        Mirror { spec, cluster, scratch: Some(Scratch::default()), ..Mirror::default() };
+                    mirrors.by_name.entry(name).or_insert(empty).is_disconnected = true;
+                }
+            }
+        }
+        PartitionChanges::default()
+    }
+}
