@@ -20,7 +20,11 @@ impl Command {
         Some(Description::new(match self {
             Self::Create(create) if create.validate_only => return None,
             Self::ProducerIds { .. } => return None,
-            Self::Create(create) => format!("topic {:?} created", create.name),
+            Self::Create(create) => {
+                let inherited = create.configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM);
+                let inherited = inherited.map(|entry| format!(" with {ACL_INHERIT_FROM}={:?}", entry.value));
+                format!("topic {:?} created{}", create.name, inherited.unwrap_or_default())
+            }
             Self::Alter(alter) => describe_settings_change(alter),
             Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.name, add.partitions),
             Self::Delete(delete) => format!("topic {:?} deleted", delete.name),

@@ -10,6 +10,7 @@ use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
 use crate::catalog::{Catalog, Record, Topic};
 use crate::controller::storage::check_free;
 use crate::controller::{Decided, Refusal};
+use crate::mirror::MirrorChange;
 use crate::storage::{Hidden, StorageChange};
 
 /// The default of `topics.trash`.
@@ -39,6 +40,20 @@ fn reserved_name(id: TopicId) -> String {
 fn encrypted_names(topic: &Topic) -> impl Iterator<Item = &str> {
     let former = topic.originals().filter(|_| !topic.accepts_dead_letters());
     topic.settings_in_force().is_encrypted.then(|| former.chain([&*topic.name])).into_iter().flatten()
+}
+
+impl Record {
+    /// Returns the name of the topic that this creates, for a client or for a mirror.
+    pub fn created_name(&self) -> Option<&str> {
+        match self {
+            Self::CreateTopic { name, .. } => Some(name),
+            Self::Storage(StorageChange::Mirror(change)) => match &**change {
+                MirrorChange::Follow { new: Some(new), .. } => Some(&new.name),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
 }
 
 impl Catalog {
@@ -109,7 +124,6 @@ impl Catalog {
         };
         match change {
             Record::DeleteTopic { id } => names(*id).collect(),
-            Record::CreateTopic { name, .. } => holder(name).into_iter().collect(),
             Record::Storage(StorageChange::CreateRestored(topic)) => {
                 holder(&topic.name).into_iter().collect()
             }
@@ -117,7 +131,7 @@ impl Catalog {
                 let displaced = holder(name).filter(|(_, other)| other != id);
                 displaced.into_iter().chain(names(*id).filter(|(old, _)| old != name)).collect()
             }
-            _ => Vec::new(),
+            _ => change.created_name().and_then(holder).into_iter().collect(),
         }
     }
 

@@ -50,7 +50,11 @@ impl Service<'_> {
         let scope = if mirror.options.copies_all_acls {
             Scope::Everything
         } else if mirror.options.is_for_all_topics(&mirror.spec.topics) {
-            Scope::all_but_own_topics(&self.host.catalog())
+            Scope::all_but_own(
+                &self.host.catalog(),
+                acls.as_ref().unwrap_or(&SortedSet::new()),
+                mirror.options.adopts_acls,
+            )
         } else {
             let mut topics = planned.clone();
             topics.extend(self.host.catalog().topics_of_mirror(name).map(|(topic, _)| topic.name.clone()));

@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use ringmain_access::permissions::{Acl, AlterAcls, Kind, denials_to_keep, without_memberships};
-use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::mirror_acls::AclState;
@@ -97,6 +97,7 @@ impl AclMemory {
                     changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
                 }
                 _ if wanted.contains(acl) || is_detached(acl) => {}
+                AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
                     outside.push(acl);
                 }
@@ -143,7 +144,7 @@ impl AclMemory {
             (revoked, "the source no longer has these ACLs, but the mirror has not added them, so they stay"),
             (
                 left_out,
-                "without --all-acls, these ACLs of the source are narrowed to the mirror's topics, or left out",
+                "without --all-acls, these ACLs of the source are narrowed to the mirror's topics and to the members of its roles, or left out",
             ),
         ];
         notes.extend(
@@ -154,6 +155,15 @@ impl AclMemory {
         );
         changes.into_commands(name)
     }
+}
+
+/// Returns whether an ACL denies a name under which this cluster keeps records, in a copy or in the trash.
+fn protects_copies(catalog: &Catalog, acl: &Acl) -> bool {
+    let protects = |topic: &Topic| {
+        let trashed = catalog.trashed_at(topic.id).map(|_| &*topic.name);
+        topic.originals().chain(trashed).any(|name| acl.is_for_topic(name))
+    };
+    !acl.is_allowed && catalog.stored_topics().any(protects)
 }
 
 impl Changes {

@@ -9,8 +9,11 @@ use ringmain_wire::collections::SortedSet;
 /// The resources on which a mirror may grant rights.
 pub(crate) enum Scope {
     Everything,
-    /// Everything but these topics, which only share their names with those of the source.
-    Except(SortedSet<String>),
+    /// Everything but these topics and the principals of these roles, which only share their names with those of the source.
+    Except {
+        topics: SortedSet<String>,
+        roles: SortedSet<String>,
+    },
     /// These topics and groups, and the transactional ids of the topics' writers.
     Limited(Limits),
 }
@@ -26,11 +29,23 @@ pub(crate) struct Limits {
 }
 
 impl Scope {
-    pub(crate) fn all_but_own_topics(catalog: &Catalog) -> Self {
-        let own = catalog.topics().filter(|topic| {
-            !topic.name.starts_with("__") && !catalog.mirrors().topics.contains_key(&topic.id)
-        });
-        Self::Except(own.map(|topic| topic.name.clone()).collect())
+    pub(crate) fn all_but_own(catalog: &Catalog, source: &SortedSet<Acl>, is_reversed: bool) -> Self {
+        let mirrors = catalog.mirrors();
+        let topics = catalog
+            .topics()
+            .filter(|topic| !topic.name.starts_with("__") && !mirrors.topics.contains_key(&topic.id));
+        // A member who is added to a role after that has been copied is meant to get its rights.
+        let copied: SortedSet<&String> =
+            mirrors.copied_acls.iter().filter(|acl| acl.is_allowed).map(|acl| &acl.principal).collect();
+        let is_own_member = |acl: &&Acl| {
+            acl.membership().is_some()
+                && !is_reversed
+                && !source.contains(acl)
+                && !copied.contains(&acl.principal)
+        };
+        let roles =
+            catalog.permissions().iter().filter(is_own_member).map(|acl| acl.principal.clone()).collect();
+        Self::Except { topics: topics.map(|topic| topic.name.clone()).collect(), roles }
     }
 
     /// Returns the ACLs that have the effect of `source` within the scope, and none beyond it. `is_removed` says whether one was removed here.
@@ -42,11 +57,18 @@ impl Scope {
     ) -> SortedSet<Acl> {
         match self {
             Self::Everything => source.clone(),
-            Self::Except(own) => {
-                let grants_own = |acl: &&Acl| {
-                    acl.is_allowed && acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name)
+            Self::Except { topics, roles } => {
+                let grants_own = |acl: &Acl| {
+                    let is_own_topic =
+                        acl.kind == Kind::Topic && !acl.is_prefix && topics.contains(&acl.name);
+                    acl.is_allowed
+                        && (is_own_topic || roles.contains(&acl.principal) && !catalog.permissions().has(acl))
                 };
-                source.iter().filter(|acl| !grants_own(acl)).cloned().collect()
+                let of_roles = source
+                    .iter()
+                    .filter(|acl| roles.contains(&acl.principal) && !(acl.is_allowed && is_removed(acl)));
+                let of_members = without_memberships(&of_roles.cloned().collect());
+                source.iter().cloned().chain(of_members).filter(|acl| !grants_own(acl)).collect()
             }
             Self::Limited(limits) => {
                 let narrowed = resolve_roles(limits.narrow(source), source, catalog, is_removed);

@@ -287,6 +287,11 @@ impl Service<'_> {
             let names = inherited.join(",");
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
             settings.insert(ACL_INHERIT_FROM.to_owned(), names);
+            let is_own = |name: &&String| {
+                catalog.by_name(name).is_some_and(|topic| !catalog.mirrors().topics.contains_key(&topic.id))
+            };
+            let own = inherited.iter().filter(is_own);
+            notes.extend(own.map(|name| format!("whoever may read this cluster's own {name} passes that check, so grant these topics only to readers of the source's {name}")));
             plan.originals.extend(inherited);
         }
         // Only an operator of this cluster takes names out.

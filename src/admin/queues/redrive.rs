@@ -76,6 +76,9 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         let configs = client.describe_topic(&name).await?.configs;
         targets.insert(name, configs.into_iter().map(|entry| (entry.key, entry.value)).collect());
     }
+    let mut configs = client.describe_topic(request.dead_letter_topic).await?.configs.into_iter();
+    let sources = configs.find(|entry| entry.key == ACL_INHERIT_FROM).map(|entry| entry.value);
+    let sources: Vec<&str> = originals::names(sources.as_ref()).collect();
     let journal = format!("{}.redriven", request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
@@ -111,7 +114,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
-        } else if let Some(why) = obstacle(&letter, &origin, &targets, request) {
+        } else if let Some(why) = obstacle(&letter, &origin, (&sources, &targets), request) {
             report.skipped += 1;
             if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
                 let (partition, offset) = (origin.partition.get(), origin.offset.get());
@@ -202,11 +205,11 @@ fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
     headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())).collect()
 }
 
-/// Returns why a letter cannot be sent.
+/// Returns why a letter cannot be sent. `sources` are the topics that its own inherits from.
 fn obstacle(
     letter: &Record,
     origin: &Provenance,
-    targets: &Targets,
+    (sources, targets): (&[&str], &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
     let header = |name: &str| {
@@ -232,6 +235,13 @@ fn obstacle(
         Some("it could replace a newer value in that compacted topic; name it with --topic".to_owned())
     } else if request.unprotected {
         None
+    } else if let Some(source) =
+        sources.iter().find(|it| it.ends_with(&origin.topic) && !sources.contains(&&*origin.topic))
+    {
+        Some(format!(
+            "a mirror has renamed its topic to {source}; --unprotected sends it to this cluster's {}",
+            origin.topic
+        ))
     } else if header(dead_letter::ENCRYPTED).is_some() && settings.get(ENCRYPTION).is_none_or(|it| it != "on")
     {
         Some(format!("it had {ENCRYPTION}=on, {NOT_SHOWN}"))

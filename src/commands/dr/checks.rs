@@ -12,11 +12,11 @@ use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::mirror::{
     MISSING_USERS, MirrorRequest, MirrorStatus, PartitionStatus, TopicState,
 };
-use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 use ringmain_wire::plural::counted;
 
 use super::report::Finding;
 use crate::failure::Failure;
+use crate::mirror::groups::offsets_of;
 use crate::mirror::{read, request};
 
 /// The greatest acceptable lag.
@@ -117,22 +117,6 @@ pub(super) async fn leaders(client: &Client, mirror: &MirrorStatus) -> Result<St
         }
     }
     Ok(format!("leaders for {}", counted(partitions(mirror).count(), "partition")))
-}
-
-/// Returns the offsets of a consumer group, or the start offsets of a queue.
-async fn offsets_of(client: &Client, group: &str) -> Result<Vec<GroupOffset>, Failure> {
-    let listed = client.list_groups(group).await?;
-    if !listed.iter().any(|it| it.group == group && it.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE))
-    {
-        return Ok(client.committed_offsets(group).await?);
-    }
-    let offset = |it: QueuePartition| GroupOffset {
-        topic: it.topic,
-        partition: it.partition.index,
-        offset: it.start,
-        ..GroupOffset::default()
-    };
-    Ok(client.describe_queue(group).await?.partitions.into_iter().map(offset).collect())
 }
 
 /// Returns the offsets that groups have committed in the topics of a mirror.
@@ -300,7 +284,7 @@ impl Comparison<'_> {
                     match counted {
                         // Retention has passed the scan. The later half is further from it.
                         Err(_) if self.common_start(name, index).await? > from => {
-                            from = Offset(from.get().midpoint(end.get()))
+                            from = Offset(from.get().midpoint(end.get()));
                         }
                         counted => break counted?,
                     }

@@ -18,7 +18,7 @@ use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::mirror::promote::promote;
 use crate::mirror::request;
-use crate::mirror::reverse::{Reversal, acls_only_in};
+use crate::mirror::reverse::{Reversal, acls};
 use crate::session::Interrupts;
 
 const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
@@ -138,7 +138,7 @@ impl<'a> Drill<'a> {
                 }
                 if mirror.copies_access
                     && !reversal.options.limits_acls(&mirror.pattern)
-                    && !acls_only_in(&reversal.new, &reversal.old).await?.is_empty()
+                    && acls(&reversal.new).await?.difference(&acls(&reversal.old).await?).next().is_some()
                 {
                     return Err(failed("this cluster has ACLs that the primary lacks".to_owned()));
                 }

@@ -3,6 +3,7 @@
 mod create;
 mod fence;
 mod gap;
+pub(crate) mod groups;
 pub mod promote;
 pub(crate) mod read;
 pub(crate) mod reverse;

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use ringmain_access::permissions::{Acl, Kind, denials_to_keep};
+use ringmain_access::permissions::{ANY, Acl, Kind, denials_to_keep};
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
-use ringmain_metadata::config::ENCRYPTION;
+use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::format_uuid;
@@ -24,7 +24,7 @@ use serde::Serialize;
 use super::fence::fence;
 use super::gap::{self, Gap};
 use super::source::{Brokers, SourceArguments, parse_brokers};
-use super::{labelled, or_dash, read, request};
+use super::{groups, labelled, or_dash, read, request};
 use crate::clock::instant;
 use crate::common::{self, BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -102,7 +102,7 @@ pub(crate) struct ReversedDocument {
     old_primary: String,
     /// Without those that the reverse mirror of an earlier attempt already had.
     topics: Vec<TopicDocument>,
-    /// Topics of the old primary that the promoted mirror did not have. They still accept producers.
+    /// Topics of the old primary that the promoted mirror did not have.
     untouched: Vec<String>,
     /// The reverse mirror.
     mirror: MirrorDocument,
@@ -159,11 +159,9 @@ async fn kafka_id(client: &Client) -> Result<String, Failure> {
     Ok(format_uuid(&client.describe_cluster().await?.cluster_id))
 }
 
-/// Returns the ACLs that the cluster `one` has and `other` lacks.
-pub(crate) async fn acls_only_in(one: &Client, other: &Client) -> Result<Vec<AclEntry>, Failure> {
-    let key = |acl: &AclEntry| format!("{acl:?}");
-    let others: std::collections::BTreeSet<String> = other.list_acls().await?.acls.iter().map(key).collect();
-    Ok(one.list_acls().await?.acls.into_iter().filter(|acl| !others.contains(&key(acl))).collect())
+/// Returns all ACLs of a cluster.
+pub(crate) async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
+    Ok(client.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect())
 }
 
 impl Reversal {
@@ -306,28 +304,20 @@ impl Reversal {
             status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name)).collect();
         let (mut topics, adopt) =
             self.prepare(name, &left, &existing, replaces_diverged, timeout, format).await?;
+        let adopted =
+            existing.iter().filter(|topic| adopt.contains(&topic.id)).map(|topic| (&*topic.name, topic.id));
+        let copies_all = self.options.groups.is_none() && self.options.excluded_groups.is_empty();
+        groups::set_back(
+            (&self.old, &self.new),
+            &adopted.collect(),
+            |group| copies_all || status.groups.contains(group),
+            format,
+        )
+        .await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
-        let mut remove =
-            if status.copies_access { acls_only_in(&self.old, &self.new).await? } else { Vec::new() };
-        remove.retain(|acl| {
-            let names =
-                |topic: &String| acl.kind == Kind::Topic.number() && !acl.is_prefix && acl.name == *topic;
-            let is_mirrored = status.topics.iter().any(|topic| names(&topic.name));
-            // The mirror has copied no others. The wider ACLs that stay must not lose the denials that limit them.
-            if self.options.limits_acls(&status.pattern) {
-                is_mirrored && acl.is_allowed
-            } else {
-                is_mirrored || !existing.iter().any(|topic| names(&topic.name))
-            }
-        });
-        if !remove.is_empty() {
-            let message = format!("removed {} that only the old primary had", counted(remove.len(), "ACL"));
-            let staying =
-                existing.iter().filter(|topic| !status.topics.iter().any(|it| it.name == topic.name));
-            self.keep_closed(&staying.map(|topic| topic.name.clone()).collect(), &remove).await?;
-            self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
-            note(format, "acls_removed", &message);
+        if status.copies_access {
+            self.prepare_acls(status, &existing, format).await?;
         }
         let mut mirror = self.create(status, false, adopt).await?;
         if let Some(topic) =
@@ -358,15 +348,64 @@ impl Reversal {
         Ok(ReversedDocument { old_primary, topics, untouched, mirror })
     }
 
-    /// Denies `topics` of the old primary to those whom the removal of ACLs would let read them.
-    async fn keep_closed(&self, topics: &SortedSet<String>, remove: &[AclEntry]) -> Result<(), Failure> {
-        let before: SortedSet<Acl> =
-            self.old.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect();
-        let removed: SortedSet<Acl> = remove.iter().cloned().flat_map(Acl::parse).collect();
-        let after = before.difference(&removed).cloned().collect();
-        let add: Vec<AclEntry> = denials_to_keep(&before, &after, topics).iter().map(Acl::entry).collect();
+    /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
+    async fn prepare_acls(
+        &self,
+        status: &MirrorStatus,
+        existing: &[TopicSummary],
+        format: Format,
+    ) -> Result<(), Failure> {
+        let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
+        let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
+        let mut own: SortedSet<String> =
+            self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic.name).collect();
+        for topic in existing.iter().filter(|topic| !is_mirrored(&topic.name)) {
+            let configs = self.old.describe_topic(&topic.name).await?.configs;
+            let inherited =
+                configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM).map(|entry| &entry.value);
+            own.extend(originals::names(inherited).chain([&*topic.name]).map(str::to_owned));
+        }
+        // Topics that were created since the promotion are about to be mirrored.
+        let copied = self.dry_run(status).await?;
+        let followed = self
+            .old
+            .mirror(MirrorRequest::Status(None))
+            .await?
+            .into_iter()
+            .filter(|it| it.name == status.name)
+            .flat_map(|it| it.topics);
+        let followed: SortedSet<String> =
+            copied.into_iter().chain(followed).map(|topic| topic.name).collect();
+        own.retain(|name| !is_mirrored(name) && !followed.contains(name));
+
+        let is_limited = self.options.limits_acls(&status.pattern);
+        let is_removed =
+            |acl: &&Acl| match (acl.kind == Kind::Topic && !acl.is_prefix && acl.name != ANY, is_limited) {
+                // The mirror has copied no others. The wider ACLs that stay must not lose the denials that limit them.
+                (is_literal, true) => is_literal && acl.is_allowed && is_mirrored(&acl.name),
+                // A topic in the trash may inherit from any name.
+                (true, false) => is_mirrored(&acl.name) || acl.is_allowed && !own.contains(&acl.name),
+                (false, false) => true,
+            };
+        let removed: SortedSet<Acl> = before.difference(&promoted).filter(is_removed).cloned().collect();
+        let names_own = |acl: &&Acl| acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name);
+        let added = promoted.iter().filter(|acl| !is_limited && !names_own(acl));
+        let after = before.difference(&removed).chain(added).cloned().collect();
+        let add: Vec<AclEntry> = denials_to_keep(&before, &after, &own).iter().map(Acl::entry).collect();
         if !add.is_empty() {
+            let message =
+                format!("added {} for topics that only the old primary has", counted(add.len(), "deny ACL"));
             self.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
+            note(format, "acls_added", &message);
+        }
+        if !removed.is_empty() {
+            let remove = removed.iter().map(Acl::entry).collect();
+            self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
+            note(
+                format,
+                "acls_removed",
+                &format!("removed {} that only the old primary had", counted(removed.len(), "ACL")),
+            );
         }
         Ok(())
     }
@@ -526,7 +565,7 @@ impl ReversedDocument {
             }
             text += &table.render();
         }
-        text += &labelled("not mirrored, and still writable on the old primary", untouched);
+        text += &labelled("only on the old primary, and not mirrored", untouched);
         text += &labelled("problem", &mirror.all_problems());
         text + &format!("to fail back: ringmain mirror promote {} --broker {old_primary}\n", mirror.name)
     }

@@ -320,11 +320,6 @@ impl ShardHost {
             Record::AddAssignedPartitions { topic, assignment } => {
                 self.state.catalog.grown_by(topic, assignment).and_then(grown)
             }
-            Record::CreateTopic { name, .. } => {
-                self.groups.slots.has_leadership_changed = true;
-                self.transactions.note_moved();
-                Some(TopicChange::Created { topic: name.clone() })
-            }
             Record::AlterAcls(_) => {
                 self.groups.handle_permissions();
                 None
@@ -336,7 +331,11 @@ impl ShardHost {
                 }
                 None
             }
-            _ => None,
+            _ => change.created_name().map(|name| {
+                self.groups.slots.has_leadership_changed = true;
+                self.transactions.note_moved();
+                TopicChange::Created { topic: name.to_owned() }
+            }),
         };
         self.groups.topic_changes.extend(change.map(|change| (change, at)));
     }

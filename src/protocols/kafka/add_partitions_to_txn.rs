@@ -43,7 +43,7 @@ pub(super) fn kafka_add_partitions_to_txn(
     for (position, &partition) in all.iter().enumerate() {
         match host.state.catalog.visible_topic_of(partition) {
             Some(topic) if topic.is_internal() || topic.settings_in_force().is_read_only => {
-                topics.refuse(position, KafkaError::InvalidTopic)
+                topics.refuse(position, KafkaError::InvalidTopic);
             }
             Some(_) => {}
             None => topics.refuse(position, KafkaError::UnknownTopicOrPartition),

@@ -116,6 +116,7 @@ fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() 
             node.run(&format!("topic delete {topic}\ntopic create {topic} --config {setting}\n{redrive}"));
         assert!(report.contains("sent 1"), "{report}");
     }
+    node.wait_for_line(&["topic \"copy\" created", "acl.inherit.from=\"payroll\""]);
     assert_eq!(readers(&node, "copy"), ["cy"]);
 }
 
@@ -217,6 +218,66 @@ fn a_reversal_keeps_the_acls_beyond_its_topics_and_follows_revocations() {
     old.run(&format!("mirror promote m --force\nmirror reverse m {route} --source-user root --source-password-file password"));
     let listed = new.run("acl list");
     assert!(listed.lines().any(|line| line.starts_with("cy ") && line.contains("feed")), "{listed}");
+}
+
+#[test]
+fn a_new_pattern_keeps_the_denials_that_protect_earlier_copies() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("topic create feed\ngroup configure billing --dead-letter-topic dead\ntopic consume payroll --queue billing -n 1 --ack reject");
+    assert_eq!(readers(&source, "dead"), ["cy"]);
+    node.run("user create ann --password-file password\nacl allow --user ann --operation read --topic *");
+    node.run(&format!("{} --topics dead,feed\nmirror promote m --topics dead", mirror_of(&source)));
+    let created = node.run(&format!("{} --topics feed", mirror_of(&source)));
+    assert!(readers(&node, "dead").is_empty() && !created.contains("remove those"), "{created}");
+}
+
+#[test]
+fn a_mirror_of_all_topics_keeps_roles_of_the_same_name_apart() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("role add ops bob\nacl allow --role ops --operation read --topic payroll");
+    node.run(
+        "user create ann --password-file password
+         user create bob --password-file password
+         topic create own
+         role add ops eve
+         user create eve --password-file password
+         acl allow --role ops --operation read --topic own",
+    );
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "payroll"), ["bob"]);
+    node.run_as("eve", "topic consume payroll -e").unwrap_err();
+    node.run_as("bob", "topic consume own -e").unwrap_err();
+}
+
+#[test]
+fn a_reversal_opens_neither_the_old_primarys_copies_nor_its_trash() {
+    let (old, new) = (Served::start(""), Served::start(""));
+    old.run("topic create feed\nacl allow --user ann --operation read --topic *");
+    new.run(&format!(
+        "{}\nmirror promote m --force\nacl allow --user bob --operation read --topic copy --prefix",
+        mirror_of(&old)
+    ));
+    old.run("user create ann --password-file password\nuser create bob --password-file password");
+    for topic in ["hr", "payroll", "copy-own"] {
+        old.run(&format!("topic create {topic}\nacl deny --user ann --operation read --topic {topic}"));
+        old.produce(topic, SECRET);
+    }
+    old.run("topic delete hr\ntopic delete payroll\ntopic undelete payroll --as renamed");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    old.run("topic undelete hr");
+    assert_eq!(["hr", "renamed", "copy-own"].map(|topic| readers(&old, topic).len()), [0; 3]);
+}
+
+#[test]
+fn redrive_sends_no_letter_of_a_prefixed_mirror_to_a_namesake_of_its_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("group configure billing --dead-letter-topic dead\ntopic consume payroll --queue billing -n 1 --ack reject");
+    assert_eq!(readers(&source, "dead"), ["cy"]);
+    node.run(&format!("topic create payroll\n{} --prefix east.", mirror_of(&source)));
+    assert_eq!(readers(&node, "east.dead"), [""; 0]);
+    let report = node.run("group redrive billing --dead-letter-topic east.dead --topic payroll");
+    assert!(report.contains("sent 0") && report.contains("east.payroll"), "{report}");
 }
 
 #[test]

@@ -125,6 +125,32 @@ fn a_reversal_opens_no_topic_that_only_the_old_primary_has() {
 }
 
 #[test]
+fn after_a_failback_groups_continue_where_they_were_on_the_promoted_cluster() {
+    let (east, west) = start();
+    east.run("topic create replaced\ngroup seek billing --topic orders --to 1\ngroup seek billing --topic replaced --to 0");
+    assert_eq!(consume(&east, "--queue mailers -n 1"), [1]);
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: billing, mailers");
+    west.run("mirror promote dr --force");
+    ["4", "5"].iter().for_each(|value| east.produce("replaced", value));
+    east.run("group seek billing --topic orders --to 3\ngroup seek billing --topic replaced --to 2");
+    assert_eq!(consume(&east, "--queue mailers -n 2"), [2, 3]);
+    ["6", "7", "8"].iter().for_each(|value| west.produce("replaced", value));
+    let (to, from) = (east.address("native"), west.address("kafka"));
+    west.run(&format!(
+        "mirror reverse dr --to {to} --from kafka://{from} --source-user root --source-password-file password"
+    ));
+    east.run("mirror promote dr");
+    let replaced = east.run("topic consume replaced --group billing -e");
+    let read = [
+        consume(&east, "--group billing -e"),
+        consume(&east, "--queue mailers -e"),
+        replaced.lines().flat_map(str::parse).collect(),
+    ];
+    assert_eq!(read, [vec![2, 3], vec![2, 3], vec![6, 7, 8]]);
+}
+
+#[test]
 fn a_drill_fails_while_the_standby_lacks_users() {
     let (east, west) = start();
     east.run(

@@ -1,0 +1,86 @@
+//! Compares the progress of groups and queues on two clusters.
+
+use std::collections::BTreeMap;
+
+use ringmain_admin::documents::mirror::printable;
+use ringmain_client::{Client, GroupListing, GroupOffset};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
+
+use crate::common::Format;
+use crate::failure::{Failure, note};
+
+fn is_queue(listing: &GroupListing) -> bool {
+    listing.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE)
+}
+
+/// Returns the offsets of a consumer group, or the start offsets of a queue.
+pub(crate) async fn offsets_of(client: &Client, group: &str) -> Result<Vec<GroupOffset>, Failure> {
+    if !client.list_groups(group).await?.iter().any(|it| it.group == group && is_queue(it)) {
+        return Ok(client.committed_offsets(group).await?);
+    }
+    let offset = |it: QueuePartition| GroupOffset {
+        topic: it.topic,
+        partition: it.partition.index,
+        offset: it.start,
+        ..GroupOffset::default()
+    };
+    Ok(client.describe_queue(group).await?.partitions.into_iter().map(offset).collect())
+}
+
+/// Sets the groups of the old primary back to where they are on the promoted cluster, in the `topics` that continue in place. The reverse
+/// mirror would keep their offsets, although what they wrote beyond those is given up.
+pub(super) async fn set_back(
+    (old, new): (&Client, &Client),
+    topics: &BTreeMap<&str, TopicId>,
+    is_copied: impl Fn(&String) -> bool,
+    format: Format,
+) -> Result<(), Failure> {
+    let promoted: Vec<String> = new.list_groups("").await?.into_iter().map(|it| it.group).collect();
+    for listing in
+        old.list_groups("").await?.iter().filter(|it| promoted.contains(&it.group) && is_copied(&it.group))
+    {
+        let group = &listing.group;
+        let current: BTreeMap<_, _> = offsets_of(old, group)
+            .await?
+            .into_iter()
+            .map(|it| ((it.topic, it.partition), it.offset))
+            .collect();
+        let mut earlier = offsets_of(new, group).await?;
+        earlier.retain(|it| {
+            let is_ahead =
+                current.get(&(it.topic.clone(), it.partition)).is_some_and(|&offset| offset > it.offset);
+            is_ahead && it.offset >= Offset::ZERO && topics.contains_key(&*it.topic)
+        });
+        if earlier.is_empty() {
+            continue;
+        }
+        let result = if is_queue(listing) {
+            let start = |it: &GroupOffset| (PartitionId::new(topics[&*it.topic], it.partition), it.offset);
+            old.alter_queue_offsets(group, earlier.iter().map(start).collect()).await
+        } else {
+            old.commit_offsets(
+                group,
+                earlier.into_iter().map(|it| GroupOffset { leader_epoch: LeaderEpoch(-1), ..it }).collect(),
+            )
+            .await
+        };
+        let message = match result {
+            Ok(()) => format!("group {group:?} is set back to its offsets on the promoted cluster"),
+            Err(_) if has_members(old, listing).await? => format!(
+                "group {group:?} still runs on the old primary, and keeps its offsets there, which are further"
+            ),
+            Err(error) => return Err(error.into()),
+        };
+        note(format, "group_ahead", &printable(&message));
+    }
+    Ok(())
+}
+
+async fn has_members(client: &Client, listing: &GroupListing) -> Result<bool, Failure> {
+    Ok(if is_queue(listing) {
+        !client.describe_queue(&listing.group).await?.members.is_empty()
+    } else {
+        !client.describe_group(&listing.group).await?.members.is_empty()
+    })
+}
