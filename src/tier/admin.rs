@@ -75,6 +75,7 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
             StorageResponse::Report(restore::restore_topic(service, &topic, &name, at, true).await?)
         }
         StorageRequest::Claim => {
+            resume::check_may_claim(service).await?;
             ownership::take_over(service).await?;
             nodes().await
         }

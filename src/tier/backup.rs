@@ -13,7 +13,7 @@ use ringmain_service::{Notify, compute};
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs};
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs, TopicId};
 use ringmain_wire::native::storage::BackupReport;
 
 use crate::cut::{self, Cut, CutName, Entry};
@@ -63,6 +63,8 @@ struct PendingCut {
     stale: SortedSet<PartitionId>,
     /// Partitions whose first records were deleted before they were uploaded.
     shortened: SortedSet<PartitionId>,
+    /// The topics' names at the time of the cut, for warnings about those that are deleted before their uploads.
+    names: SortedMap<TopicId, String>,
     waiters: Vec<Waiter>,
     is_urgent: bool,
 }
@@ -245,7 +247,10 @@ impl Backups {
         let (waiters, stale) = (service.backup.requests.take(), unknown.into_iter().collect());
         let is_urgent = !waiters.is_empty();
         self.pending.iter_mut().for_each(|earlier| earlier.is_urgent |= is_urgent);
-        self.pending.push_back(PendingCut { cut, stale, shortened: SortedSet::new(), waiters, is_urgent });
+        let names =
+            service.node.catalog().stored_topics().map(|topic| (topic.id, topic.name.clone())).collect();
+        let shortened = SortedSet::new();
+        self.pending.push_back(PendingCut { cut, stale, shortened, names, waiters, is_urgent });
         Ok(())
     }
 
@@ -279,7 +284,7 @@ impl Backups {
             // The catalog may lack a topic that is being created, but then its partitions are empty.
             id != PartitionId::METADATA && (is_silent || catalog.topic_of(id).is_none())
         };
-        self.pending.retain_mut(|PendingCut { cut, stale, shortened, waiters, is_urgent }| {
+        self.pending.retain_mut(|PendingCut { cut, stale, shortened, waiters, is_urgent, .. }| {
             let mut is_valid = true;
             cut.entries.retain_mut(|entry| {
                 let (id, start) = (entry.partition, entry.start);
@@ -322,13 +327,17 @@ impl Backups {
             let earlier = pending.stale.iter().filter_map(|&id| self.previous.as_ref()?.entry(id));
             cut.entries.extend(earlier.cloned());
             cut.entries.sort_by_key(|entry| entry.partition);
-            cut.warnings.extend(cut::warning(
-                &service.node.catalog(),
+            let name_of = |id: PartitionId| match pending.names.get(&id.topic) {
+                Some(name) => format!("{name}/{}", id.index),
+                None => service.node.catalog().name_of(id),
+            };
+            cut.warnings.extend(cut::warning_with_names(
+                name_of,
                 &pending.stale,
                 "unavailable, damaged or deleted, and backed up as in the previous backup",
             ));
-            cut.warnings.extend(cut::warning(
-                &service.node.catalog(),
+            cut.warnings.extend(cut::warning_with_names(
+                name_of,
                 &pending.shortened,
                 "records at the start were deleted before they were uploaded",
             ));

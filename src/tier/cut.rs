@@ -225,7 +225,16 @@ pub(crate) fn warning(
     partitions: &SortedSet<PartitionId>,
     reason: &str,
 ) -> Option<String> {
-    let names: Vec<String> = partitions.iter().take(NAMED_MAX).map(|&id| catalog.name_of(id)).collect();
+    warning_with_names(|id| catalog.name_of(id), partitions, reason)
+}
+
+/// Like [`warning`], for partitions that the catalog may no longer have.
+pub(crate) fn warning_with_names(
+    name_of: impl Fn(PartitionId) -> String,
+    partitions: &SortedSet<PartitionId>,
+    reason: &str,
+) -> Option<String> {
+    let names: Vec<String> = partitions.iter().take(NAMED_MAX).map(|&id| name_of(id)).collect();
     let more = partitions.len() - names.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     (!names.is_empty()).then(|| format!("{}{more}: {reason}", names.join(", ")))

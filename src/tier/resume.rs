@@ -1,13 +1,13 @@
 //! Gives a partition that has lost records with its disks those that the bucket has, so that no offset or epoch is used twice. Runs on its
 //! leader, which [turns clients away](crate::shard::awaits_resume) meanwhile.
 
-use core::cell::{Cell, RefCell};
+use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use futures_util::lock::{Mutex, MutexGuard};
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::catalog::Catalog;
@@ -37,14 +37,12 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Begins the problem in the status.
 pub(crate) const RESUMING: &str =
     "partitions that have lost their replicas are closed until they have their records back from the bucket";
-const AHEAD: &str = "the prefix has later records, because this is an older snapshot of the cluster or a copy has used the prefix; to keep them, restore the latest backup into a new cluster; to continue without them, stop any copy and run `ringmain tier claim`";
+const AHEAD: &str = "the prefix has later records, because this is an older snapshot of the cluster or a copy has used the prefix; stop any copy, then start this node with --adopt-later-records to get them back, or run `ringmain tier claim` to give them up";
 
 #[derive(Default)]
 pub(crate) struct State {
     /// Why the last attempt has failed.
     pub(crate) failure: RefCell<Option<String>>,
-    /// Whether the [check for an older disk](rollback::check) has begun.
-    pub(crate) has_checked_disk: Cell<bool>,
     running: RefCell<SortedSet<PartitionId>>,
     /// A listing and a download each hold one of these, so that long downloads delay no partition that needs none.
     listings: [Mutex<()>; CONCURRENT_PARTITIONS],
@@ -74,7 +72,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         resume(service, &bucket, id).await.unwrap_or_else(report);
         state.running.borrow_mut().remove(&id);
     };
-    scans.flatten().for_each_concurrent(None, job).await;
+    join(rollback::retry(service), scans.flatten().for_each_concurrent(None, job)).await;
     core::future::pending().await
 }
 
@@ -122,6 +120,19 @@ async fn open_without_tier(service: &Service, partitions: &[PartitionId]) -> Res
         );
     }
     Ok(())
+}
+
+/// Fails while partitions download records that a new claim of the prefix would give up.
+pub(crate) async fn check_may_claim(service: &Service) -> Result<()> {
+    let count = service.node.catalog().restores().resuming.len();
+    if count == 0
+        || Backups::of_prefix(service.tier()?).await?.tokens_after(&service.node.catalog()).is_empty()
+    {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!(
+        "{count} partitions are getting records back that a claim would give up; wait until `ringmain tier status` no longer reports them"
+    )))
 }
 
 /// What the partitions that resume have in common.
@@ -204,7 +215,8 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     let is_recovered = service.node.catalog().is_replicated(id)
         || has_lost_disk && !service.node.catalog().layout().recoveries().is_empty();
     let (mut entry, is_servable) = find(service, bucket, id).await?;
-    if !is_recovered && bucket.is_ahead() {
+    let has_begun = service.node.catalog().restores().resuming.contains_key(&id);
+    if bucket.is_ahead() && !is_recovered && !has_begun && !service.settings.adopts_later_records {
         // A claim gives these records up. Consumers may have read them, so their offsets stay unused.
         if entry.end > status.end.max(service.node.catalog().restores().reserved_end(id)) {
             service.submit_restore(RestoreChange::ReserveOffsets { partition: id, end: entry.end }).await?;

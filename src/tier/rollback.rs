@@ -3,10 +3,13 @@
 //! Other nodes notice that only if one of them has kept running. The partitions are closed during the check, and those that it finds then
 //! [resume](crate::resume).
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
+use core::ops::Range;
 use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_metadata::level::Level;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
 
@@ -22,10 +25,21 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the store may keep the partitions closed.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT_MAX: Duration = Duration::from_secs(600);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(crate) struct State {
+    has_begun: Cell<bool>,
+    /// Whether the last comparison has failed.
+    has_failed: Cell<bool>,
+    /// Where the partitions ended before they opened. `None` for those that resume, and so do not grow through clients.
+    initial_ends: RefCell<SortedMap<PartitionId, Option<Offset>>>,
+}
 
 /// Runs the check, unless it has run since the node's start.
 pub(crate) async fn check(service: &Service) {
-    if service.resume.has_checked_disk.replace(true) || service.tier().is_err() {
+    if service.rollback.has_begun.replace(true) || service.tier().is_err() {
         return;
     }
     let has_metadata = async || {
@@ -36,20 +50,34 @@ pub(crate) async fn check(service: &Service) {
     let has_claim = service.node.catalog().storage().claim.is_some();
     if has_claim && service.node.within(METADATA_TIMEOUT, has_metadata()).await.is_none() {
         // The partitions serve without a quorum. Those that take no records until there is one can still get theirs back.
-        compare(service).await;
+        compare(service, STORE_TIMEOUT).await;
         has_metadata().await;
     }
-    compare(service).await;
+    compare(service, STORE_TIMEOUT).await;
+}
+
+/// Repeats a check that has failed until it succeeds. The partitions are open meanwhile.
+pub(crate) async fn retry(service: &Service) {
+    let mut timeout = STORE_TIMEOUT;
+    while service.rollback.has_failed.get() {
+        service.node.sleep(RETRY_INTERVAL).await;
+        if service.tier().is_ok_and(|tier| tier.failure().is_none()) {
+            timeout = (2 * timeout).min(RETRY_TIMEOUT_MAX);
+            compare(service, timeout).await;
+        }
+    }
+    service.rollback.initial_ends.take();
 }
 
 /// Tells the shards which partitions are behind.
-async fn compare(service: &Service) {
+async fn compare(service: &Service, timeout: Duration) {
     let behind = RefCell::default();
     if service.node.catalog().storage().claim.is_some() {
-        let found = service.node.within(STORE_TIMEOUT, find_behind(service, &behind)).await;
-        if let Err(error) = found.unwrap_or_else(|| Err(Error::Retry("the store is too slow".to_owned()))) {
+        let found = service.node.within(timeout, find_behind(service, &behind)).await;
+        let found = found.unwrap_or_else(|| Err(Error::Retry("the store is too slow".to_owned())));
+        if let (false, Err(error)) = (service.rollback.has_failed.replace(found.is_err()), found) {
             tracing::warn!(
-                "partitions with one replica open without having been compared with the bucket: {error}"
+                "partitions with one replica open now, and are compared with the bucket once that is possible: {error}"
             );
         }
     }
@@ -72,6 +100,13 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
     if partitions.is_empty() {
         return Ok(());
     }
+    let initial_ends = &service.rollback.initial_ends;
+    for status in service.node.all_statuses(&partitions).await {
+        let (catalog, id) = (service.node.catalog(), status.partition);
+        let resumes = catalog.restores().resuming.contains_key(&id)
+            || status.end == Offset::ZERO && catalog.has_lost_sole_disk(id);
+        initial_ends.borrow_mut().entry(id).or_insert((!resumes).then_some(status.end));
+    }
     if let Some(failure) = service.tier()?.failure() {
         return Err(Error::Retry(failure));
     }
@@ -89,16 +124,24 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
         let listed = if needs_listing { Some(resume::find(service, &bucket, id).await?.0) } else { None };
         let status = statuses.get(&id);
         let end = status.map_or(Offset::ZERO, |status| status.end);
-        let Some(entry) = listed.as_ref().or(backed_up).filter(|entry| entry.end > end) else {
-            return Ok(());
+        let Some(entry) = listed.as_ref().or(backed_up) else { return Ok(()) };
+        let is_behind = match status {
+            _ if entry.end <= end => false,
+            // Records of a later epoch have been written in place of those in the bucket already.
+            Some(status) => {
+                service.epochs(id, status.epoch).await?.at(Offset(end.get() - 1)) <= Some(entry.epoch)
+            }
+            None => true,
         };
-        // Records of a later epoch have been written in place of those in the bucket already.
-        let last = match status {
-            Some(status) => service.epochs(id, status.epoch).await?.at(Offset(end.get() - 1)),
-            None => None,
-        };
-        if last <= Some(entry.epoch) {
+        let initial_end = initial_ends.borrow().get(&id).copied().flatten();
+        // Otherwise the bucket's records may have been uploaded since the start.
+        let is_older = entry.end > end || status.is_some_and(|status| entry.epoch < status.epoch);
+        if let Some(start) = initial_end.filter(|&start| is_older && start < end.min(entry.end)) {
+            report_reused(service, id, start..if is_behind { end } else { entry.end }).await?;
+        }
+        if is_behind {
             behind.borrow_mut().insert(id);
+            initial_ends.borrow_mut().insert(id, None);
         }
         Ok(())
     };
@@ -106,4 +149,20 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
         .map(Ok)
         .try_for_each_concurrent(CONCURRENT_PARTITIONS, compare)
         .await
+}
+
+/// Records a gap for the bucket's records whose offsets new records have taken, so that the cluster's health reports them.
+async fn report_reused(service: &Service, partition: PartitionId, offsets: Range<Offset>) -> Result<()> {
+    let Range { start, end } = offsets;
+    if service.node.role().await.level >= Level::RESTORES {
+        service.submit_restore(RestoreChange::AddGap { partition, start, end }).await?;
+    }
+    service.rollback.initial_ends.borrow_mut().insert(partition, None);
+    tracing::error!(
+        "{} is on an older copy of its disk, and took new records before it was compared with the bucket; its former records at offsets \
+         {start} to {} are only in earlier backups",
+        service.node.catalog().name_of(partition),
+        end.get() - 1
+    );
+    Ok(())
 }

@@ -92,6 +92,7 @@ pub struct Service {
     pub(crate) fill: fill::State,
     pub(crate) restore: restore::State,
     pub(crate) resume: resume::State,
+    pub(crate) rollback: rollback::State,
     pub(crate) check: check::State,
     pub(crate) scrub: scrub::State,
 }
@@ -118,6 +119,7 @@ impl Service {
             fill: fill::State::default(),
             restore: restore::State::default(),
             resume: resume::State::default(),
+            rollback: rollback::State::default(),
             check: check::State::default(),
             scrub: scrub::State::default(),
         };

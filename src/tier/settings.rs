@@ -14,6 +14,8 @@ pub struct Settings {
     pub tier: Option<Arc<dyn Bucket>>,
     /// The backup to restore into an empty cluster (`--restore`).
     pub restore: Option<Restore>,
+    /// Whether a cluster on an older snapshot takes the later records in its prefix for its own, not a copy's (`--adopt-later-records`).
+    pub adopts_later_records: bool,
     /// How often the uploads for a backup are completed (`--backup-interval`). With `None`, backups are only made on request.
     pub backup_interval: Option<Duration>,
     /// How long backups are kept (`backup.keep`). The latest is always kept.
@@ -47,6 +49,7 @@ impl Default for Settings {
         Self {
             tier: None,
             restore: None,
+            adopts_later_records: false,
             backup_interval: None,
             backup_keep: Duration::from_secs(7 * 24 * 60 * 60),
             cleanup_interval: Duration::from_secs(60 * 60),

@@ -39,6 +39,9 @@ pub(super) struct TierArguments {
     /// Restore the other records if some are missing or corrupt, instead of stopping. `cluster health` then reports the gaps.
     #[arg(long, requires = "restore")]
     accept_missing_records: bool,
+    /// On an older snapshot of the cluster, get back the records that it has uploaded since.
+    #[arg(long)]
+    adopt_later_records: bool,
 }
 
 impl TierArguments {
@@ -75,6 +78,9 @@ impl TierArguments {
                     format!("{}: there is no tier to back up to", values.spoken(BACKUP_INTERVAL.name));
                 Err(Failure::usage(message).hint("add --tier URL"))
             }
+            (None, _) if self.adopt_later_records => {
+                Err(Failure::usage("--adopt-later-records: there is no tier").hint("add --tier URL"))
+            }
             (Some(tier), Some(source)) if overlap(tier.url(), source.url()) => {
                 let message = format!("--restore {} overlaps {tier_name} {}", source.url(), tier.url());
                 Err(Failure::usage(message)
@@ -88,6 +94,7 @@ impl TierArguments {
                     at: self.at,
                     accepts_gaps: self.accept_missing_records,
                 }),
+                adopts_later_records: self.adopt_later_records,
                 backup_interval,
                 backup_keep: values.get(BACKUP_KEEP.name, parse_interval)?,
                 cleanup_interval: values.get(CLEANUP_INTERVAL.name, parse_interval)?,

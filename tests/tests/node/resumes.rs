@@ -12,6 +12,7 @@ use ringmain_client::{
     ProducerConfig, Start,
 };
 use ringmain_tier::object::ObjectName;
+use ringmain_tier::settings::Settings;
 
 use super::backups::{objects, problems, quiet};
 use super::cluster::{Cluster, wait};
@@ -103,10 +104,37 @@ fn a_sole_replica_on_an_older_copy_of_its_disk_gets_back_what_the_bucket_has() {
 }
 
 #[test]
+fn a_single_node_on_an_older_snapshot_adopts_the_later_records_if_it_is_told_to() {
+    let directory = directory();
+    let [tier, data, older] = ["tier", "data", "older"].map(|name| directory.path().join(name));
+    let (node, client) = super::tier::start(data.clone(), quiet(&tier));
+    super::tier::create(&client, "orders", "retention.ms=-1");
+    write(&client, "orders", 0..2);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    assert!(Command::new("cp").arg("-a").arg(&data).arg(&older).status().unwrap().success());
+    let (node, client) = super::tier::start(data, quiet(&tier));
+    write(&client, "orders", 2..4);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    let (node, client) = super::tier::start(older.clone(), quiet(&tier));
+    wait(|| problems(&client), |problems| problems.contains("--adopt-later-records"));
+    node.stop().unwrap();
+    let (node, client) = super::tier::start(older, Settings { adopts_later_records: true, ..quiet(&tier) });
+    write(&client, "orders", 4..5);
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    assert_eq!(client.back_up().unwrap().problems, [""; 0]);
+    client.restore_whole_topic("orders", "restored", None).unwrap();
+    assert_eq!([read(&client, "orders"), read(&client, "restored")], [[0, 1, 2, 3, 4]; 2]);
+    node.stop().unwrap();
+}
+
+#[test]
 fn offsets_whose_objects_were_reported_missing_are_not_used_again() {
     let directory = directory();
     let (tier, aside) = (directory.path().join("tier"), directory.path().join("aside"));
-    let settings = ringmain_tier::settings::Settings { object_bytes: 1 << 20, ..settings(&tier) };
+    let settings = Settings { object_bytes: 1 << 20, ..settings(&tier) };
     let mut cluster = Cluster::start_configured(move |setup| setup.with_tier(settings.clone()));
     create(&cluster, "orders", "3", TIERED);
     let client = cluster.client(0);

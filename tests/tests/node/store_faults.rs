@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
+use ringmain_client::{PartitionIndex, Start};
 use ringmain_tests::tier::minio::open;
 use ringmain_tests::tier::mock::{Mock, Response};
 use ringmain_tier::settings::{Restore, Settings};
@@ -109,6 +110,37 @@ fn a_topic_whose_objects_cannot_be_read_stops_no_repair_of_another() {
     );
     mock.set_rule(|_| None);
     wait(|| client.back_up().unwrap().problems, Vec::is_empty);
+    node.stop().unwrap();
+}
+
+#[test]
+fn an_older_snapshot_that_starts_without_its_store_is_compared_once_that_is_back() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let [data, older] = ["data", "older"].map(|name| directory.path().join(name));
+    let settings = Settings { tier: Some(bucket), ..Settings::default() };
+    let (node, client) = start(data.clone(), settings.clone());
+    let topics = ["idle", "written"];
+    topics.iter().for_each(|topic| create(&client, topic, "retention.ms=-1"));
+    topics.iter().for_each(|topic| write(&client, topic, 0..2));
+    node.stop().unwrap();
+    let (node, client) = start(data.clone(), settings.clone());
+    client.back_up().unwrap();
+    assert!(std::process::Command::new("cp").arg("-a").arg(&data).arg(&older).status().unwrap().success());
+    topics.iter().for_each(|topic| write(&client, topic, 2..5));
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    mock.set_rule(|_| Some(Response::error(403, "AccessDenied", "")));
+    let (node, client) = start(older, settings);
+    write(&client, "written", 2..3);
+    mock.set_rule(|_| None);
+    let find_end = || client.offset_of("idle", PartitionIndex(0), Start::End);
+    wait(find_end, |end| end.as_ref().is_ok_and(|end| end.get() == 5)).unwrap();
+    assert_eq!(read(&client, "idle"), [0, 1, 2, 3, 4]);
+    let gaps = client.list_gaps(None).unwrap();
+    let gaps: Vec<_> =
+        gaps.iter().map(|gap| (gap.topic.as_str(), gap.offsets.start.get(), gap.offsets.end.get())).collect();
+    assert_eq!(gaps, [("written", 2, 5)]);
     node.stop().unwrap();
 }
 
