@@ -1,6 +1,6 @@
 //! Request and response types for tools: those used by this crate's methods but not exported from the crate root.
 
-pub use ringmain_wire::native::backups::{FoundEnds, FoundRecords};
+pub use ringmain_wire::native::backups::{BackupList, FoundEnds, FoundRecords, MirrorDetails};
 pub use ringmain_wire::native::cluster::NO_NODE;
 #[doc(hidden)]
 pub use ringmain_wire::native::drain::{DrainPartition, DrainRequest, DrainResponse};

@@ -104,7 +104,7 @@ fn a_sole_replica_on_an_older_copy_of_its_disk_gets_back_what_the_bucket_has() {
 }
 
 #[test]
-fn a_single_node_on_an_older_snapshot_adopts_the_later_records_if_it_is_told_to() {
+fn a_single_node_on_an_older_snapshot_adopts_the_later_records_on_request() {
     let directory = directory();
     let [tier, data, older] = ["tier", "data", "older"].map(|name| directory.path().join(name));
     let (node, client) = super::tier::start(data.clone(), quiet(&tier));
