@@ -111,7 +111,9 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
                 .topics_of_mirror(&name)
                 .map(|(topic, mirrored)| (topic.id, mirrored.source))
                 .collect();
-            BackupResponse::Mirror(Box::new(MirrorDetails { options: mirror.options.clone(), source_ids }))
+            let mut details = Box::<MirrorDetails>::default();
+            (details.options, details.source_ids) = (mirror.options.clone(), source_ids);
+            BackupResponse::Mirror(details)
         }
         BackupRequest::DisconnectMirror { of, name } => {
             service.submit_command(MirrorUpdate::Disconnect { of, name }.into_command()).await?;

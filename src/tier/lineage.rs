@@ -124,8 +124,9 @@ impl<'a> Backups<'a> {
 
     /// Like [`times`](Self::times), with those of the backups that are known to be incomplete.
     pub(crate) async fn list(&self) -> Result<BackupList> {
-        let ((own, others), incomplete) = (self.times(), incomplete::times(self.remote).await?);
-        Ok(BackupList { own, others, incomplete })
+        let mut list = BackupList::default();
+        ((list.own, list.others), list.incomplete) = (self.times(), incomplete::times(self.remote).await?);
+        Ok(list)
     }
 
     /// Returns the key of the cluster's last backup at or before `at`, and a warning if that passes over a later one of a copy. An exact

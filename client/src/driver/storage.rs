@@ -244,7 +244,9 @@ impl Client {
             Ok(_) => Err(UNEXPECTED),
             // Release 0.3.0 lacks the API, and marks no backup.
             Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
-                Ok(BackupList { own: self.list_backups().await?, ..BackupList::default() })
+                let mut list = BackupList::default();
+                list.own = self.list_backups().await?;
+                Ok(list)
             }
             Err(error) => Err(error),
         }

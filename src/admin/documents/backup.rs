@@ -49,7 +49,7 @@ responses! {
 
 impl BackupsDocument {
     /// Describes a list.
-    pub fn new(BackupList { own, others, incomplete }: &BackupList) -> Self {
+    pub fn new(BackupList { own, others, incomplete, .. }: &BackupList) -> Self {
         let describe = |&at: &TimestampMs| BackupDocument {
             at: format_exact_time(at),
             at_ms: at.get(),

@@ -58,6 +58,7 @@ pub enum BackupResponse {
 
 bodies! {
     /// What the status of a mirror lacks.
+    #[non_exhaustive]
     pub struct MirrorDetails {
         /// Its further options.
         pub options: MirrorOptions,
@@ -65,6 +66,7 @@ bodies! {
         pub source_ids: Vec<(TopicId, TopicId)>,
     }
     /// The times of the backups in a prefix, oldest first.
+    #[non_exhaustive]
     pub struct BackupList {
         /// Those of the prefix's cluster.
         pub own: Vec<TimestampMs>,
