@@ -42,9 +42,7 @@ pub(super) fn kafka_add_partitions_to_txn(
         .collect();
     for (position, &partition) in all.iter().enumerate() {
         match host.state.catalog.visible_topic_of(partition) {
-            Some(topic) if topic.is_internal() || topic.settings_in_force().is_read_only => {
-                topics.refuse(position, KafkaError::InvalidTopic);
-            }
+            Some(topic) if topic.is_internal() => topics.refuse(position, KafkaError::InvalidTopic),
             Some(_) => {}
             None => topics.refuse(position, KafkaError::UnknownTopicOrPartition),
         }
@@ -57,9 +55,18 @@ pub(super) fn kafka_add_partitions_to_txn(
         id: topic.id,
         partitions: topic.partitions.iter().map(|&index| topic.partition(index).index).collect(),
     };
+    // A read-only topic rejects the batch. It is left out, because the marker of each retry would move its end. The transaction still
+    // begins, so that the producer can abort it.
+    let is_writable = |topic: &&Topic| {
+        let found = topic
+            .partitions
+            .first()
+            .and_then(|&index| host.state.catalog.visible_topic_of(topic.partition(index)));
+        found.is_some_and(|found| !found.settings_in_force().is_read_only)
+    };
     let action = Action::Enrol {
         holder: incarnation(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
-        topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
+        topics: topics.iter().filter(is_writable).map(enrolled).collect(),
         only_checks: false,
     };
     let operation = host.address(ForwardScope::Node, id, action);

@@ -12,6 +12,9 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ringmain_wire::kafka::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
+use ringmain_wire::kafka::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use ringmain_wire::kafka::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
@@ -110,6 +113,15 @@ impl Client {
         let response = self.send_request(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
         let created: CreateTopicsResponse<'_> = response.read();
         assert_eq!(created.topics[0].error_code, ErrorCode::None, "{created:?}");
+    }
+
+    /// Changes a setting of a topic.
+    pub(super) fn configure(&mut self, topic: &str, name: &str, value: &str) {
+        let configs = vec![AlterableConfig { name, config_operation: 0, value: Some(value) }];
+        let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: topic, configs }];
+        let response = self.send_request(&IncrementalAlterConfigsRequest { resources, validate_only: false });
+        let altered: IncrementalAlterConfigsResponse<'_> = response.read();
+        assert_eq!(altered.responses[0].error_code, ErrorCode::None, "{altered:?}");
     }
 
     /// Deletes a topic.

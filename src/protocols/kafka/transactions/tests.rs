@@ -307,6 +307,34 @@ fn a_transaction_ends_although_its_topic_is_gone() {
 }
 
 #[test]
+fn a_transaction_that_fails_at_a_read_only_topic_aborts_without_moving_its_end() {
+    for is_new in [false, true] {
+        let mut producer = Producer::new(is_new);
+        producer.produce(0, 0);
+        assert_eq!(producer.end(true), FINE);
+        producer.client.configure(TOPIC, "read.only", "true");
+        for _ in 0..2 {
+            // librdkafka aborts whether or not a partition was added, and cannot recover if that is refused.
+            let is_added = is_new || producer.add(vec![0]) == [FINE];
+            assert!(!is_added || producer.send(if is_new { 12 } else { 11 }, 0, i32::from(!is_new)) != FINE);
+            assert_eq!(producer.end(false), FINE);
+        }
+        assert_eq!(producer.read(0), (2, 2, Vec::new()));
+    }
+}
+
+#[test]
+fn a_partition_that_was_read_only_when_it_was_added_takes_no_batch_of_that_transaction() {
+    let mut producer = Producer::new(false);
+    producer.client.configure(TOPIC, "read.only", "true");
+    assert_eq!(producer.add(vec![0]), [FINE]);
+    producer.client.configure(TOPIC, "read.only", "false");
+    assert_eq!((producer.send(11, 0, 0), producer.end(false)), (KafkaError::TransactionAbortable, FINE));
+    producer.produce(0, 0);
+    assert_eq!((producer.end(true), producer.read(0)), (FINE, (2, 2, Vec::new())));
+}
+
+#[test]
 fn tools_list_transactions_and_abort_one_in_a_partition() {
     let mut producer = Producer::new(true);
     producer.produce(0, 0);
