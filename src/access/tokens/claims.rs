@@ -93,9 +93,11 @@ impl TokenRules {
         let found =
             self.find_user(claims).filter(|(_, user)| is_name(user) && ![ANY, ANONYMOUS].contains(user));
         let (claim, user) = found.ok_or(TokenError::NoUser)?;
-        let verified = &claims["email_verified"];
-        let is_unverified =
-            !verified.is_null() && !verified.to_string().trim_matches('"').eq_ignore_ascii_case("true");
+        // Entra ID has no `email_verified`, but a claim that the address belongs to the user's tenant.
+        let verified =
+            ["email_verified", "xms_edov"].iter().map(|name| &claims[name]).find(|it| !it.is_null());
+        let is_unverified = verified
+            .map_or(claim == "email", |it| !it.to_string().trim_matches('"').eq_ignore_ascii_case("true"));
         let is_address =
             claim != "sub" && claims["email"].as_str().is_some_and(|email| email.eq_ignore_ascii_case(user));
         if is_unverified && is_address && !self.exceptions.unverified_email {
@@ -188,8 +190,8 @@ fn select<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
     if let Value::Array(items) = value {
         return items.iter().flat_map(|item| select(item, path)).collect();
     }
-    let nested = || {
-        path.rmatch_indices('.').find_map(|(dot, _)| Some(select(value.get(&path[..dot])?, &path[dot + 1..])))
-    };
-    value.get(path).map(|found| vec![found]).or_else(nested).unwrap_or_default()
+    let nested = path
+        .rmatch_indices('.')
+        .filter_map(|(dot, _)| Some(select(value.get(&path[..dot])?, &path[dot + 1..])));
+    value.get(path).into_iter().chain(nested.flatten()).collect()
 }

@@ -147,6 +147,8 @@ fn doubtful_tokens_are_refused_unless_there_is_an_exception() {
         (json!({ "groups": { "guests": {} } }), RolesFormat, "unknown-roles"),
         (json!({ "email": "a@b", "email_verified": false }), UnverifiedEmail, "unverified-email"),
         (json!({ "email": "a@b", "email_verified": "False" }), UnverifiedEmail, "unverified-email"),
+        (json!({ "email": "a@b" }), UnverifiedEmail, "unverified-email"),
+        (json!({ "email": "a@b", "xms_edov": false }), UnverifiedEmail, "unverified-email"),
         (json!({ "nonce": "n" }), IdToken, "id-tokens"),
         (json!({ "at_hash": "h" }), IdToken, "id-tokens"),
         (json!({ "typ": "ID" }), IdToken, "id-tokens"),
@@ -178,6 +180,30 @@ fn doubtful_tokens_are_refused_unless_there_is_an_exception() {
     ] {
         assert!(verify(changes.clone(), |_| {}).is_ok(), "{changes}");
     }
+}
+
+#[test]
+fn an_address_names_a_user_if_it_is_verified_or_another_claim_has_it() {
+    for (claim, changes) in [
+        ("email", json!({ "email": "a@b", "email_verified": "true" })),
+        ("email", json!({ "email": "a@b", "xms_edov": true })),
+        ("upn", json!({ "email": "a@b", "upn": "a@b" })),
+    ] {
+        assert!(
+            verify(changes.clone(), |rules| claim.clone_into(&mut rules.user_claim)).is_ok(),
+            "{changes}"
+        );
+    }
+}
+
+#[test]
+fn a_claim_with_a_dotted_name_hides_no_nested_roles() {
+    let changes = json!({ "realm.roles": ["staff"], "realm": { "roles": ["guests"] } });
+    let identity = verify(changes, |rules| "realm.roles".clone_into(&mut rules.roles_claim)).unwrap();
+    assert_eq!(
+        identity.roles.iter().map(|role| &**role).collect::<std::collections::BTreeSet<&str>>(),
+        ["guests", "staff"].into()
+    );
 }
 
 #[test]
