@@ -10,7 +10,7 @@ use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
-use ringmain_wire::native::mirror::{DENIED_WRITES, MirrorStatus, PartitionStatus, TopicState};
+use ringmain_wire::native::mirror::{DENIED_WRITES, MirrorStatus, NAME_TAKEN, PartitionStatus, TopicState};
 
 use crate::admin::some_of;
 use crate::controller::{Copier, Session, about, leaders};
@@ -110,6 +110,10 @@ impl Service<'_> {
                 Err(reason) => waiting_for.push(reason),
             }
             self.end_attempt(&session, &mut copier, &mirror, waiting_for.first()).await?;
+            // Only the operator can resolve that.
+            if let Some(reason) = waiting_for.first().filter(|reason| reason.ends_with(NAME_TAKEN)) {
+                return Err(format!("nothing is promoted: {reason}"));
+            }
         }
         let is_unfinished = || selected().iter().any(|&(_, state, _)| state == TopicState::Promoting);
         for _ in (0..FINISH_ATTEMPTS).take_while(|_| is_unfinished()) {

@@ -63,6 +63,17 @@ fn a_queue_continues_with_its_settings_at_its_first_unfinished_job() {
 }
 
 #[test]
+fn a_topic_whose_name_is_taken_fails_a_promotion_at_once() {
+    let (east, west) = start();
+    east.run("topic create both");
+    west.run(&format!("topic create both\n{}", mirror_as("root", &east)));
+    let error = west.run_as("root", "mirror promote dr --timeout 20s").unwrap_err();
+    assert!(error.contains("\"both\"") && error.contains("nothing is promoted"), "{error}");
+    west.run("mirror promote dr --topics orders");
+    west.produce("orders", "4");
+}
+
+#[test]
 fn a_topic_that_the_pattern_no_longer_matches_is_still_copied_in_full() {
     let (east, west) = start();
     east.run("topic create other");
