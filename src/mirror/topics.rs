@@ -284,14 +284,22 @@ impl Service<'_> {
         let (mut settings, mut notes) = translate(described, replication_factor);
         let inherited = inherited(mirror, described)?;
         if !inherited.is_empty() {
-            let names = inherited.join(",");
+            // A right on an unrelated topic must not count, so a name that is taken here gets a second one that only wildcards match.
+            let is_taken = |name: &&String| {
+                let mirrors = catalog.mirrors();
+                let source_of = |topic: &Topic| {
+                    Some(&mirrors.by_name.get(&mirrors.topics.get(&topic.id)?.mirror)?.cluster)
+                };
+                // The former primary has the originals themselves.
+                !mirror.options.adopts_acls
+                    && catalog.by_name(name).is_some_and(|topic| source_of(topic) != Some(&mirror.cluster))
+            };
+            let qualified =
+                inherited.iter().filter(is_taken).map(|name| format!("{}.{name}", mirror.spec.name));
+            let names = inherited.iter().cloned().chain(qualified).collect::<SortedSet<_>>();
+            let names = Vec::from_iter(names).join(",");
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
             settings.insert(ACL_INHERIT_FROM.to_owned(), names);
-            let is_own = |name: &&String| {
-                catalog.by_name(name).is_some_and(|topic| !catalog.mirrors().topics.contains_key(&topic.id))
-            };
-            let own = inherited.iter().filter(is_own);
-            notes.extend(own.map(|name| format!("whoever may read this cluster's own {name} passes that check, so grant these topics only to readers of the source's {name}")));
             plan.originals.extend(inherited);
         }
         // Only an operator of this cluster takes names out.

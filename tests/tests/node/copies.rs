@@ -186,6 +186,20 @@ fn mirrored_dead_letters_arrive_after_what_protects_them() {
 }
 
 #[test]
+fn a_right_on_a_local_namesake_of_their_topic_does_not_open_mirrored_dead_letters() {
+    let (source, node) = (start(""), start(""));
+    source.run("group configure billing --dead-letter-topic copy.dead\ntopic consume payroll --queue billing -n 1 --ack reject");
+    assert_eq!(readers(&source, "copy.dead"), ["cy"]);
+    node.run(&format!(
+        "acl allow --user bob --operation read --topic payroll\n{} --topics copy.dead",
+        mirror_of(&source)
+    ));
+    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
+    node.run("acl allow --user bob --operation read --topic m.payroll");
+    assert_eq!(readers(&node, "copy.dead"), ["bob", "cy"]);
+}
+
+#[test]
 fn no_topic_is_mirrored_without_its_acls_if_this_cluster_would_grant_it() {
     let (source, node) = (start(""), Served::start(""));
     source.run("topic create feed\nacl allow --user cy --operation describe-configs --topic *");
