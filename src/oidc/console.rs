@@ -206,11 +206,18 @@ impl Provider {
             (status, body) = self.post(&url, client.form(grant, !uses_header)).await?;
         }
         match body["error"].as_str() {
-            None if status.is_success() => Ok(body),
+            // A proxy or a maintenance page may succeed too.
+            None if status.is_success()
+                && ["id_token", "access_token"].iter().any(|name| body[name].is_string()) =>
+            {
+                Ok(body)
+            }
             Some(error) if !status.is_server_error() && status.as_u16() != 429 => {
                 Err(LoginError::Refused(format!("the provider has refused the login: {error:?}")))
             }
-            _ => Err(LoginError::Unavailable(format!("the provider has responded with {status}"))),
+            _ => {
+                Err(LoginError::Unavailable(format!("the provider has responded with {status} and no token")))
+            }
         }
     }
 

@@ -206,6 +206,7 @@ fn log_in_to_console(takes_header: bool, refreshes: bool) -> (Served, String, Ar
         match request.split(' ').nth(1).unwrap() {
             "/keys" => respond("200 OK", &signer.key_set()),
             "/token" if !is_client => respond("401 Unauthorized", &json!({ "error": "invalid_client" })),
+            "/token" if *roles == ["maintenance"] => respond("200 OK", &json!("<html>")),
             "/token" if roles.is_empty() => respond("400 Bad Request", &json!({ "error": "invalid_grant" })),
             "/token" => respond(
                 "200 OK",
@@ -251,6 +252,15 @@ fn a_console_session_outlasts_its_id_token_and_follows_the_provider() {
         *roles.lock().unwrap() = current;
         assert_eq!(from_console(&node, "GET /v1/topics/orders", &cookie, "").status, status);
     }
+}
+
+#[test]
+fn a_response_without_a_token_does_not_renew_a_console_session() {
+    let (node, cookie, roles) = log_in_to_console(true, true);
+    *roles.lock().unwrap() = vec!["maintenance"];
+    from_console(&node, "GET /v1/topics/orders", &cookie, "");
+    roles.lock().unwrap().clear();
+    wait(|| from_console(&node, "GET /v1/topics/orders", &cookie, "").status, |status| *status == 401);
 }
 
 #[test]
