@@ -118,7 +118,7 @@ impl Selection {
         let known = metadata.first().filter(|topic| topic.error == 0);
         let Some(known) = known else {
             // The client produces a better error message.
-            client.topic(topic).await?;
+            client.refreshed_topic(topic).await?;
             return Err(Problem::unavailable("the topic is not known yet"));
         };
         let (id, count) = (known.id, known.partitions.len() as u32);
