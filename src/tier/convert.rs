@@ -49,6 +49,12 @@ impl Conversion {
             next = next.max(header.next_offset());
             let is_aborted = header.is_transactional()
                 && aborted.get(&header.producer).is_some_and(|&first| header.base_offset >= first);
+            if header.records > 0 && header.base_offset < end && header.next_offset() > end {
+                losses.push((
+                    end..header.next_offset(),
+                    "the log has other records at the start of their batch".to_owned(),
+                ));
+            }
             if header.records == 0
                 || header.is_control() && !keeps_markers
                 || is_aborted

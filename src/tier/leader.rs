@@ -27,7 +27,7 @@ use crate::object::Chain;
 use crate::port::{self, Progress};
 use crate::repair::Repairs;
 use crate::service::Service;
-use crate::{starts, upload};
+use crate::{rollback, starts, upload};
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Partitions per request to a shard, so that none takes long.
@@ -365,6 +365,7 @@ async fn scan(service: &Service) -> Vec<Rc<Led>> {
 fn needs_work(service: &Service, led: &Led) -> bool {
     !led.is_busy.get()
         && service.ownership.token().is_ok()
+        && !rollback::awaits_comparison(service, led.status.get().partition)
         && (led.needs_upload(service) || starts::is_due(service, led) || led.repairs.borrow().is_due())
 }
 

@@ -42,6 +42,7 @@ mod remote;
 mod repair;
 mod restore;
 mod resume;
+mod rewind;
 mod rollback;
 mod scrub;
 mod service;

@@ -32,6 +32,9 @@ pub enum Request {
     Resumed(PartitionId, LeaderEpoch),
     /// Has the leader of a replicated partition stand again, in an epoch after this one.
     StandAfter(PartitionId, LeaderEpoch),
+    /// Drops the records from a batch boundary on, if the shard leads the partition in this epoch and that awaits its records. A replicated
+    /// partition begins a new epoch.
+    Rewind(PartitionId, LeaderEpoch, Offset),
     /// The response to the [`Call`] with this number.
     Respond(u64, Result<Response, Refusal>),
 }

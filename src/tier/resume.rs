@@ -29,7 +29,7 @@ use crate::lineage::Backups;
 use crate::remote::{Error, Partitions, Result};
 use crate::service::Service;
 use crate::verify::CONCURRENT_PARTITIONS;
-use crate::{object, ownership, port, rollback};
+use crate::{object, ownership, port, rewind, rollback, starts};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node without a tier looks whether its cluster has one.
@@ -137,7 +137,7 @@ pub(crate) async fn check_may_claim(service: &Service) -> Result<()> {
 
 /// What the partitions that resume have in common.
 pub(crate) struct Bucket {
-    /// The cluster's latest cut, unless it has none or that is corrupt.
+    /// The latest cut, also with the `lost_tokens`, unless it has none or that is corrupt.
     pub(crate) latest: Option<Cut>,
     /// The tokens of the prefix's owner, if that is this cluster as it was before it lost its latest metadata.
     lost_tokens: Vec<u64>,
@@ -145,6 +145,10 @@ pub(crate) struct Bucket {
 
 impl Bucket {
     pub(crate) async fn read(service: &Service, backups: &Backups<'_>) -> Result<Self> {
+        let owner = Backups::of_prefix(backups.remote).await?;
+        let mut lost_tokens = owner.tokens_after(&service.node.catalog());
+        lost_tokens.retain(|token| !service.node.catalog().storage().tokens.contains(token));
+        let backups = if lost_tokens.is_empty() { backups } else { &owner };
         let latest = match backups.last_own() {
             Some(last) => match backups.load(&last.key).await {
                 Err(Error::Damaged(_)) => None,
@@ -152,16 +156,17 @@ impl Bucket {
             },
             None => None,
         };
-        let owner = Backups::of_prefix(backups.remote).await?;
-        let catalog = service.node.catalog();
-        let mut lost_tokens = owner.tokens_after(&catalog);
-        lost_tokens.retain(|token| !catalog.storage().tokens.contains(token));
         Ok(Self { latest, lost_tokens })
     }
 
     /// Returns the tokens of the objects that a partition gets back.
     fn tokens(&self, catalog: &Catalog) -> SortedSet<u64> {
         catalog.storage().tokens.iter().chain(&self.lost_tokens).copied().collect()
+    }
+
+    /// Returns a partition's first offset in the latest cut.
+    pub(crate) fn start(&self, id: PartitionId) -> Offset {
+        self.latest.as_ref().and_then(|cut| cut.entry(id)).map_or(Offset::ZERO, |entry| entry.start)
     }
 
     /// Returns whether the prefix's owner continues this cluster's history beyond what this node knows.
@@ -192,7 +197,7 @@ pub(crate) async fn find(
         objects.iter().map(|object| (object.offsets.end, object.chain)).max().and_then(|(_, chain)| chain);
     objects.retain(|object| object.chain == chain);
     // Records before these starts have been deleted, and are only kept for older backups.
-    let known = tier.map(|start| start.offset).or(entry.map(|entry| entry.start));
+    let known = tier.map(|start| start.offset).max(entry.map(|entry| entry.start));
     let start = known.or(objects.iter().map(|object| object.offsets.start).min()).unwrap_or_default();
     let end = objects
         .iter()
@@ -230,8 +235,18 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         (begun, catalog.is_replicated(id), catalog.storage().starts.contains_key(&id), catalog.name_of(id))
     };
     let reuses_epoch = status.epoch <= entry.epoch && entry.end > Offset::ZERO;
+    let tokens = bucket.tokens(&service.node.catalog()).into_iter().collect();
+    let now = service.node.runtime.now().wall;
+    let cut = Cut { at: now, pause_us: 0, entries: Vec::new(), tokens, warnings: Vec::new() };
+    let backup = Selected { key: String::new(), cut, later_tokens: SortedSet::new() };
+    let rewound = rewind::find(service, status, (&backup, &entry), bucket.latest.as_ref()).await?;
+    // Without a later history, a start beyond the local one is from before offsets were used again.
+    let has_deleted = (is_recovered || bucket.is_ahead())
+        && bucket.start(id) > service.node.catalog().storage().start(id, status.log_start);
     // A lost disk may also have used epochs that only clients, or uploads in flight, know.
     if begun.is_none()
+        && rewound.is_none()
+        && !has_deleted
         && entry.end <= status.end
         && !reuses_epoch
         && (is_replicated || !has_lost_disk || !has_level)
@@ -239,9 +254,8 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         service.send(shard, port::Request::Resumed(id, status.epoch));
         return Ok(());
     }
-    let now = service.node.runtime.now().wall;
     let plan = begun.unwrap_or(Resume {
-        end: entry.end.max(status.end),
+        end: entry.end.max(rewound.unwrap_or(status.end)),
         stays_in_tier: status.end == Offset::ZERO && has_start && is_servable,
     });
     if begun.is_none() {
@@ -252,17 +266,22 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         service.send(shard, port::Request::StandAfter(id, entry.epoch));
         return Ok(());
     }
+    if let Some(offset) = rewound {
+        tracing::warn!(
+            "{name} replaces its records from offset {offset} on with those in the bucket, which are more recent"
+        );
+        service.send(shard, port::Request::Rewind(id, status.epoch, offset));
+        return Ok(());
+    }
     drop(listing);
     entry.end = plan.end;
     if plan.stays_in_tier {
         skip_to(service, status, plan.end, is_replicated.then_some(now)).await?;
     } else {
-        let tokens = bucket.tokens(&service.node.catalog()).into_iter().collect();
-        let cut = Cut { at: now, pause_us: 0, entries: Vec::new(), tokens, warnings: Vec::new() };
-        let backup = Selected { key: String::new(), cut, later_tokens: SortedSet::new() };
         let _download = slot(service, &service.resume.downloads).await;
         fill::copy(service, &Source::resumed(service, &backup, &entry)?, status).await?;
     }
+    starts::advance(service, status, entry.start).await?;
     // The new epoch begins after the old records, so that consumers and queues see no truncation before their end.
     let epoch_base =
         if is_replicated { status.epoch } else { next_generation(entry.epoch.max(status.epoch)) };

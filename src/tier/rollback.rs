@@ -10,10 +10,12 @@ use core::time::Duration;
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
+use ringmain_service::port::Status;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::lineage::Backups;
+use crate::ownership;
 use crate::port::Request;
 use crate::remote::{Error, Result};
 use crate::resume::{self, Bucket};
@@ -69,6 +71,12 @@ pub(crate) async fn retry(service: &Service) {
     service.rollback.initial_ends.take();
 }
 
+/// Returns whether a partition has opened without a comparison. Its uploads would hide the records that it may have replaced.
+pub(crate) fn awaits_comparison(service: &Service, id: PartitionId) -> bool {
+    service.rollback.has_failed.get()
+        && service.rollback.initial_ends.borrow().get(&id).is_some_and(Option::is_some)
+}
+
 /// Tells the shards which partitions are behind.
 async fn compare(service: &Service, timeout: Duration) {
     let behind = RefCell::default();
@@ -110,6 +118,7 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
     if let Some(failure) = service.tier()?.failure() {
         return Err(Error::Retry(failure));
     }
+    ownership::check_is_used(service).await?;
     let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
     let statuses = service.node.all_statuses(&partitions).await;
     let statuses: SortedMap<_, _> = statuses.into_iter().map(|status| (status.partition, status)).collect();
@@ -125,8 +134,12 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
         let status = statuses.get(&id);
         let end = status.map_or(Offset::ZERO, |status| status.end);
         let Some(entry) = listed.as_ref().or(backed_up) else { return Ok(()) };
+        let has_deleted = |status: &&Status| {
+            let start = service.node.catalog().storage().start(id, status.log_start);
+            bucket.is_ahead() && service.settings.adopts_later_records && bucket.start(id) > start
+        };
         let is_behind = match status {
-            _ if entry.end <= end => false,
+            _ if entry.end <= end => status.filter(has_deleted).is_some(),
             // Records of a later epoch have been written in place of those in the bucket already.
             Some(status) => {
                 service.epochs(id, status.epoch).await?.at(Offset(end.get() - 1)) <= Some(entry.epoch)

@@ -73,6 +73,14 @@ async fn set(
         .ok_or_else(|| Error::Retry("the partition's start in the tier was not updated".to_owned()))
 }
 
+/// Moves the start of a partition that resumes forward to `offset`, if it has one in the tier.
+pub(crate) async fn advance(service: &Service, status: Status, offset: Offset) -> Result<()> {
+    match recorded(service, status.partition).filter(|start| start.offset < offset) {
+        Some(before) => set(service, status, Some(before), offset, before.oldest).await,
+        None => Ok(()),
+    }
+}
+
 /// What is to be done about a partition's start.
 enum Due {
     /// Set it to this offset.

@@ -8,6 +8,7 @@ use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::peer::Peer;
 
+use crate::effect::Effects;
 use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
@@ -212,13 +213,14 @@ impl Replicas {
     }
 
     /// Handles a response to a vote or pre-vote request.
-    pub(super) fn handle_vote_response(
+    pub(super) fn handle_vote_response<M>(
         &mut self,
         now: Mono,
         (id, epoch, voter): Head,
         granted: bool,
         is_real: bool,
         store: &mut Store,
+        effects: &mut Effects<M>,
     ) {
         let voters = self.voters(id, store);
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
@@ -238,11 +240,13 @@ impl Replicas {
                     self.start_election(now, id, None, store);
                 }
             }
-            Role::Candidate { votes, voters: wanted } if is_real && epoch == replica.epoch => {
+            Role::Candidate { votes, voters: wanted, cut } if is_real && epoch == replica.epoch => {
                 votes.insert(voter);
                 if is_election_quorum(replica.heirs.as_ref(), &voters, votes) {
                     let voters = wanted.take().unwrap_or(voters);
-                    self.become_leader(now, id, voters, store);
+                    if cut.is_none_or(|position| store.cut(id, position, effects).is_ok()) {
+                        self.become_leader(now, id, voters, store);
+                    }
                 }
             }
             _ => {}
@@ -315,7 +319,7 @@ impl Replicas {
         replica.epoch = epoch;
         replica.elections_started += 1;
         replica.note_in_sync(now, position.offset);
-        replica.role = Role::Candidate { votes: SortedSet::new(), voters: wanted };
+        replica.role = Role::Candidate { votes: SortedSet::new(), voters: wanted, cut: None };
         self.elections.begin(now, id);
         self.arm_for_retry(now, id);
         let sequence = store.logged_upto();

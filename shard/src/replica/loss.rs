@@ -7,7 +7,7 @@
 use ringmain_wal::names::partition_directory;
 use ringmain_wal::state::{ReplicaId, Vote, Voters};
 use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::{LeaderEpoch, PartitionId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use tracing::warn;
 
 use crate::partition::Partition;
@@ -87,13 +87,32 @@ impl Replicas {
         true
     }
 
-    /// Has the leader stand again in an epoch after `used`, which replicas that are lost have reached.
-    pub fn stand_after(&mut self, now: Mono, id: PartitionId, used: LeaderEpoch, store: &mut Store) {
-        if self.is_leader(id)
-            && let Some(replica) = self.local_replicas.get_mut(&id).filter(|replica| replica.epoch <= used)
+    /// Has the leader stand again in an epoch after `used`, which replicas that are lost may have reached.
+    ///
+    /// With `cut`, which must be a batch boundary, the new epoch begins there if it wins. All replicas then drop the later records,
+    /// although those are committed.
+    pub fn stand_after(
+        &mut self,
+        now: Mono,
+        id: PartitionId,
+        used: LeaderEpoch,
+        cut: Option<Offset>,
+        store: &mut Store,
+    ) {
+        let Some(partition) = store.partition(id).filter(|_| self.is_leader(id)) else { return };
+        let Some(replica) = self.local_replicas.get_mut(&id).filter(|replica| replica.epoch <= used) else {
+            return;
+        };
+        let position = cut.map(|offset| {
+            let epoch = partition.epochs().at(Offset(offset.get() - 1)).unwrap_or_default();
+            Position { epoch, offset }.max(partition.shape().start)
+        });
+        replica.epoch = used;
+        self.start_election(now, id, None, store);
+        if let Some(Role::Candidate { cut, .. }) =
+            self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
         {
-            replica.epoch = used;
-            self.start_election(now, id, None, store);
+            *cut = position;
         }
     }
 

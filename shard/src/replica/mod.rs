@@ -355,14 +355,14 @@ impl Replicas {
                 self.handle_request(now, peer, (id, epoch, from), position, is_real, store);
             }
             Body::Voted { granted, is_real } => {
-                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store);
+                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store, effects);
             }
             Body::TimeoutNow => self.handle_timeout_now(now, (id, epoch, from), store),
         }
     }
 
     /// Reacts to progress in the store, such as a higher durable position or submitted batches. Call this after every change to the store.
-    pub fn handle_store(&mut self, now: Mono, store: &mut Store) {
+    pub fn handle_store<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
         while let Some(id) = store.poll_advanced() {
             match self.local_replicas.get(&id).map(|replica| &replica.role) {
                 Some(Role::Leader(_)) => self.commit(id, store),
@@ -386,7 +386,7 @@ impl Replicas {
         while let Some(message) = self.outbox.poll_own(store.durable_upto()) {
             let Message { partition: id, epoch, from, body } = message;
             if let Body::Voted { granted, is_real } = body {
-                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store);
+                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store, effects);
             }
         }
     }
@@ -453,7 +453,7 @@ impl Replicas {
     /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
     /// log.
     pub fn send_to_followers<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
-        self.handle_store(now, store);
+        self.handle_store(now, store, effects);
         while let Some(id) = self.due.pop_first() {
             self.send_appends(now, id, store, effects);
         }

@@ -66,6 +66,8 @@ pub(super) enum Role {
         votes: SortedSet<ReplicaId>,
         /// The new voters, if the election is held to change them.
         voters: Option<Voters>,
+        /// Where it cuts its log if it wins. See [`stand_after`](super::Replicas::stand_after).
+        cut: Option<Position>,
     },
     /// The replica is the leader.
     Leader(LeaderState),

@@ -326,7 +326,7 @@ impl ShardHost {
         self.state.poll_founding();
         self.poll_loss();
         let Some(cluster) = &mut self.state.cluster else { return };
-        cluster.replicas.handle_store(now, &mut self.state.store);
+        cluster.replicas.handle_store(now, &mut self.state.store, effects);
         cluster.replicas.poll_timers(now, &mut self.state.store);
         while let Some(peer) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent())
         {
@@ -361,11 +361,11 @@ impl ShardHost {
 impl ShardState {
     /// Handles progress of the log: followers report it, and leaders check what a majority has. Returns false before the replicas are
     /// initialized.
-    pub(crate) fn poll_replica_progress(&mut self, now: Mono) -> bool {
+    pub(crate) fn poll_replica_progress(&mut self, now: Mono, effects: &mut Effects<Mail>) -> bool {
         let Some(cluster) = &mut self.cluster else { return true };
         if cluster.has_started {
             cluster.now = now;
-            cluster.replicas.handle_store(now, &mut self.store);
+            cluster.replicas.handle_store(now, &mut self.store, effects);
         }
         cluster.has_started
     }

@@ -12,7 +12,7 @@ impl ShardHost {
     /// nothing.
     pub(crate) fn submit_urgent_work(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
-        if !self.state.poll_replica_progress(now.mono) {
+        if !self.state.poll_replica_progress(now.mono, effects) {
             return;
         }
         self.handle_completions(now.mono, effects);

@@ -4,6 +4,7 @@ pub(crate) mod calls;
 pub(crate) mod reads;
 
 use ringmain_metadata::catalog::Record;
+use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
@@ -75,6 +76,14 @@ pub(crate) fn handle_change(state: &mut ShardState, change: &Record) {
             holds.iter().for_each(|&(id, _)| state.set_limits(id));
         }
         &Record::Storage(StorageChange::Reveal { id, .. }) => state.set_limits(id),
+        Record::Storage(StorageChange::Mirror(change)) => match **change {
+            MirrorChange::Follow { id, new: None, .. } | MirrorChange::Promote(id, _) => state.set_limits(id),
+            MirrorChange::Delete(_) => {
+                let topics: Vec<TopicId> = state.catalog.topics().map(|topic| topic.id).collect();
+                topics.into_iter().for_each(|topic| state.set_limits(topic));
+            }
+            _ => {}
+        },
         &Record::Restore(RestoreChange::EndResume { partition, .. }) => {
             state.set_limits_of(partition.topic, &[partition]);
         }
@@ -126,7 +135,22 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
         }
         Request::Resumed(id, epoch) => tier.port.set_resumed(id, epoch),
         Request::StandAfter(id, epoch) => {
-            cluster.iter_mut().for_each(|it| it.replicas.stand_after(now, id, epoch, store));
+            cluster.iter_mut().for_each(|it| it.replicas.stand_after(now, id, epoch, None, store));
+        }
+        Request::Rewind(id, epoch, offset) => {
+            let is_closed = |it: &&Partition| {
+                it.is_led_here()
+                    && it.leader_epoch() == epoch
+                    && shard::awaits_resume(Some(&tier.port), catalog, it)
+            };
+            match (store.partition(id).filter(is_closed).map(Partition::is_replicated), cluster) {
+                (Some(true), Some(cluster)) => {
+                    cluster.replicas.stand_after(now, id, epoch, Some(offset), store)
+                }
+                // The service repeats this until it sees the result.
+                (Some(false), _) => drop(store.truncate(id, offset, None, effects)),
+                _ => {}
+            }
         }
         Request::Respond(number, result) => calls::complete(host, now, number, result, effects),
     }

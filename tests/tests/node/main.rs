@@ -40,6 +40,7 @@ mod released_api;
 mod released_data;
 mod restores;
 mod resumes;
+mod rewinds;
 mod served;
 mod store_faults;
 mod stores;

@@ -20,12 +20,12 @@ use super::directory;
 use super::restores::{restoring, run};
 use super::tier::{TIERED, read, settings, write};
 
-fn start(tier: &Path) -> Cluster {
+pub(super) fn start(tier: &Path) -> Cluster {
     let settings = quiet(tier);
     Cluster::start_configured(move |setup| setup.with_tier(settings.clone()))
 }
 
-fn create(cluster: &Cluster, name: &str, nodes: &str, settings: &str) {
+pub(super) fn create(cluster: &Cluster, name: &str, nodes: &str, settings: &str) {
     let configs =
         settings.split(' ').filter_map(|it| it.split_once('=')).chain([("replica.assignment", nodes)]);
     let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).collect();
@@ -35,9 +35,20 @@ fn create(cluster: &Cluster, name: &str, nodes: &str, settings: &str) {
         .unwrap();
 }
 
-fn empty_disk(cluster: &Cluster, node: usize) {
+pub(super) fn empty_disk(cluster: &Cluster, node: usize) {
     fs::remove_dir_all(cluster.directory(node)).unwrap();
     fs::create_dir(cluster.directory(node)).unwrap();
+}
+
+pub(super) fn copy_disk(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
+}
+
+fn move_prefix(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for name in ["topics", "cuts", "owners"] {
+        fs::rename(from.join(name), to.join(name)).unwrap();
+    }
 }
 
 #[test]
@@ -86,7 +97,7 @@ fn a_sole_replica_on_an_older_copy_of_its_disk_gets_back_what_the_bucket_has() {
     topics.iter().for_each(|(name, settings)| create(&cluster, name, "3", settings));
     topics.iter().for_each(|(name, _)| write(&cluster.client(0), name, 0..2));
     cluster.stop_node(2);
-    assert!(Command::new("cp").arg("-a").arg(cluster.directory(2)).arg(&older).status().unwrap().success());
+    copy_disk(cluster.directory(2), &older);
     cluster.start_node(2);
     create(&cluster, "later", "3", "retention.ms=-1");
     write(&cluster.client(0), "later", 0..4);
@@ -95,12 +106,41 @@ fn a_sole_replica_on_an_older_copy_of_its_disk_gets_back_what_the_bucket_has() {
     // The other nodes then no longer remember how far the disk was.
     (0..3).for_each(|node| cluster.stop_node(node));
     fs::remove_dir_all(cluster.directory(2)).unwrap();
-    assert!(Command::new("cp").arg("-a").arg(&older).arg(cluster.directory(2)).status().unwrap().success());
+    copy_disk(&older, cluster.directory(2));
     cluster.start_all();
     for name in ["tiered", "plain", "later"] {
         write(&cluster.client(0), name, 4..5);
         assert_eq!(read(&cluster.client(0), name), Vec::from_iter(0..5), "{name}");
     }
+}
+
+#[test]
+fn an_older_copy_that_starts_without_its_bucket_is_compared_later() {
+    let directory = directory();
+    let [tier, older, aside] = ["tier", "older", "aside"].map(|name| directory.path().join(name));
+    let mut cluster = start(&tier);
+    let topics = ["idle", "written"];
+    topics.iter().for_each(|name| create(&cluster, name, "3", TIERED));
+    topics.iter().for_each(|name| write(&cluster.client(0), name, 0..2));
+    cluster.stop_node(2);
+    copy_disk(cluster.directory(2), &older);
+    cluster.start_node(2);
+    topics.iter().for_each(|name| write(&cluster.client(0), name, 2..4));
+    cluster.client(0).back_up().unwrap();
+    (0..3).for_each(|node| cluster.stop_node(node));
+    fs::remove_dir_all(cluster.directory(2)).unwrap();
+    copy_disk(&older, cluster.directory(2));
+    move_prefix(&tier, &aside);
+    (0..3).for_each(|node| cluster.start_node(node));
+    write(&cluster.client(0), "written", 2..6);
+    move_prefix(&aside, &tier);
+    wait(|| cluster.client(0).list_gaps(Some("written")).unwrap().len(), |&count| count == 1);
+    wait(
+        || cluster.client(0).offset_of("idle", PartitionIndex(0), Start::End),
+        |end| end.as_ref().is_ok_and(|end| end.get() == 4),
+    )
+    .unwrap();
+    assert_eq!(read(&cluster.client(0), "idle"), [0, 1, 2, 3]);
 }
 
 #[test]
@@ -112,7 +152,7 @@ fn a_single_node_on_an_older_snapshot_adopts_the_later_records_on_request() {
     write(&client, "orders", 0..2);
     client.back_up().unwrap();
     node.stop().unwrap();
-    assert!(Command::new("cp").arg("-a").arg(&data).arg(&older).status().unwrap().success());
+    copy_disk(&data, &older);
     let (node, client) = super::tier::start(data, quiet(&tier));
     write(&client, "orders", 2..4);
     client.back_up().unwrap();
@@ -335,22 +375,16 @@ fn a_partition_does_not_resume_from_a_prefix_that_has_vanished() {
     cluster.client(0).back_up().unwrap();
     cluster.stop_node(2);
     empty_disk(&cluster, 2);
-    fs::create_dir(&aside).unwrap();
-    let rename = |from: &Path, to: &Path| {
-        ["topics", "cuts", "owners"]
-            .iter()
-            .for_each(|name| fs::rename(from.join(name), to.join(name)).unwrap());
-    };
-    rename(&tier, &aside);
+    move_prefix(&tier, &aside);
     cluster.start_node(2);
     wait(|| problems(&cluster.client(0)), |problems| problems.contains("back from the bucket: file:"));
-    rename(&aside, &tier);
+    move_prefix(&aside, &tier);
     write(&cluster.client(0), "orders", 2..3);
     assert_eq!(read(&cluster.client(0), "orders"), [0, 1, 2]);
 }
 
 /// Runs `cluster recover` on the first node. Returns what it had to say before the loss was accepted.
-fn recover(cluster: &Cluster) -> String {
+pub(super) fn recover(cluster: &Cluster) -> String {
     let describe = || run(Some(cluster.native(0)), "cluster recover");
     let (_, loss, notes) = wait(describe, |(_, loss, notes)| {
         notes.contains("not_accepted") && loss.to_string().contains("orders")

@@ -166,7 +166,7 @@ impl Cluster {
         let now = self.now;
         let member = &mut self.members[node];
         let mut effects: Effects<()> = Vec::new();
-        member.replicas.handle_store(now.mono, &mut member.store);
+        member.replicas.handle_store(now.mono, &mut member.store, &mut effects);
         member.replicas.poll_timers(now.mono, &mut member.store);
         member.store.finish_turn(now, &mut effects);
         while let Some(read) = member.store.poll_read() {
