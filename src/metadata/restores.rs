@@ -200,6 +200,8 @@ impl Catalog {
     pub fn retention_from(&self, topic: TopicId) -> TimestampMs {
         match self.storage.hidden.get(&topic) {
             Some(Hidden::Restoring(_)) => TimestampMs(i64::MAX),
+            // It follows the source's log start. Its own setting may be outdated, and it could not get the records again.
+            None if self.mirrors().unpromoted(topic).is_some() => TimestampMs(i64::MAX),
             _ => self.restores.hold(topic).unwrap_or(TimestampMs(i64::MIN)),
         }
     }

@@ -49,9 +49,12 @@ pub(super) fn kafka_delete_records(
             let is_there = (0..topic.partitions).contains(&part.partition_index.cast_unsigned());
             is_there && topic.settings_in_force().cleanup == Cleanup::Compact
         });
+        // The mirror would not copy the records again, and a reversal would delete them at the source.
+        let is_mirrored =
+            topic.is_some_and(|topic| host.state.catalog.mirrors().unpromoted(topic.id).is_some());
         if topic.is_some_and(|topic| topic.is_internal()) {
             topics.refuse(position, KafkaError::InvalidTopic);
-        } else if is_compact_only {
+        } else if is_compact_only || is_mirrored {
             topics.refuse(position, KafkaError::PolicyViolation);
         } else if part.offset < HIGH_WATERMARK {
             topics.refuse(position, KafkaError::OffsetOutOfRange);

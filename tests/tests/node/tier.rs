@@ -90,12 +90,17 @@ pub(super) fn list_offset(node: &Beside, timestamp: i64) -> i64 {
 }
 
 pub(super) fn delete_records(node: &Beside, offset: i64) {
+    assert_eq!(try_delete_records(node, offset), (ErrorCode::None, offset));
+}
+
+/// Returns the result, and the first offset afterwards.
+pub(super) fn try_delete_records(node: &Beside, offset: i64) -> (ErrorCode, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: "orders", partitions }];
     let response = kafka_request(node, 2, &DeleteRecordsRequest { topics, timeout_ms: 30_000 });
     let (_, response) = DeleteRecordsResponse::decode(&response, 2).unwrap();
     let result = &response.topics[0].partitions[0];
-    assert_eq!((result.error_code, result.low_watermark), (ErrorCode::None, offset));
+    (result.error_code, result.low_watermark)
 }
 
 /// Returns the files below a directory.
