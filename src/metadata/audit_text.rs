@@ -4,11 +4,13 @@ pub use ringmain_access::audit::Description;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
+use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::Catalog;
 use super::config::ACL_INHERIT_FROM;
 use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
+use super::mirror::MirrorChange;
 use super::runtime_settings::Update;
 use super::storage::StorageChange;
 
@@ -20,11 +22,7 @@ impl Command {
         Some(Description::new(match self {
             Self::Create(create) if create.validate_only => return None,
             Self::ProducerIds { .. } => return None,
-            Self::Create(create) => {
-                let inherited = create.configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM);
-                let inherited = inherited.map(|entry| format!(" with {ACL_INHERIT_FROM}={:?}", entry.value));
-                format!("topic {:?} created{}", create.name, inherited.unwrap_or_default())
-            }
+            Self::Create(create) => describe_creation(&create.name, &create.configs),
             Self::Alter(alter) => describe_settings_change(alter),
             Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.name, add.partitions),
             Self::Delete(delete) => format!("topic {:?} deleted", delete.name),
@@ -47,9 +45,19 @@ impl Command {
             Self::Storage(StorageChange::PurgeTrashed { id, .. }) => {
                 format!("topic {} purged from the trash", name_of(*id))
             }
+            Self::Storage(StorageChange::Mirror(change)) => match &**change {
+                MirrorChange::Follow { new: Some(new), .. } => describe_creation(&new.name, &new.configs),
+                _ => return None,
+            },
             Self::Storage(_) | Self::Restore(_) | Self::Mirror(_) => return None,
         }))
     }
+}
+
+fn describe_creation(name: &str, configs: &[ConfigEntry]) -> String {
+    let inherited = configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM);
+    let inherited = inherited.map(|entry| format!(" with {ACL_INHERIT_FROM}={:?}", entry.value));
+    format!("topic {name:?} created{}", inherited.unwrap_or_default())
 }
 
 fn describe_settings_change(alter: &AlterTopic) -> String {

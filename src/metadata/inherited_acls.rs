@@ -6,7 +6,7 @@ use ringmain_wire::peer::ListChange;
 
 use crate::catalog::{Catalog, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
-use crate::config::originals::names;
+use crate::config::originals::{names, qualified};
 use crate::controller::AlterTopic;
 use crate::runtime_settings::Setting;
 
@@ -28,7 +28,11 @@ impl Topic {
 
     /// Returns the change that makes it so.
     pub fn inherit_from(&self, original: &Self) -> AlterTopic {
-        let values = original.acl_names().filter(|&name| name != self.name).collect::<Vec<_>>().join(",");
+        self.inherit(original.acl_names().filter(|&name| name != self.name).collect::<Vec<_>>().join(","))
+    }
+
+    /// Returns the change that adds names, which commas separate, to the topic's originals.
+    pub fn inherit(&self, values: String) -> AlterTopic {
         let change =
             ListChange { key: ACL_INHERIT_FROM.to_owned(), values, adds: true, default: String::new() };
         AlterTopic { name: self.name.clone(), lists: vec![change], ..AlterTopic::default() }
@@ -62,6 +66,13 @@ impl Catalog {
             }
         }
         found
+    }
+
+    /// Returns the names that a topic has to inherit if it comes back from the trash or from a backup under another name.
+    pub fn former_names(&self, topic: &Topic) -> Vec<String> {
+        let holder = self.by_name(&topic.name).filter(|holder| holder.id != topic.id);
+        let is_taken = holder.is_some_and(|holder| self.mirrors().topics.contains_key(&holder.id));
+        is_taken.then(|| qualified(&topic.name)).into_iter().chain([topic.name.clone()]).collect()
     }
 
     /// Returns whether copies of records are protected by the ACLs of their originals.

@@ -206,9 +206,12 @@ impl Catalog {
                 self.hide(id, Hidden::Trashed(at));
             }
             StorageChange::Reveal { id, name } => {
+                let former = self.by_id(id).map(|topic| self.former_names(topic)).unwrap_or_default();
                 if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {
                     if matches!(hidden, Hidden::Trashed(_)) && topic.name != name {
-                        crate::config::originals::inherit(&mut topic.configs, &topic.name);
+                        for name in &former {
+                            crate::config::originals::inherit(&mut topic.configs, name);
+                        }
                     }
                     topic.name.clone_from(&name);
                     self.names.insert(name, id);

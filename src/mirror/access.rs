@@ -26,7 +26,7 @@ use crate::scope::{Limits, Scope, with_prefix};
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
 use crate::topics::Plan;
-use crate::{Result, Service};
+use crate::{Result, Service, namesakes};
 
 /// Kafka's codes for a filter that matches anything, a prefixed resource, and an ACL that allows.
 const ANY: i8 = 1;
@@ -52,6 +52,7 @@ impl Service<'_> {
         } else if mirror.options.is_for_all_topics(&mirror.spec.topics) {
             Scope::all_but_own(
                 &self.host.catalog(),
+                namesakes::unrelated_topics(&self.host.catalog(), mirror),
                 acls.as_ref().unwrap_or(&SortedSet::new()),
                 mirror.options.adopts_acls,
             )
@@ -129,7 +130,9 @@ impl Service<'_> {
         );
         let plan =
             |source| memory.plan(&catalog, name, &source, (&scope, &detached), self.host.now().mono, notes);
-        let mut commands = acls.map(plan).unwrap_or_default();
+        let new = planned.iter().map(|name| &**name).filter(|name| catalog.by_name(name).is_none());
+        let mut commands = namesakes::protect_copies(&catalog, mirror, &new.collect());
+        commands.extend(acls.into_iter().flat_map(plan));
         let copied = catalog.mirrors().by_name.get(name).map_or(&none, |mirror| &mirror.quotas);
         commands.extend(plan_quotas(&catalog, name, copied, &quotas));
         Ok(commands)

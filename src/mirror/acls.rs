@@ -3,7 +3,9 @@
 
 use core::time::Duration;
 
-use ringmain_access::permissions::{Acl, AlterAcls, Kind, denials_to_keep, without_memberships};
+use ringmain_access::permissions::{
+    ANY, Acl, AlterAcls, Kind, Operation, USER, denials_to_keep, without_memberships,
+};
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::MirrorChange;
@@ -55,14 +57,19 @@ impl AclMemory {
         let tracked = mirrors.by_name.get(name).map_or(&none, |mirror| &mirror.acls);
         let is_removed = |acl: &Acl| tracked.get(acl) == Some(&AclState::Removed);
         let (mut wanted, expanded) = (scope.narrow(source, catalog, is_removed), without_memberships(source));
-        let is_detached =
-            |acl: &Acl| acl.kind == Kind::Topic && !acl.is_prefix && detached.contains(&acl.name);
+        let is_detached = |acl: &Acl| is_on(detached, acl);
         wanted.retain(|acl| !acl.is_allowed || !is_detached(acl));
-        // A new prefix or wildcard is narrowed to the other topics.
+        let no_topics = SortedSet::new();
+        let unrelated = scope.unrelated_topics().unwrap_or(&no_topics);
+        // A new prefix or wildcard is narrowed to the other topics. A user can keep it for future topics, and be denied unrelated ones.
         let reaches_detached = |acl: &Acl| {
+            let reaches = |names: &SortedSet<String>| names.iter().any(|name| acl.is_for_topic(name));
+            let is_of_user = acl.principal.strip_prefix(USER).is_some_and(|user| user != ANY);
+            let reads = [Operation::Read, Operation::All].contains(&acl.operation);
             acl.is_allowed
                 && !catalog.permissions().has(acl)
-                && detached.iter().any(|name| acl.is_for_topic(name))
+                && !is_removed(acl)
+                && (reaches(detached) || reads && !is_of_user && reaches(unrelated))
         };
         let too_wide: Vec<Acl> = wanted.iter().filter(|acl| reaches_detached(acl)).cloned().collect();
         if !too_wide.is_empty() {
@@ -97,6 +104,7 @@ impl AclMemory {
                     changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
                 }
                 _ if wanted.contains(acl) || is_detached(acl) => {}
+                AclState::Present if !acl.is_allowed && is_on(unrelated, acl) => {}
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
                     outside.push(acl);
@@ -111,7 +119,7 @@ impl AclMemory {
                 _ => changes.forget.push(acl.clone()),
             }
         }
-        changes.keep_closed(catalog, detached);
+        changes.keep_closed(catalog, &detached.iter().chain(unrelated).cloned().collect());
         let left_out: Vec<&Acl> = source
             .difference(&wanted)
             .filter(|acl| {
@@ -134,7 +142,7 @@ impl AclMemory {
             ),
             (
                 too_wide.iter().collect(),
-                "these ACLs of the source are narrowed, because they would grant topics that are no longer mirrored",
+                "these ACLs of the source are narrowed, because they would grant topics that are not, or no longer, copied from there",
             ),
             (removed, "these ACLs of the source were removed here, and are not copied again"),
             (
@@ -155,6 +163,11 @@ impl AclMemory {
         );
         changes.into_commands(name)
     }
+}
+
+/// Returns whether an ACL names one of `topics`.
+fn is_on(topics: &SortedSet<String>, acl: &Acl) -> bool {
+    acl.kind == Kind::Topic && !acl.is_prefix && topics.contains(&acl.name)
 }
 
 /// Returns whether an ACL denies a name under which this cluster keeps records, in a copy or in the trash.

@@ -329,7 +329,14 @@ impl Service<'_> {
         status.pattern =
             pattern::extend(&mirror, status.topics.iter().map(|it| source_name(&mirror, &it.name)));
         let report = session.report.borrow();
-        status.notes.extend(report.notes.iter().cloned().chain(report.describe_groups_in_use()));
+        status.notes.extend(
+            report
+                .notes
+                .iter()
+                .cloned()
+                .chain(report.describe_groups_in_use())
+                .chain(report.describe_dropped_groups()),
+        );
         status.groups = report.groups_with(&Committed::Done);
         if !mirror.is_promoted {
             status.notes.extend(report.is_fenced.then(|| FENCED.to_owned()));

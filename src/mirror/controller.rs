@@ -22,7 +22,7 @@ use crate::promotion::GroupWait;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Leader, Metadata, Name};
 use crate::topics::Plan;
-use crate::{Result, Service};
+use crate::{Result, Service, namesakes};
 
 const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
@@ -30,6 +30,9 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const REPORT_AFTER: Duration = Duration::from_secs(30);
 /// How often, at most, the metadata records that a compacted topic is current.
 const RECORD_INTERVAL_MIN: Duration = Duration::from_secs(10);
+
+/// How many groups that the source has dropped are remembered.
+const DROPPED_MAX: usize = 100;
 
 const HIDDEN_GROUPS: &str = "the mirror's user may not describe all groups at the source; the offsets of those that it cannot see are not copied";
 
@@ -59,7 +62,9 @@ pub(crate) struct Report {
     is_groups_error_old: bool,
     /// The result of each group's last commit.
     pub(crate) groups: SortedMap<String, Committed>,
-    /// Those of them that are share groups.
+    /// The latest groups whose offsets were copied, and that the source no longer has.
+    pub(crate) dropped: Vec<String>,
+    /// Those of the `groups` that are share groups.
     pub(crate) queues: SortedSet<String>,
     /// The partitions that offsets no longer wait for.
     pub(crate) stalled: Vec<String>,
@@ -73,6 +78,22 @@ impl Report {
     /// Returns the groups whose last commit had this result.
     pub(crate) fn groups_with(&self, result: &Committed) -> Vec<String> {
         self.groups.iter().filter(|(_, it)| *it == result).map(|(group, _)| group.clone()).collect()
+    }
+
+    /// Forgets the groups that are not among the source's `names`.
+    pub(crate) fn retain_groups(&mut self, names: &SortedSet<&String>) {
+        let copied = self.groups_with(&Committed::Done);
+        self.dropped.splice(..0, copied);
+        self.dropped.retain(|name| !names.contains(name));
+        self.dropped.truncate(DROPPED_MAX);
+        self.groups.retain(|name, _| names.contains(name));
+        self.queues.retain(|name| names.contains(name));
+    }
+
+    pub(crate) fn describe_dropped_groups(&self) -> Option<String> {
+        (!self.dropped.is_empty()).then(|| {
+            format!("groups keep offsets here that the source no longer has in the mirrored topics; delete those that are to start over ({})", crate::admin::some_of(&self.dropped))
+        })
     }
 
     pub(crate) fn describe_groups_in_use(&self) -> Option<String> {
@@ -223,15 +244,12 @@ impl Service<'_> {
                 problems.extend(self.copy_users(client, mirror, &metadata, &mut notes).await.err());
             }
             for (topic, command) in core::mem::take(&mut plan.commands) {
-                let result = match &command {
-                    _ if lacks_acls && self.would_expose(&local_name(mirror, &topic), &command) => {
-                        Err("ACLs here would grant it, and those of the source are not copied".to_owned())
-                    }
-                    Command::Alter(alter) if alter.changes_originals() => {
-                        self.submit_audited(mirror, command).await
-                    }
-                    _ => self.submit_for(mirror, command).await,
-                };
+                let result =
+                    match self.check_access(mirror, &local_name(mirror, &topic), &command, lacks_acls) {
+                        Ok(true) => self.submit_audited(mirror, command).await,
+                        Ok(false) => self.submit_for(mirror, command).await,
+                        Err(problem) => Err(problem),
+                    };
                 plan.problems.extend(result.err().map(|problem| (topic, problem)));
             }
             notes.extend(plan.notes());
@@ -280,12 +298,27 @@ impl Service<'_> {
         copy.await.map_err(|error: String| format!("settings of groups are not copied: {error}"))
     }
 
-    /// Returns whether a command lets records into a topic on which this cluster grants rights.
-    fn would_expose(&self, topic: &str, command: &Command) -> bool {
+    /// Returns whether a command lets further records into a topic. Fails if ACLs that are not its source's would open those.
+    fn check_access(
+        &self,
+        mirror: &Mirror,
+        topic: &str,
+        command: &Command,
+        lacks_acls: bool,
+    ) -> Result<bool> {
         let catalog = self.host.catalog();
-        let admits = catalog.by_name(topic).is_none()
-            || matches!(command, Command::Alter(alter) if alter.changes_originals());
-        admits && catalog.permissions().iter().any(|acl| acl.is_allowed && acl.is_for_topic(topic))
+        let is_new = catalog.by_name(topic).is_none();
+        let admits = is_new || matches!(command, Command::Alter(alter) if alter.changes_originals());
+        if admits
+            && lacks_acls
+            && catalog.permissions().iter().any(|acl| acl.is_allowed && acl.is_for_topic(topic))
+        {
+            return Err("ACLs here would grant it, and those of the source are not copied".to_owned());
+        }
+        if is_new && mirror.spec.copies_access && !mirror.options.copies_all_acls {
+            namesakes::check_new_topic(&catalog, mirror, topic)?;
+        }
+        Ok(admits)
     }
 
     /// Submits a command, unless the mirror has been changed, promoted or deleted while its source was asked.

@@ -8,8 +8,8 @@
 //! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
-//! `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `users` and `controller` (the rest), `promotion`, `fence`, `admin`,
-//! and `service`, which runs them.
+//! `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `namesakes`, `users` and `controller` (the rest), `promotion`,
+//! `fence`, `admin`, and `service`, which runs them.
 
 pub mod host;
 
@@ -25,6 +25,7 @@ mod fetcher;
 mod follower;
 mod group_settings;
 mod groups;
+mod namesakes;
 mod offsets;
 mod pattern;
 mod promotion;

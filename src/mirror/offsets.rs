@@ -127,13 +127,8 @@ impl Service<'_> {
         {
             ends.insert(partitions[&name], end.map_err(|error| about(&name, &error))?);
         }
-        {
-            // A group whose topics are promoted is this cluster's own.
-            let names: SortedSet<&String> = groups.iter().map(|group| &group.offsets.group).collect();
-            let mut report = session.report.borrow_mut();
-            report.groups.retain(|name, _| names.contains(name));
-            report.queues.retain(|name| names.contains(name));
-        }
+        // A group whose topics are promoted is this cluster's own.
+        session.report.borrow_mut().retain_groups(&groups.iter().map(|group| &group.offsets.group).collect());
         let problem = groups.iter().find_map(|group| group.problem.clone());
         groups.retain(|group| group.problem.is_none());
         copier.pending = Some(Snapshot { taken, groups, ends });

@@ -29,11 +29,13 @@ pub(crate) struct Limits {
 }
 
 impl Scope {
-    pub(crate) fn all_but_own(catalog: &Catalog, source: &SortedSet<Acl>, is_reversed: bool) -> Self {
+    pub(crate) fn all_but_own(
+        catalog: &Catalog,
+        topics: SortedSet<String>,
+        source: &SortedSet<Acl>,
+        is_reversed: bool,
+    ) -> Self {
         let mirrors = catalog.mirrors();
-        let topics = catalog
-            .topics()
-            .filter(|topic| !topic.name.starts_with("__") && !mirrors.topics.contains_key(&topic.id));
         // A member who is added to a role after that has been copied is meant to get its rights.
         let copied: SortedSet<&String> =
             mirrors.copied_acls.iter().filter(|acl| acl.is_allowed).map(|acl| &acl.principal).collect();
@@ -45,7 +47,12 @@ impl Scope {
         };
         let roles =
             catalog.permissions().iter().filter(is_own_member).map(|acl| acl.principal.clone()).collect();
-        Self::Except { topics: topics.map(|topic| topic.name.clone()).collect(), roles }
+        Self::Except { topics, roles }
+    }
+
+    /// Returns the topics that the source's wider ACLs and roles would reach, but must not open.
+    pub(crate) const fn unrelated_topics(&self) -> Option<&SortedSet<String>> {
+        if let Self::Except { topics, .. } = self { Some(topics) } else { None }
     }
 
     /// Returns the ACLs that have the effect of `source` within the scope, and none beyond it. `is_removed` says whether one was removed here.

@@ -21,6 +21,7 @@ use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
 
 use crate::connection::check;
 use crate::fetcher::{FIRST_COPY_TIME_MIN, tombstone_lifetime};
+use crate::namesakes::of_source;
 use crate::pattern::Filter;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
@@ -284,18 +285,12 @@ impl Service<'_> {
         let (mut settings, mut notes) = translate(described, replication_factor);
         let inherited = inherited(mirror, described)?;
         if !inherited.is_empty() {
-            // A right on an unrelated topic must not count, so a name that is taken here gets a second one that only wildcards match.
+            // The former primary has the originals themselves.
             let is_taken = |name: &&String| {
-                let mirrors = catalog.mirrors();
-                let source_of = |topic: &Topic| {
-                    Some(&mirrors.by_name.get(&mirrors.topics.get(&topic.id)?.mirror)?.cluster)
-                };
-                // The former primary has the originals themselves.
                 !mirror.options.adopts_acls
-                    && catalog.by_name(name).is_some_and(|topic| source_of(topic) != Some(&mirror.cluster))
+                    && catalog.by_name(name).is_some_and(|topic| of_source(&catalog, mirror, topic).is_none())
             };
-            let qualified =
-                inherited.iter().filter(is_taken).map(|name| format!("{}.{name}", mirror.spec.name));
+            let qualified = inherited.iter().filter(is_taken).map(|name| originals::qualified(name));
             let names = inherited.iter().cloned().chain(qualified).collect::<SortedSet<_>>();
             let names = Vec::from_iter(names).join(",");
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));

@@ -45,10 +45,12 @@ pub(crate) struct State {
     losses: RefCell<SortedMap<TopicId, Vec<String>>>,
 }
 
-fn restored_topic(topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageChange {
+fn restored_topic(service: &Service, topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageChange {
     let mut configs = topic.configs.clone();
     if name != topic.name {
-        originals::inherit(&mut configs, &topic.name);
+        for former in service.node.catalog().former_names(topic) {
+            originals::inherit(&mut configs, &former);
+        }
     }
     StorageChange::CreateRestored(RestoredTopic {
         id,
@@ -172,7 +174,7 @@ async fn drive_cluster_restore(
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
     cut.warnings.iter().for_each(|warning| tracing::warn!("the backup of {time} has a limit: {warning}"));
     for topic in &topics {
-        service.submit(restored_topic(topic, topic.id, &topic.name, &key)).await?;
+        service.submit(restored_topic(service, topic, topic.id, &topic.name, &key)).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
     changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
@@ -410,7 +412,7 @@ pub(crate) async fn restore_topic(
     if accepts_gaps && service.node.role().await.level >= Level::RESTORES {
         service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
     }
-    service.submit(restored_topic(source, id, name, &key)).await?;
+    service.submit(restored_topic(service, source, id, name, &key)).await?;
     inherit_gaps(service, &backup, source.id, id).await?;
     while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
         service.node.sleep(POLL_INTERVAL / 5).await;

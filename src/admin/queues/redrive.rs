@@ -242,6 +242,11 @@ fn obstacle(
             "a mirror has renamed its topic to {source}; --unprotected sends it to this cluster's {}",
             origin.topic
         ))
+    } else if sources.contains(&&*originals::qualified(&origin.topic)) {
+        Some(format!(
+            "it may come from another topic named {}; --unprotected sends it to this cluster's",
+            origin.topic
+        ))
     } else if header(dead_letter::ENCRYPTED).is_some() && settings.get(ENCRYPTION).is_none_or(|it| it != "on")
     {
         Some(format!("it had {ENCRYPTION}=on, {NOT_SHOWN}"))

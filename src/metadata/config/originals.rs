@@ -14,3 +14,9 @@ pub fn inherit(configs: &mut BTreeMap<String, String>, original: &str) {
     let all: BTreeSet<&str> = names(configs.get(ACL_INHERIT_FROM)).chain([original]).collect();
     configs.insert(ACL_INHERIT_FROM.to_owned(), Vec::from_iter(all).join(","));
 }
+
+/// Returns the further name that a copy inherits if an unrelated topic has the name of its `original`. Rights on that topic then do not
+/// suffice to read the copy.
+pub fn qualified(original: &str) -> String {
+    format!("original.{original}")
+}

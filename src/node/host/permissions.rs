@@ -57,6 +57,11 @@ impl<'a> AclEvaluator<'a> {
         self.grants(from, Operation::Describe, resource)
     }
 
+    /// Whether a deny ACL hides a resource from the client, and so its copies too.
+    pub fn hides(self, from: &Requester, resource: Resource<'_>) -> bool {
+        self.is_strict() && matches!(self.decide(from, Operation::Describe, resource), (false, Some(_)))
+    }
+
     /// Whether the client may perform an operation. Does not log a denial.
     pub fn grants(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> bool {
         !self.is_strict() || self.allows(from, operation, resource)

@@ -35,7 +35,10 @@ fn native_list_deleted(context: &mut RequestContext<'_>, from: &Requester, frame
     }
     let shows = |resource| context.authorizer().evaluator().shows(from, resource);
     let trash = context.state.catalog.trash().into_iter();
-    let shown = trash.filter(|(_, topic)| shows(Resource::CLUSTER) || shows(Resource::topic(&topic.name)));
+    let is_denied = |original| context.authorizer().evaluator().hides(from, Resource::topic(original));
+    let shown = trash.filter(|(_, topic)| {
+        shows(Resource::CLUSTER) || shows(Resource::topic(&topic.name)) && !topic.originals().any(is_denied)
+    });
     let topics = shown.map(|(deleted_at, topic)| {
         let (id, partitions, replication_factor) = (topic.id, topic.partitions, topic.replication_factor);
         DeletedTopic {

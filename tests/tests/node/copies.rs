@@ -14,7 +14,7 @@ const KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 
 /// Starts a node with the topic `payroll`. `ann` may do everything with all other topics and all groups, `bob` only with topics that
 /// begin with `copy`, and `cy` may read all topics.
-fn start(flags: &str) -> Served {
+pub(super) fn start(flags: &str) -> Served {
     let node = Served::start(flags);
     node.run(
         "user create ann --password-file password
@@ -31,7 +31,7 @@ fn start(flags: &str) -> Served {
     node
 }
 
-fn readers(node: &Served, topic: &str) -> Vec<&'static str> {
+pub(super) fn readers(node: &Served, topic: &str) -> Vec<&'static str> {
     let read = |user| node.run_as(user, &format!("topic consume {topic} -e"));
     wait(|| read("root"), |read| read.as_ref().is_ok_and(|records| records.contains(SECRET))).unwrap();
     ["ann", "bob", "cy"]
@@ -45,7 +45,7 @@ fn assert_denied(node: &Served, user: &str, line: &str) {
     assert!(error.contains("not permitted"), "{line}: {error}");
 }
 
-fn mirror_of(source: &Served) -> String {
+pub(super) fn mirror_of(source: &Served) -> String {
     format!(
         "mirror create m --from kafka://{} --source-user root --source-password-file password",
         source.address("kafka")
@@ -183,20 +183,6 @@ fn mirrored_dead_letters_arrive_after_what_protects_them() {
     source.run("topic consume payroll --queue billing -n 1 --ack reject");
     assert_eq!(readers(&node, "copy.dead"), ["cy"]);
     node.wait_for_line(&["changed: settings of topic \"copy.dead\": acl.inherit.from", "(mirror m)"]);
-}
-
-#[test]
-fn a_right_on_a_local_namesake_of_their_topic_does_not_open_mirrored_dead_letters() {
-    let (source, node) = (start(""), start(""));
-    source.run("group configure billing --dead-letter-topic copy.dead\ntopic consume payroll --queue billing -n 1 --ack reject");
-    assert_eq!(readers(&source, "copy.dead"), ["cy"]);
-    node.run(&format!(
-        "acl allow --user bob --operation read --topic payroll\n{} --topics copy.dead",
-        mirror_of(&source)
-    ));
-    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
-    node.run("acl allow --user bob --operation read --topic m.payroll");
-    assert_eq!(readers(&node, "copy.dead"), ["bob", "cy"]);
 }
 
 #[test]

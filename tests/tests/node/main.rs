@@ -29,6 +29,7 @@ mod kafka_cluster;
 mod members;
 mod mirror;
 mod mirror_options;
+mod namesakes;
 mod openapi;
 mod outages;
 mod partners;

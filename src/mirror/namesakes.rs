@@ -1,0 +1,70 @@
+//! Keeps the ACLs of one source from opening the records of another, or this cluster's own. ACLs go by name, and all share one set of names.
+
+use ringmain_access::permissions::{Acl, Operation};
+use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::config::originals::qualified;
+use ringmain_metadata::controller::Command;
+use ringmain_metadata::mirror::{Mirror, MirroredTopic};
+use ringmain_wire::collections::SortedSet;
+use ringmain_wire::native::mirror::TopicState;
+
+use crate::Result;
+
+/// Returns a topic's state, if it comes from the source of `mirror`.
+pub(crate) fn of_source<'a>(
+    catalog: &'a Catalog,
+    mirror: &Mirror,
+    topic: &Topic,
+) -> Option<&'a MirroredTopic> {
+    let mirrors = catalog.mirrors();
+    let is_of_source =
+        |it: &&MirroredTopic| mirrors.by_name.get(&it.mirror).is_some_and(|it| it.cluster == mirror.cluster);
+    mirrors.topics.get(&topic.id).filter(is_of_source)
+}
+
+/// Returns the topics that do not come from the source of `mirror`.
+pub(crate) fn unrelated_topics(catalog: &Catalog, mirror: &Mirror) -> SortedSet<String> {
+    let topics = catalog.topics().filter(|topic| !topic.name.starts_with("__"));
+    topics
+        .filter(|topic| of_source(catalog, mirror, topic).is_none())
+        .map(|topic| topic.name.clone())
+        .collect()
+}
+
+/// Returns the commands that keep the ACLs of the `new` topics from opening copies of earlier topics with those names.
+pub(crate) fn protect_copies(catalog: &Catalog, mirror: &Mirror, new: &SortedSet<&str>) -> Vec<Command> {
+    let is_followed = |topic: &&Topic| {
+        of_source(catalog, mirror, topic).is_some_and(|it| it.state == TopicState::Mirroring)
+    };
+    let protect = |copy: &Topic| {
+        let names = copy.originals().filter(|name| new.contains(name)).map(qualified);
+        let names: Vec<String> = names.filter(|name| copy.originals().all(|known| known != name)).collect();
+        (!names.is_empty()).then(|| Command::Alter(copy.inherit(names.join(","))))
+    };
+    catalog.topics().filter(|topic| !is_followed(topic)).filter_map(protect).collect()
+}
+
+/// Fails if somebody could read a new topic of `mirror` only by an ACL of another source.
+pub(crate) fn check_new_topic(catalog: &Catalog, mirror: &Mirror, topic: &str) -> Result<()> {
+    let applies =
+        |acl: &&Acl| [Operation::Read, Operation::All].contains(&acl.operation) && acl.is_for_topic(topic);
+    let mirrors = catalog.mirrors();
+    let own = mirrors.by_name.get(&mirror.spec.name);
+    for other in mirrors.by_name.values().filter(|it| it.cluster != mirror.cluster && !it.is_promoted) {
+        let is_of_other = |acl: &Acl| {
+            other.acls.contains_key(acl)
+                && mirrors.copied_acls.contains(acl)
+                && own.is_none_or(|own| !own.acls.contains_key(acl))
+        };
+        for acl in other.acls.keys().filter(applies).filter(|acl| acl.is_allowed && is_of_other(acl)) {
+            let mut of_principal = catalog.permissions().iter().filter(|it| it.principal == acl.principal);
+            if !of_principal.any(|it| applies(&it) && !is_of_other(it)) {
+                return Err(format!(
+                    "mirror {:?} has copied an ACL that would grant it ({acl}); remove that, or add one that allows or denies this topic to {}",
+                    other.spec.name, acl.principal
+                ));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+//! Mirrors whose ACLs meet records that are not from their source.
+
+use super::cluster::wait;
+use super::copies::{mirror_of, readers, start};
+use super::served::Served;
+
+const REJECT: &str = "group configure billing --dead-letter-topic copy.dead\ntopic consume payroll --queue billing -n 1 --ack reject";
+
+#[test]
+fn a_right_on_a_local_namesake_of_their_topic_does_not_open_mirrored_dead_letters() {
+    let (source, node) = (start(""), start(""));
+    source.run(REJECT);
+    assert_eq!(readers(&source, "copy.dead"), ["cy"]);
+    node.run(&format!(
+        "acl allow --user bob --operation read --topic payroll\n{} --topics copy.dead",
+        mirror_of(&source)
+    ));
+    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
+    node.wait_for_line(&["topic \"copy.dead\" created with acl.inherit.from", "(mirror m)"]);
+    node.run("acl allow --user bob --operation read --topic original.payroll");
+    assert_eq!(readers(&node, "copy.dead"), ["bob", "cy"]);
+    let report = node.run("group redrive billing --dead-letter-topic copy.dead --topic payroll");
+    assert!(report.contains("sent 0") && report.contains("another topic named payroll"), "{report}");
+}
+
+#[test]
+fn a_mirrored_topic_does_not_open_the_copies_of_an_earlier_one_with_its_name() {
+    let (source, node) = (start(""), start(""));
+    source.run("acl allow --user bob --operation read --topic payroll");
+    node.run(REJECT);
+    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
+    node.run(&format!("topic delete payroll\n{} --topics payroll", mirror_of(&source)));
+    assert_eq!(readers(&node, "payroll"), ["bob", "cy"]);
+    node.run("topic undelete payroll --as copy.old");
+    assert_eq!([readers(&node, "copy.dead"), readers(&node, "copy.old")], [["cy"]; 2]);
+}
+
+#[test]
+fn a_mirror_of_all_topics_opens_no_others() {
+    let (source, node) = (Served::start(""), start(""));
+    node.run("acl allow --role ops --operation read --topic payroll");
+    source.run(
+        "topic create paid
+         user create bob --password-file password
+         role add ops bob
+         acl allow --user * --operation read --topic pa --prefix
+         acl allow --user bob --operation read --topic pay --prefix",
+    );
+    source.produce("paid", "salary");
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "paid"), ["ann", "bob", "cy"]);
+    node.run(&format!("{}\nuser create di --password-file password", mirror_of(&source)));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    assert!(node.run_as("di", "topic consume payroll -e").is_err());
+}
+
+#[test]
+fn a_topic_is_not_copied_while_the_acls_of_another_source_would_open_it() {
+    let (first, second, node) = (Served::start(""), start(""), Served::start(""));
+    first.run("topic create feed\nacl allow --user bob --operation read --topic *");
+    node.run(&format!("user create bob --password-file password\n{}", mirror_of(&first)));
+    let create = format!("{} --prefix b.", mirror_of(&second).replace(" m ", " b "));
+    let created = node.run(&create);
+    assert!(created.contains("\"payroll\" is not copied: mirror \"m\" has copied an ACL"), "{created}");
+    node.run(&format!("acl deny --user bob --operation read --topic b. --prefix\n{create}"));
+    assert_eq!(readers(&node, "b.payroll"), [""; 0]);
+}
+
+#[test]
+fn a_copy_that_is_hidden_stays_so_in_the_trash() {
+    let node = start("");
+    node.run(&format!("acl deny --user cy --operation all --topic payroll\n{REJECT}"));
+    assert_eq!(readers(&node, "copy.dead"), [""; 0]);
+    node.run("topic delete copy.dead");
+    let sees = |user| node.run_as(user, "topic list --deleted").unwrap().contains("copy.dead");
+    assert_eq!([sees("bob"), sees("cy")], [true, false]);
+}
+
+#[test]
+fn a_revoked_right_is_a_refusal_over_http() {
+    let node = start("");
+    // cy:pencil
+    let status = || {
+        node.http()
+            .send("GET", "/v1/topics/payroll/messages", &[("authorization", "Basic Y3k6cGVuY2ls")], b"")
+            .status
+    };
+    assert_eq!(status(), 200);
+    node.run("acl remove --user cy --operation read --topic *");
+    wait(status, |status| *status == 403);
+}
