@@ -113,6 +113,8 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
                 .collect();
             let mut details = Box::<MirrorDetails>::default();
             (details.options, details.source_ids) = (mirror.options.clone(), source_ids);
+            details.deleted_users =
+                mirror.users.keys().filter(|user| catalog.users().get(user).is_none()).cloned().collect();
             BackupResponse::Mirror(details)
         }
         BackupRequest::DisconnectMirror { of, name } => {

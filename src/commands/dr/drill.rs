@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ringmain_client::{Client, CreateTopicRequest, GroupOffset};
+use ringmain_metadata::controller::check_name;
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, Scratch, TopicState};
 use ringmain_wire::plural::counted;
@@ -16,9 +17,10 @@ use super::{DrillArguments, hook};
 use crate::clock::{instant, now};
 use crate::common::Format;
 use crate::failure::{Failure, note};
+use crate::mirror::access::acls;
 use crate::mirror::promote::promote;
 use crate::mirror::request;
-use crate::mirror::reverse::{Reversal, acls};
+use crate::mirror::reverse::Reversal;
 use crate::session::Interrupts;
 
 const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
@@ -130,7 +132,7 @@ impl<'a> Drill<'a> {
         if let Some(reversal) = reversal {
             let dry_run = async {
                 // The failback would leave these on the primary, and make such topics read-only here.
-                if let Some(topic) = reversal.dry_run(mirror).await?.first() {
+                if let Some(topic) = reversal.dry_run(mirror).await?.topics.first() {
                     return Err(failed(format!(
                         "only this cluster has {}, which the mirror's pattern matches",
                         topic.name
@@ -183,6 +185,14 @@ impl<'a> Drill<'a> {
         let mut rpo = None;
         let copy = async {
             created?;
+            if let Some(topic) =
+                self.mirror.topics.iter().find(|it| check_name(&[&*self.prefix, &it.name].concat()).is_err())
+            {
+                return Err(failed(format!(
+                    "the name of topic {} is too long for a scratch topic; use --for-real, or give it a mirror of its own",
+                    topic.name
+                )));
+            }
             let copied = checks::caught_up(&standby, &self.scratch, &self.mirror).await?;
             // A real failover would lose what the real mirror lacks.
             rpo = checks::lag(&checks::status(&standby, &self.mirror.name).await?);

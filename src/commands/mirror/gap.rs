@@ -7,16 +7,21 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use ringmain_admin::documents::RecordDocument;
-use ringmain_client::Client;
-use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+use ringmain_client::{Client, Start};
+use ringmain_metadata::config::SettingsInForce;
+use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::TopicStatus;
 use serde::Serialize;
 
 use super::read;
+use crate::clock::now;
 use crate::failure::Failure;
 
 /// How many offsets before a promoted end are compared.
 const COMPARED_OFFSETS: i64 = 100;
+
+/// Records that expire within this time count as expired.
+const CLOCK_SKEW_MS: i64 = 5_000;
 
 /// A partition of the old primary that the reverse mirror cannot continue. Fields may only be added: programs read them.
 #[derive(Debug, Serialize)]
@@ -73,6 +78,30 @@ pub(super) async fn find(
         });
     }
     Ok(gaps)
+}
+
+/// Returns whether the old primary has deleted records that the promoted cluster has, and is to keep. A mirror only appends.
+pub(super) async fn lacks_start(old: &Client, new: &Client, topic: &str) -> Result<bool, Failure> {
+    let (own, kept) = (settings(old, topic).await?.limits(), settings(new, topic).await?.limits());
+    // Each cluster deletes whole segments of its own, so their starts differ even if both are at the same limit.
+    if kept.retention_bytes.is_some_and(|bytes| own.retention_bytes.is_none_or(|own| own >= bytes)) {
+        return Ok(false);
+    }
+    let unexpired = |ms| Start::Time(TimestampMs(now().get().saturating_sub_unsigned(ms) + CLOCK_SKEW_MS));
+    let oldest = kept.retention_ms.map_or(Start::Beginning, unexpired);
+    let ends = read::known_ends(old, topic).await?.into_iter().zip(read::known_ends(new, topic).await?);
+    for (index, (own, kept)) in (0..).zip(ends) {
+        if own.start > kept.start && new.offset_of(topic, PartitionIndex(index), oldest).await? < own.start {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn settings(client: &Client, topic: &str) -> Result<SettingsInForce, Failure> {
+    let configs =
+        client.describe_topic(topic).await?.configs.into_iter().map(|entry| (entry.key, entry.value));
+    Ok(SettingsInForce::of(&configs.collect()))
 }
 
 /// Returns whether the last records of `range` in the old primary are those of the copy. Either side may have compacted or deleted some

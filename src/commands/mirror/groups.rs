@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringmain_admin::documents::mirror::printable;
-use ringmain_client::{Client, GroupListing, GroupOffset};
+use ringmain_client::{Client, ClientError, GroupListing, GroupOffset};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 
@@ -36,10 +36,7 @@ pub(super) async fn set_back(
     is_copied: impl Fn(&String) -> bool,
     format: Format,
 ) -> Result<(), Failure> {
-    let promoted: Vec<String> = new.list_groups("").await?.into_iter().map(|it| it.group).collect();
-    for listing in
-        old.list_groups("").await?.iter().filter(|it| promoted.contains(&it.group) && is_copied(&it.group))
-    {
+    for listing in old.list_groups("").await?.iter().filter(|it| is_copied(&it.group)) {
         let group = &listing.group;
         let current: BTreeMap<_, _> = offsets_of(old, group)
             .await?
@@ -55,17 +52,7 @@ pub(super) async fn set_back(
         if earlier.is_empty() {
             continue;
         }
-        let result = if is_queue(listing) {
-            let start = |it: &GroupOffset| (PartitionId::new(topics[&*it.topic], it.partition), it.offset);
-            old.alter_queue_offsets(group, earlier.iter().map(start).collect()).await
-        } else {
-            old.commit_offsets(
-                group,
-                earlier.into_iter().map(|it| GroupOffset { leader_epoch: LeaderEpoch(-1), ..it }).collect(),
-            )
-            .await
-        };
-        let message = match result {
+        let message = match set_offsets(old, listing, earlier, topics).await {
             Ok(()) => format!("group {group:?} is set back to its offsets on the promoted cluster"),
             Err(_) if has_members(old, listing).await? => format!(
                 "group {group:?} still runs on the old primary, and keeps its offsets there, which are further"
@@ -75,6 +62,22 @@ pub(super) async fn set_back(
         note(format, "group_ahead", &printable(&message));
     }
     Ok(())
+}
+
+/// Sets the offsets of a consumer group, or the start offsets of a queue, in some of `topics`.
+pub(super) async fn set_offsets(
+    client: &Client,
+    listing: &GroupListing,
+    offsets: Vec<GroupOffset>,
+    topics: &BTreeMap<&str, TopicId>,
+) -> Result<(), ClientError> {
+    if is_queue(listing) {
+        let start = |it: &GroupOffset| (PartitionId::new(topics[&*it.topic], it.partition), it.offset);
+        client.alter_queue_offsets(&listing.group, offsets.iter().map(start).collect()).await
+    } else {
+        let offsets = offsets.into_iter().map(|it| GroupOffset { leader_epoch: LeaderEpoch(-1), ..it });
+        client.commit_offsets(&listing.group, offsets.collect()).await
+    }
 }
 
 async fn has_members(client: &Client, listing: &GroupListing) -> Result<bool, Failure> {

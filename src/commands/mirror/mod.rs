@@ -1,11 +1,13 @@
 //! `ringmain mirror …`.
 
+pub(crate) mod access;
 mod create;
 mod fence;
 mod gap;
 pub(crate) mod groups;
 pub mod promote;
 pub(crate) mod read;
+mod replace;
 pub(crate) mod reverse;
 pub mod source;
 mod status;

@@ -5,24 +5,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use ringmain_access::permissions::{ANY, Acl, Kind, denials_to_keep};
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
-use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
-use ringmain_wire::collections::SortedSet;
+use ringmain_metadata::config::ENCRYPTION;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
     NAME_TAKEN, Source, TopicState, TopicStatus,
 };
-use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
 use super::fence::fence;
 use super::gap::{self, Gap};
+use super::replace::Replacements;
 use super::source::{Brokers, SourceArguments, parse_brokers};
 use super::{groups, labelled, or_dash, read, request};
 use crate::clock::instant;
@@ -159,11 +157,6 @@ async fn kafka_id(client: &Client) -> Result<String, Failure> {
     Ok(format_uuid(&client.describe_cluster().await?.cluster_id))
 }
 
-/// Returns all ACLs of a cluster.
-pub(crate) async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
-    Ok(client.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect())
-}
-
 impl Reversal {
     /// Connects to the source of a mirror of `new`, and makes sure that it is another cluster.
     pub(crate) async fn connect(
@@ -225,8 +218,8 @@ impl Reversal {
         }
     }
 
-    /// Checks that the old primary can mirror the new one. Returns the topics that it would create.
-    pub(crate) async fn dry_run(&self, status: &MirrorStatus) -> Result<Vec<TopicStatus>, Failure> {
+    /// Checks that the old primary can mirror the new one. Returns what that would do.
+    pub(crate) async fn dry_run(&self, status: &MirrorStatus) -> Result<MirrorStatus, Failure> {
         let planned = self.create(status, true, Vec::new()).await?;
         if planned.source_cluster != kafka_id(&self.new).await? {
             let message = format!("{} is not the promoted cluster", self.source.brokers.join(","));
@@ -248,7 +241,7 @@ impl Reversal {
                 "not_reversible",
                 format!("the reverse mirror would fail: {}", printable(problem)),
             )),
-            None => Ok(planned.topics),
+            None => Ok(planned),
         }
     }
 
@@ -293,33 +286,37 @@ impl Reversal {
             )
             .hint(format!("run `ringmain mirror delete {name}` against the one that was promoted first")));
         }
-        self.dry_run(status).await?;
+        let namesakes =
+            self.namesakes(status, &existing, earlier.as_ref(), replaces_diverged, format).await?;
         if earlier.is_some() {
             // This fails if that mirror has another source.
             self.create(status, false, Vec::new()).await?;
         }
         // That attempt may have adopted only some topics.
         let done = earlier.map(|mirror| mirror.topics).unwrap_or_default();
-        let left: Vec<_> =
-            status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name)).collect();
-        let (mut topics, adopt) =
-            self.prepare(name, &left, &existing, replaces_diverged, timeout, format).await?;
+        let left = status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name));
+        let left: Vec<_> = left.chain(&namesakes).collect();
+        let promoted: Vec<String> = self.new.list_groups("").await?.into_iter().map(|it| it.group).collect();
+        let copies_all = self.options.groups.is_none() && self.options.excluded_groups.is_empty();
+        let is_copied =
+            |group: &String| promoted.contains(group) && (copies_all || status.groups.contains(group));
+        let mut replacements = Replacements::new(&self.old, is_copied).await?;
+        let (mut topics, adopt) = self
+            .prepare(name, (&left, &existing), &mut replacements, replaces_diverged, timeout, format)
+            .await?;
         let adopted =
             existing.iter().filter(|topic| adopt.contains(&topic.id)).map(|topic| (&*topic.name, topic.id));
-        let copies_all = self.options.groups.is_none() && self.options.excluded_groups.is_empty();
-        groups::set_back(
-            (&self.old, &self.new),
-            &adopted.collect(),
-            |group| copies_all || status.groups.contains(group),
-            format,
-        )
-        .await?;
+        groups::set_back((&self.old, &self.new), &adopted.collect(), is_copied, format).await?;
+        self.delete_users(name, format).await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
         if status.copies_access {
-            self.prepare_acls(status, &existing, format).await?;
+            let mut kept = existing.clone();
+            kept.retain(|topic| namesakes.iter().all(|it| it.name != topic.name));
+            self.prepare_acls(status, &kept, format).await?;
         }
         let mut mirror = self.create(status, false, adopt).await?;
+        replacements.restore(&mirror, format).await?;
         if let Some(topic) =
             status.topics.iter().find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
         {
@@ -332,7 +329,7 @@ impl Reversal {
                 Failure::failed("not_reversed", message).hint("correct that, and run this command again")
             );
         }
-        let replaced = self.replace_outdated(&mirror, timeout, format).await?;
+        let replaced = self.replace_outdated(&mirror, &mut replacements, timeout, format).await?;
         topics
             .iter_mut()
             .filter(|topic| replaced.contains(&topic.name))
@@ -340,6 +337,7 @@ impl Reversal {
         if !replaced.is_empty() {
             // This creates them again at once, and has a status without their problems.
             mirror = self.create(status, false, Vec::new()).await?;
+            replacements.restore(&mirror, format).await?;
         }
         let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
         let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();
@@ -348,66 +346,40 @@ impl Reversal {
         Ok(ReversedDocument { old_primary, topics, untouched, mirror })
     }
 
-    /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
-    async fn prepare_acls(
+    /// Returns the topics that the reverse mirror would copy, and that each cluster has created for itself. It names the others that the
+    /// promoted mirror has not had.
+    async fn namesakes(
         &self,
         status: &MirrorStatus,
         existing: &[TopicSummary],
+        earlier: Option<&MirrorStatus>,
+        replaces_diverged: bool,
         format: Format,
-    ) -> Result<(), Failure> {
-        let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
-        let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
-        let mut own: SortedSet<String> =
-            self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic.name).collect();
-        for topic in existing.iter().filter(|topic| !is_mirrored(&topic.name)) {
-            let configs = self.old.describe_topic(&topic.name).await?.configs;
-            let inherited =
-                configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM).map(|entry| &entry.value);
-            own.extend(originals::names(inherited).chain([&*topic.name]).map(str::to_owned));
-        }
-        // Topics that were created since the promotion are about to be mirrored.
-        let copied = self.dry_run(status).await?;
-        let followed = self
-            .old
-            .mirror(MirrorRequest::Status(None))
-            .await?
-            .into_iter()
-            .filter(|it| it.name == status.name)
-            .flat_map(|it| it.topics);
-        let followed: SortedSet<String> =
-            copied.into_iter().chain(followed).map(|topic| topic.name).collect();
-        own.retain(|name| !is_mirrored(name) && !followed.contains(name));
-
-        let is_limited = self.options.limits_acls(&status.pattern);
-        let is_removed =
-            |acl: &&Acl| match (acl.kind == Kind::Topic && !acl.is_prefix && acl.name != ANY, is_limited) {
-                // The mirror has copied no others. The wider ACLs that stay must not lose the denials that limit them.
-                (is_literal, true) => is_literal && acl.is_allowed && is_mirrored(&acl.name),
-                // A topic in the trash may inherit from any name.
-                (true, false) => is_mirrored(&acl.name) || acl.is_allowed && !own.contains(&acl.name),
-                (false, false) => true,
-            };
-        let removed: SortedSet<Acl> = before.difference(&promoted).filter(is_removed).cloned().collect();
-        let names_own = |acl: &&Acl| acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name);
-        let added = promoted.iter().filter(|acl| !is_limited && !names_own(acl));
-        let after = before.difference(&removed).chain(added).cloned().collect();
-        let add: Vec<AclEntry> = denials_to_keep(&before, &after, &own).iter().map(Acl::entry).collect();
-        if !add.is_empty() {
-            let message =
-                format!("added {} for topics that only the old primary has", counted(add.len(), "deny ACL"));
-            self.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
-            note(format, "acls_added", &message);
-        }
-        if !removed.is_empty() {
-            let remove = removed.iter().map(Acl::entry).collect();
-            self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
-            note(
-                format,
-                "acls_removed",
-                &format!("removed {} that only the old primary had", counted(removed.len(), "ACL")),
+    ) -> Result<Vec<TopicStatus>, Failure> {
+        let planned = self.dry_run(status).await?;
+        let is_new = |name: &String| {
+            earlier.into_iter().chain([status]).all(|it| it.topics.iter().all(|topic| topic.name != *name))
+        };
+        let added: Vec<_> =
+            planned.topics.iter().map(|topic| &topic.name).filter(|name| is_new(name)).cloned().collect();
+        if !added.is_empty() {
+            let message = format!(
+                "these topics of the promoted cluster are copied too, and follow the old primary after a failback: {}",
+                added.join(", ")
             );
+            note(format, "topics_added", &printable(&message));
         }
-        Ok(())
+        let is_taken =
+            |name: &String| planned.problems.contains(&format!("topic {name:?} is not copied: {NAME_TAKEN}"));
+        let names = existing.iter().map(|topic| &topic.name).filter(|name| is_new(name) && is_taken(name));
+        // Without promoted ends, all their records are saved.
+        let topics: Vec<_> =
+            names.map(|name| TopicStatus { name: name.clone(), ..TopicStatus::default() }).collect();
+        match topics.first().filter(|_| !replaces_diverged) {
+            None => Ok(topics),
+            Some(TopicStatus { name, .. }) => Err(Failure::failed("diverged", format!("each cluster has created its own topic {name}"))
+                .hint("--replace-diverged saves that of the old primary whole, and copies this cluster's; or delete the one that is not needed")),
+        }
     }
 
     /// Waits until the reverse mirror's compacted topics have caught up, and deletes those whose tombstones the promoted cluster may have
@@ -415,6 +387,7 @@ impl Reversal {
     async fn replace_outdated(
         &self,
         mirror: &MirrorStatus,
+        replacements: &mut Replacements<'_>,
         timeout: Option<Duration>,
         format: Format,
     ) -> Result<Vec<String>, Failure> {
@@ -434,7 +407,7 @@ impl Reversal {
                     .iter()
                     .any(|it| it.is_stopped && it.problem.as_deref() == Some(MISSED_TOMBSTONES))
                 {
-                    self.old.delete_topic(&name).await?;
+                    replacements.delete(&name, &[]).await?;
                     replaced.push(name);
                 } else if partitions
                     .iter()
@@ -461,8 +434,8 @@ impl Reversal {
     async fn prepare(
         &self,
         mirror: &str,
-        promoted: &[&TopicStatus],
-        existing: &[TopicSummary],
+        (promoted, existing): (&[&TopicStatus], &[TopicSummary]),
+        replacements: &mut Replacements<'_>,
         replaces_diverged: bool,
         timeout: Option<Duration>,
         format: Format,
@@ -493,16 +466,13 @@ impl Reversal {
                     note(format, "gap_saved", &format!("saved {} to {file}", counted(gap.records, "record")));
                 }
             }
-            if gaps.is_empty() {
+            let continues = gaps.is_empty() && !gap::lacks_start(&self.old, &self.new, &name).await?;
+            if continues {
                 adopt.push(id);
             } else {
-                self.old.delete_topic(&name).await?;
+                replacements.delete(&name, &gaps).await?;
             }
-            topics.push(TopicDocument {
-                name,
-                action: if gaps.is_empty() { "adopted" } else { "replaced" },
-                gaps,
-            });
+            topics.push(TopicDocument { name, action: if continues { "adopted" } else { "replaced" }, gaps });
         }
         Ok((topics, adopt))
     }

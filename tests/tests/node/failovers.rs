@@ -63,6 +63,26 @@ fn a_queue_continues_with_its_settings_at_its_first_unfinished_job() {
 }
 
 #[test]
+fn a_promotion_names_the_groups_that_the_source_has_deleted() {
+    let (east, west) = start();
+    east.run("group seek replay --topic orders --to 2");
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: replay");
+    east.run("group delete replay");
+    wait_for_status(&west, "start over (replay)");
+    assert!(west.run("mirror promote dr").contains("start over (replay)"));
+}
+
+#[test]
+fn a_drill_names_the_topic_that_it_cannot_copy() {
+    let ((east, west), name) = (start(), "n".repeat(240));
+    east.run(&format!("topic create {name}"));
+    west.run(&mirror_as("root", &east));
+    let drill = || west.run_as("root", "dr drill dr --sample 200ms --wait 10s").unwrap_err();
+    wait(drill, |report| report.contains(&format!("{name} is too long")));
+}
+
+#[test]
 fn a_topic_whose_name_is_taken_fails_a_promotion_at_once() {
     let (east, west) = start();
     east.run("topic create both");

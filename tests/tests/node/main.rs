@@ -14,6 +14,7 @@ mod deployment;
 mod disaster_recovery;
 mod encrypted_topics;
 mod encryption;
+mod failbacks;
 mod failovers;
 mod generator;
 mod groups;

@@ -10,6 +10,7 @@ use ringmain_client::{
 };
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -17,14 +18,16 @@ use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, MirrorStatus, Sou
 
 use super::cluster::{Cluster, wait};
 use super::restores::run;
-use super::tier::delete_records;
+use super::tier::{create, delete_records, try_delete_records};
 use super::{client_of, directory, kafka_request};
 
 const NAME: &str = "primary";
 
 /// Starts a single node whose Kafka port is the same after a restart.
 fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
-    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 1));
+    let mut options = ServeOptions::small(data_dir.to_owned(), 1);
+    options.upkeep.retention_every = Duration::from_millis(20);
+    let setup = Setup::new(options);
     let node = setup.with_kafka(port.addresses().next().unwrap(), KafkaSettings::default()).start().unwrap();
     let client = client_of(&node);
     (node, client)
@@ -371,6 +374,39 @@ fn a_reversal_continues_a_topic_whose_promoted_end_has_expired() {
         send(&pair.mirror, "orders", value).unwrap();
     }
     delete_records(&pair.west, 2);
+    let route = format!("--to {} --from kafka://{}", pair.east.native(), pair.west.kafka().unwrap());
+    let reversed = run(Some(pair.west.native()), &format!("mirror reverse {NAME} {route}"));
+    assert!(reversed.0, "{reversed:?}");
+    wait_until_equal(&pair.source, &pair.mirror, "orders");
+    pair.stop();
+}
+
+#[test]
+fn a_mirrored_topic_deletes_only_what_its_source_does_until_it_is_promoted() {
+    let Pair { east, source, west, mirror, directory: _directory, .. } = Pair::start();
+    assert_eq!(try_delete_records(&west, 1).0, ErrorCode::PolicyViolation);
+    create(&source, "brief", "retention.ms=4000");
+    create_mirror(&mirror, &east);
+    send(&source, "brief", "one").unwrap();
+    wait_until_equal(&mirror, &source, "brief");
+    // The retention may be raised there while the mirror cannot reach it.
+    east.stop().unwrap();
+    create(&mirror, "clock", "retention.ms=4500");
+    send(&mirror, "clock", "later").unwrap();
+    let wait_until_empty = |topic| wait(|| read(&mirror, topic), |records| *records == Some(Vec::new()));
+    wait_until_empty("clock");
+    assert_eq!(read(&mirror, "brief").unwrap().len(), 1);
+    promote(&mirror, true);
+    wait_until_empty("brief");
+    west.stop().unwrap();
+}
+
+#[test]
+fn a_reversal_copies_a_topic_again_whose_first_records_only_the_promoted_cluster_has() {
+    let pair = Pair::start();
+    promote(&pair.mirror, false);
+    send(&pair.mirror, "orders", "two").unwrap();
+    delete_records(&pair.east, 1);
     let route = format!("--to {} --from kafka://{}", pair.east.native(), pair.west.kafka().unwrap());
     let reversed = run(Some(pair.west.native()), &format!("mirror reverse {NAME} {route}"));
     assert!(reversed.0, "{reversed:?}");

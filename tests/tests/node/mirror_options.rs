@@ -18,7 +18,7 @@ fn values(node: &Served, user: &str, arguments: &str) -> Option<Vec<u32>> {
     Some(printed.lines().filter_map(|line| line.parse().ok()).collect())
 }
 
-fn wait_for_values(node: &Served, topic: &str, expected: &[u32]) {
+pub(super) fn wait_for_values(node: &Served, topic: &str, expected: &[u32]) {
     wait(|| values(node, "root", topic), |values| values.as_deref() == Some(expected));
 }
 
@@ -27,7 +27,7 @@ fn names(node: &Served, line: &str) -> Vec<String> {
     node.run(line).lines().skip(1).filter_map(|row| Some(row.split_whitespace().next()?.to_owned())).collect()
 }
 
-fn reverse(new: &Served, old: &Served, flags: &str) -> Result<String, String> {
+pub(super) fn reverse(new: &Served, old: &Served, flags: &str) -> Result<String, String> {
     let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
     new.run_as(
         "root",

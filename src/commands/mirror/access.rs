@@ -1,0 +1,100 @@
+//! The part of `mirror reverse` that takes rights away on the old primary, which the reverse mirror would not.
+
+use ringmain_access::permissions::{ANY, Acl, Kind, denials_to_keep};
+use ringmain_admin::documents::mirror::printable;
+use ringmain_client::{Client, TopicSummary};
+use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
+use ringmain_wire::collections::SortedSet;
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
+use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
+use ringmain_wire::plural::counted;
+
+use super::reverse::Reversal;
+use crate::common::Format;
+use crate::failure::{Failure, note};
+
+/// Returns all ACLs of a cluster.
+pub(crate) async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
+    Ok(client.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect())
+}
+
+impl Reversal {
+    /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
+    pub(super) async fn prepare_acls(
+        &self,
+        status: &MirrorStatus,
+        existing: &[TopicSummary],
+        format: Format,
+    ) -> Result<(), Failure> {
+        let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
+        let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
+        let mut own: SortedSet<String> =
+            self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic.name).collect();
+        for topic in existing.iter().filter(|topic| !is_mirrored(&topic.name)) {
+            let configs = self.old.describe_topic(&topic.name).await?.configs;
+            let inherited =
+                configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM).map(|entry| &entry.value);
+            own.extend(originals::names(inherited).chain([&*topic.name]).map(str::to_owned));
+        }
+        // Topics that were created since the promotion are about to be mirrored.
+        let copied = self.dry_run(status).await?.topics;
+        let followed = self
+            .old
+            .mirror(MirrorRequest::Status(None))
+            .await?
+            .into_iter()
+            .filter(|it| it.name == status.name)
+            .flat_map(|it| it.topics);
+        let followed: SortedSet<String> =
+            copied.into_iter().chain(followed).map(|topic| topic.name).collect();
+        own.retain(|name| !is_mirrored(name) && !followed.contains(name));
+
+        let is_limited = self.options.limits_acls(&status.pattern);
+        let is_removed =
+            |acl: &&Acl| match (acl.kind == Kind::Topic && !acl.is_prefix && acl.name != ANY, is_limited) {
+                // The mirror has copied no others. The wider ACLs that stay must not lose the denials that limit them.
+                (is_literal, true) => is_literal && acl.is_allowed && is_mirrored(&acl.name),
+                // A topic in the trash may inherit from any name.
+                (true, false) => is_mirrored(&acl.name) || acl.is_allowed && !own.contains(&acl.name),
+                (false, false) => true,
+            };
+        let removed: SortedSet<Acl> = before.difference(&promoted).filter(is_removed).cloned().collect();
+        let names_own = |acl: &&Acl| acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name);
+        let added = promoted.iter().filter(|acl| !is_limited && !names_own(acl));
+        let after = before.difference(&removed).chain(added).cloned().collect();
+        let add: Vec<AclEntry> = denials_to_keep(&before, &after, &own).iter().map(Acl::entry).collect();
+        if !add.is_empty() {
+            let message =
+                format!("added {} for topics that only the old primary has", counted(add.len(), "deny ACL"));
+            self.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
+            note(format, "acls_added", &message);
+        }
+        if !removed.is_empty() {
+            let remove = removed.iter().map(Acl::entry).collect();
+            self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
+            note(
+                format,
+                "acls_removed",
+                &format!("removed {} that only the old primary had", counted(removed.len(), "ACL")),
+            );
+        }
+        Ok(())
+    }
+
+    /// Deletes the users that the mirror has copied, and that were deleted on the promoted cluster.
+    pub(super) async fn delete_users(&self, mirror: &str, format: Format) -> Result<(), Failure> {
+        let deleted = self.new.mirror_details(mirror).await?.deleted_users;
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        for user in self.old.list_users().await?.iter().filter(|user| deleted.contains(&user.name)) {
+            ringmain_admin::users::delete(&self.old, user).await?;
+            note(
+                format,
+                "user_deleted",
+                &printable(&format!("deleted user {:?}, as on the promoted cluster", user.name)),
+            );
+        }
+        Ok(())
+    }
+}

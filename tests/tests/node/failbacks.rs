@@ -1,0 +1,60 @@
+//! Reversals between clusters that have changed since the promotion.
+
+use super::cluster::wait;
+use super::directory;
+use super::failovers::{mirror_as, start};
+use super::mirror_options::{reverse, wait_for_values};
+use super::served::Served;
+
+#[test]
+fn a_replaced_topic_keeps_its_tier_and_the_offsets_of_groups_that_are_not_mirrored() {
+    let bucket = directory();
+    let east = Served::start(&format!("--group-rebalance-delay 0 --tier file://{}", bucket.path().display()));
+    let west = Served::start("");
+    east.run("topic create orders");
+    ["1", "2"].iter().for_each(|value| east.produce("orders", value));
+    west.run(&format!("{} --exclude-groups local.*", mirror_as("root", &east)));
+    wait_for_values(&west, "orders", &[1, 2]);
+    west.run("mirror promote dr --force");
+    east.produce("orders", "3");
+    west.produce("orders", "4");
+    east.run(
+        "topic alter orders --set remote.storage.enable=true
+         group seek local.slow --topic orders --to 1
+         group seek local.fast --topic orders --to 3",
+    );
+    reverse(&west, &east, "").unwrap();
+    wait_for_values(&east, "orders", &[1, 2, 4]);
+    assert!(east.run("topic describe orders").contains("remote.storage.enable=true"));
+    east.run("mirror promote dr");
+    let read = |group| east.run(&format!("topic consume orders --group {group} -e"));
+    let values = |group| read(group).lines().filter_map(|line| line.parse().ok()).collect::<Vec<u32>>();
+    assert_eq!([values("local.slow"), values("local.fast")], [vec![2, 4], vec![4]]);
+}
+
+#[test]
+fn a_topic_that_both_clusters_have_created_is_saved_before_it_is_replaced() {
+    let (east, west) = start();
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    for (node, value) in [(&east, "7"), (&west, "8")] {
+        node.run("topic create late");
+        node.produce("late", value);
+    }
+    west.run("topic create own");
+    assert!(reverse(&west, &east, "").unwrap_err().contains("its own topic late"));
+    let report = reverse(&west, &east, " --replace-diverged").unwrap();
+    assert!(report.contains("saved 1 record to") && report.contains("after a failback: own"), "{report}");
+    wait_for_values(&east, "late", &[8]);
+}
+
+#[test]
+fn a_user_who_was_deleted_after_the_promotion_does_not_return() {
+    let (east, west) = start();
+    east.run("user create leaver --password-file password\nuser create shop --password-file password");
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    wait(|| west.run("user list"), |users| users.contains("leaver") && users.contains("shop"));
+    west.run("mirror promote dr\nuser delete leaver");
+    reverse(&west, &east, "").unwrap();
+    let users = east.run("user list");
+    assert!(users.contains("shop") && !users.contains("leaver"), "{users}");
+}
