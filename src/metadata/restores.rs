@@ -38,6 +38,8 @@ pub enum RestoreChange {
     ReserveOffsets { partition: PartitionId, end: Offset },
     /// Records names that belonged to encrypted topics in the cluster of a backup.
     RememberEncrypted(Vec<String>),
+    /// Records where partitions ended when they opened without a comparison with the bucket, or with `None` that they have had one.
+    SetUncompared(Vec<(PartitionId, Option<Offset>)>),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -75,6 +77,8 @@ pub struct Restores {
     /// Each partition's gaps, in the order of their offsets.
     pub gaps: SortedMap<PartitionId, Vec<Gap>>,
     pub resuming: SortedMap<PartitionId, Resume>,
+    /// See [`RestoreChange::SetUncompared`].
+    pub uncompared: SortedMap<PartitionId, Offset>,
     holds: SortedMap<TopicId, TimestampMs>,
     reserved_ends: SortedMap<PartitionId, Offset>,
     resumed: SortedMap<PartitionId, Vec<Resumed>>,
@@ -134,6 +138,7 @@ impl Restores {
         self.reserved_ends.retain(|id, _| id.topic != topic);
         self.resumed.retain(|id, _| id.topic != topic);
         self.disks.retain(|id, _| id.topic != topic);
+        self.uncompared.retain(|id, _| id.topic != topic);
     }
 
     fn apply(&mut self, change: &RestoreChange) {
@@ -171,6 +176,12 @@ impl Restores {
                 self.reserved_ends.insert(partition, end);
             }
             RestoreChange::RememberEncrypted(_) => {}
+            RestoreChange::SetUncompared(ref ends) => {
+                for &(id, end) in ends {
+                    self.uncompared.remove(&id);
+                    self.uncompared.extend(end.map(|end| (id, end)));
+                }
+            }
         }
     }
 }
@@ -220,7 +231,9 @@ pub(crate) fn decide(
     level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let is_needed = match &mut change {
-        RestoreChange::AcceptGaps(_) | RestoreChange::RememberEncrypted(_) => true,
+        RestoreChange::AcceptGaps(_)
+        | RestoreChange::RememberEncrypted(_)
+        | RestoreChange::SetUncompared(_) => true,
         RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {
             catalog.topic_of(*partition).is_some()
         }

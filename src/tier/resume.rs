@@ -197,7 +197,8 @@ pub(crate) async fn find(
         objects.iter().map(|object| (object.offsets.end, object.chain)).max().and_then(|(_, chain)| chain);
     objects.retain(|object| object.chain == chain);
     // Records before these starts have been deleted, and are only kept for older backups.
-    let known = tier.map(|start| start.offset).max(entry.map(|entry| entry.start));
+    let (tiered, backed_up) = (tier.map(|start| start.offset), entry.map(|entry| entry.start));
+    let known = if bucket.is_ahead() { tiered.max(backed_up) } else { tiered.or(backed_up) };
     let start = known.or(objects.iter().map(|object| object.offsets.start).min()).unwrap_or_default();
     let end = objects
         .iter()
@@ -240,9 +241,12 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     let cut = Cut { at: now, pause_us: 0, entries: Vec::new(), tokens, warnings: Vec::new() };
     let backup = Selected { key: String::new(), cut, later_tokens: SortedSet::new() };
     let rewound = rewind::find(service, status, (&backup, &entry), bucket.latest.as_ref()).await?;
+    // Nobody has deleted the records that have taken the offsets of the bucket's.
+    entry.start =
+        entry.start.min(rollback::reused_from(&service.node.catalog(), status).unwrap_or(entry.start));
     // Without a later history, a start beyond the local one is from before offsets were used again.
     let has_deleted = (is_recovered || bucket.is_ahead())
-        && bucket.start(id) > service.node.catalog().storage().start(id, status.log_start);
+        && bucket.start(id).min(entry.start) > service.node.catalog().storage().start(id, status.log_start);
     // A lost disk may also have used epochs that only clients, or uploads in flight, know.
     if begun.is_none()
         && rewound.is_none()

@@ -1,5 +1,6 @@
 //! Finds the local records that a partition has to drop before it [resumes](crate::resume), because the bucket's do not continue them.
 
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::port::Status;
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_wire::batch::{BatchHeader, Batches};
@@ -9,6 +10,7 @@ use crate::cut::{Cut, Entry, Selected};
 use crate::cut_reader::{CutReader, Piece};
 use crate::listing::Span;
 use crate::remote::{Remote, Result};
+use crate::rollback;
 use crate::service::Service;
 
 /// A partition's local log, and its records in the bucket.
@@ -21,6 +23,7 @@ struct Logs<'a> {
 }
 
 /// Returns the offset from which the local records are to be replaced by those of `entry`, if any are. `latest` is the last cut.
+/// Records a gap if they should be, and cannot.
 pub(crate) async fn find(
     service: &Service,
     status: Status,
@@ -36,22 +39,24 @@ pub(crate) async fn find(
     // A sole replica has acknowledged all that it has.
     let is_replicated = service.node.catalog().is_replicated(id);
     let divergence = if is_replicated { logs.find_divergence().await? } else { None };
-    let Some(chain) = entry.location.and_then(|location| location.chain) else { return Ok(divergence) };
-    // The tombstones and markers that the local records need may have been compacted away since. A chain is complete once a cut has used it.
-    let is_complete = latest.and_then(|cut| cut.entry(id)?.location?.chain) == Some(chain);
-    let has_new_records = service
-        .node
-        .catalog()
-        .restores()
-        .gaps
-        .get(&id)
-        .is_some_and(|gaps| gaps.iter().any(|gap| gap.offsets.end >= status.end));
-    let is_outdated = divergence.is_some() || !logs.all(status.end, is_uncompacted).await?;
-    let start = status.log_start;
-    let is_appendable =
-        |it: &BatchHeader| it.records == 0 || it.base_offset >= start || it.next_offset() <= start;
-    let replaces = is_outdated && is_complete && !has_new_records && logs.all(start, is_appendable).await?;
-    Ok(replaces.then_some(start))
+    let offset = match entry.location.and_then(|location| location.chain) {
+        None => divergence.and_then(|(_, boundary)| boundary),
+        Some(chain) => {
+            // The tombstones and markers that the local records need may have been compacted away since.
+            let is_outdated = divergence.is_some() || !logs.all(status.end, is_uncompacted).await?;
+            // A chain is complete once a cut has used it.
+            let is_complete = latest.and_then(|cut| cut.entry(id)?.location?.chain) == Some(chain);
+            let has_new_records = rollback::reused_from(&service.node.catalog(), status).is_some();
+            let start = status.log_start;
+            let is_appendable = |it: &BatchHeader| it.records == 0 || it.base_offset >= start;
+            (is_outdated && is_complete && !has_new_records && logs.all(start, is_appendable).await?)
+                .then_some(start)
+        }
+    };
+    if let (Some((start, _)), None) = (divergence, offset) {
+        service.submit_restore(RestoreChange::AddGap { partition: id, start, end: status.end }).await?;
+    }
+    Ok(offset)
 }
 
 fn is_uncompacted(batch: &BatchHeader) -> bool {
@@ -65,8 +70,9 @@ impl Logs<'_> {
         Ok(reader)
     }
 
-    /// Returns where a later leader has replaced the local records, which were therefore never committed.
-    async fn find_divergence(&self) -> Result<Option<Offset>> {
+    /// Returns where a later leader has replaced the local records, which were therefore never committed. Also returns where the log can
+    /// be cut to drop them, if that is known.
+    async fn find_divergence(&self) -> Result<Option<(Offset, Option<Offset>)>> {
         let Status { log_start, end, .. } = self.status;
         let matches = |span: &&Span| {
             let last = Offset(span.object.offsets.end.get() - 1);
@@ -83,11 +89,10 @@ impl Logs<'_> {
                 } else if self.epochs.at(base) >= Some(header.leader_epoch) {
                     // An empty batch may end within a local one.
                     is_aligned = header.records > 0;
-                } else if base <= self.entry.start || self.entry.location.is_some_and(|it| it.chain.is_some())
-                {
-                    return Ok(Some(log_start));
+                } else if base <= self.entry.start {
+                    return Ok(Some((base, Some(log_start))));
                 } else {
-                    return Ok(is_aligned.then_some(base));
+                    return Ok(Some((base, is_aligned.then_some(base))));
                 }
             }
         }

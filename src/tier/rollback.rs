@@ -8,6 +8,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::port::Status;
@@ -28,6 +29,7 @@ const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the store may keep the partitions closed.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_TIMEOUT_MAX: Duration = Duration::from_secs(600);
+const ENDS_PER_RECORD: usize = 4_096;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -66,6 +68,8 @@ pub(crate) async fn retry(service: &Service) {
         if service.tier().is_ok_and(|tier| tier.failure().is_none()) {
             timeout = (2 * timeout).min(RETRY_TIMEOUT_MAX);
             compare(service, timeout).await;
+        } else if let Err(error) = record_ends(service, false).await {
+            tracing::debug!("the ends of partitions are recorded later: {error}");
         }
     }
     service.rollback.initial_ends.take();
@@ -82,7 +86,9 @@ async fn compare(service: &Service, timeout: Duration) {
     let behind = RefCell::default();
     if service.node.catalog().storage().claim.is_some() {
         let found = service.node.within(timeout, find_behind(service, &behind)).await;
-        let found = found.unwrap_or_else(|| Err(Error::Retry("the store is too slow".to_owned())));
+        let mut found = found.unwrap_or_else(|| Err(Error::Retry("the store is too slow".to_owned())));
+        let recorded = service.node.within(METADATA_TIMEOUT, record_ends(service, found.is_ok())).await;
+        found = found.and(recorded.unwrap_or_else(|| Err(Error::Retry("there is no quorum".to_owned()))));
         if let (false, Err(error)) = (service.rollback.has_failed.replace(found.is_err()), found) {
             tracing::warn!(
                 "partitions with one replica open now, and are compared with the bucket once that is possible: {error}"
@@ -92,6 +98,32 @@ async fn compare(service: &Service, timeout: Duration) {
     for shard in service.node.shard_ids() {
         service.call(shard, |reply| Request::SetBehind(behind.borrow().clone(), reply)).await;
     }
+}
+
+/// Keeps the initial ends in the metadata until the partitions are compared, so that a restart does not make new records look like old ones.
+async fn record_ends(service: &Service, is_compared: bool) -> Result<()> {
+    let changes: Vec<_> = {
+        let (catalog, ends) = (service.node.catalog(), service.rollback.initial_ends.borrow());
+        let wanted = ends.iter().map(|(&id, end)| (id, end.filter(|_| !is_compared)));
+        wanted.filter(|(id, end)| catalog.restores().uncompared.get(id) != end.as_ref()).collect()
+    };
+    let role = service.node.role().await;
+    for page in changes.chunks(ENDS_PER_RECORD).filter(|_| role.level >= Level::RESTORES) {
+        role.controller.ok_or_else(|| Error::Retry("there is no quorum".to_owned()))?;
+        service.submit_restore(RestoreChange::SetUncompared(page.to_vec())).await?;
+    }
+    Ok(())
+}
+
+/// Returns the offset from which a sole replica may have acknowledged records in place of those in the bucket.
+pub(crate) fn reused_from(catalog: &Catalog, status: Status) -> Option<Offset> {
+    let gaps = catalog
+        .restores()
+        .gaps
+        .get(&status.partition)
+        .filter(|_| !catalog.is_replicated(status.partition))?;
+    let gap = gaps.iter().find(|gap| gap.offsets.end > status.log_start && gap.offsets.start < status.end)?;
+    Some(gap.offsets.start.max(status.log_start))
 }
 
 async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>) -> Result<()> {
@@ -113,7 +145,8 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
         let (catalog, id) = (service.node.catalog(), status.partition);
         let resumes = catalog.restores().resuming.contains_key(&id)
             || status.end == Offset::ZERO && catalog.has_lost_sole_disk(id);
-        initial_ends.borrow_mut().entry(id).or_insert((!resumes).then_some(status.end));
+        let end = catalog.restores().uncompared.get(&id).map_or(status.end, |&end| end.min(status.end));
+        initial_ends.borrow_mut().entry(id).or_insert((!resumes).then_some(end));
     }
     if let Some(failure) = service.tier()?.failure() {
         return Err(Error::Retry(failure));
@@ -150,7 +183,7 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
         // Otherwise the bucket's records may have been uploaded since the start.
         let is_older = entry.end > end || status.is_some_and(|status| entry.epoch < status.epoch);
         if let Some(start) = initial_end.filter(|&start| is_older && start < end.min(entry.end)) {
-            report_reused(service, id, start..if is_behind { end } else { entry.end }).await?;
+            report_reused(service, id, start..if is_behind { end.min(entry.end) } else { entry.end }).await?;
         }
         if is_behind {
             behind.borrow_mut().insert(id);

@@ -133,6 +133,8 @@ fn an_older_copy_that_starts_without_its_bucket_is_compared_later() {
     move_prefix(&tier, &aside);
     (0..3).for_each(|node| cluster.start_node(node));
     write(&cluster.client(0), "written", 2..6);
+    cluster.stop_node(2);
+    cluster.start_node(2);
     move_prefix(&aside, &tier);
     wait(|| cluster.client(0).list_gaps(Some("written")).unwrap().len(), |&count| count == 1);
     wait(
