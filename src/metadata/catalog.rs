@@ -155,7 +155,7 @@ pub struct Catalog {
     /// Sorted by node.
     pub(super) members: Vec<ReplicaId>,
     pub(super) layout: Layout,
-    users: Users,
+    pub(super) users: Users,
     pub(super) permissions: Permissions,
     quotas: Quotas,
     auth: AuthSettings,

@@ -273,6 +273,8 @@ impl Catalog {
                 }
                 if let Some(promoted) = by_name.get_mut(&mirror).filter(|_| is_whole) {
                     promoted.is_promoted = true;
+                    // Those that are absent from now on have been deleted while this cluster was the primary.
+                    promoted.users.retain(|user, _| self.users.get(user).is_some());
                     self.storage.mirrors.release_acls(&mirror);
                 }
             }

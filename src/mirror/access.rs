@@ -130,7 +130,11 @@ impl Service<'_> {
         );
         let plan =
             |source| memory.plan(&catalog, name, &source, (&scope, &detached), self.host.now().mono, notes);
-        let new = planned.iter().map(|name| &**name).filter(|name| catalog.by_name(name).is_none());
+        // The topics that a reversal brings replace their own earlier versions.
+        let new = planned
+            .iter()
+            .map(|name| &**name)
+            .filter(|name| !mirror.options.adopts_acls && catalog.by_name(name).is_none());
         let mut commands = namesakes::protect_copies(&catalog, mirror, &new.collect());
         commands.extend(acls.into_iter().flat_map(plan));
         let copied = catalog.mirrors().by_name.get(name).map_or(&none, |mirror| &mirror.quotas);

@@ -120,6 +120,11 @@ impl AclMemory {
             }
         }
         changes.keep_closed(catalog, &detached.iter().chain(unrelated).cloned().collect());
+        // A reversal copies those topics with the same login.
+        let login = mirrors.by_name.get(name).and_then(|mirror| mirror.spec.source.login.as_ref());
+        let is_login =
+            |acl: &Acl| login.is_some_and(|login| acl.principal.strip_prefix(USER) == Some(&login.user));
+        changes.add.retain(|acl| wanted.contains(acl) || !is_on(unrelated, acl) || !is_login(acl));
         let left_out: Vec<&Acl> = source
             .difference(&wanted)
             .filter(|acl| {

@@ -28,19 +28,35 @@ impl<'a> Replacements<'a> {
         Ok(Self { old, groups, topics: BTreeMap::new() })
     }
 
-    /// Moves a topic to the trash. The new copy has other records from its `gaps` on.
-    pub(super) async fn delete(&mut self, topic: &str, gaps: &[Gap]) -> Result<(), Failure> {
+    /// Moves a topic to the trash. The new copy has other records from its `gaps` on, or with `None` at all offsets.
+    pub(super) async fn delete(
+        &mut self,
+        topic: &str,
+        gaps: Option<&[Gap]>,
+        format: Format,
+    ) -> Result<(), Failure> {
         let mut configs = self.old.describe_topic(topic).await?.configs;
         configs.retain(|entry| entry.key.starts_with("remote.") || entry.key.starts_with("local.retention."));
         for (listing, kept) in &mut self.groups {
-            let offsets = groups::offsets_of(self.old, &listing.group).await?.into_iter();
-            kept.extend(offsets.filter(|it| it.topic == topic && it.offset >= Offset::ZERO).map(|it| {
-                let gap = gaps.iter().find(|gap| gap.partition == it.partition.get());
-                GroupOffset {
-                    offset: gap.map_or(it.offset, |gap| it.offset.min(Offset(gap.from_offset))),
-                    ..it
-                }
-            }));
+            let mut offsets = groups::offsets_of(self.old, &listing.group).await?;
+            offsets.retain(|it| it.topic == topic && it.offset >= Offset::ZERO);
+            for it in &mut offsets {
+                let gap = gaps.into_iter().flatten().find(|gap| gap.partition == it.partition.get());
+                it.offset = gap.map_or(it.offset, |gap| it.offset.min(Offset(gap.from_offset)));
+            }
+            // A repeated command would not find them.
+            if !offsets.is_empty() {
+                let positions: Vec<_> =
+                    offsets.iter().map(|it| format!("{topic}/{} at {}", it.partition, it.offset)).collect();
+                let outcome = if gaps.is_some() { "is to continue in" } else { "loses its offsets in" };
+                let message = format!(
+                    "group {:?} is not mirrored, and {outcome} {}",
+                    listing.group,
+                    positions.join(", ")
+                );
+                note(format, "group_not_mirrored", &printable(&message));
+            }
+            kept.extend(offsets.into_iter().filter(|_| gaps.is_some()));
         }
         self.topics.insert(topic.to_owned(), configs);
         Ok(self.old.delete_topic(topic).await.map(drop)?)
@@ -62,15 +78,12 @@ impl<'a> Replacements<'a> {
                     .get(&*it.topic)
                     .is_some_and(|topic| (it.partition.get() as usize) < topic.partitions.len())
             });
-            let positions: Vec<_> =
-                offsets.iter().map(|it| format!("{}/{} at {}", it.topic, it.partition, it.offset)).collect();
             if !offsets.is_empty()
                 && let Err(error) = groups::set_offsets(self.old, listing, offsets, &ids).await
             {
                 let message = format!(
-                    "group {:?} has lost its offsets in replaced topics ({error}); stop it, and set them with `ringmain group seek`: {}",
-                    listing.group,
-                    positions.join(", ")
+                    "group {:?} has lost its offsets in replaced topics ({error}); stop it, and set them with `ringmain group seek`",
+                    listing.group
                 );
                 note(format, "offsets_lost", &printable(&message));
             }

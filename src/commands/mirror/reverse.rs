@@ -288,7 +288,8 @@ impl Reversal {
         }
         let namesakes =
             self.namesakes(status, &existing, earlier.as_ref(), replaces_diverged, format).await?;
-        if earlier.is_some() {
+        let is_repeated = earlier.is_some();
+        if is_repeated {
             // This fails if that mirror has another source.
             self.create(status, false, Vec::new()).await?;
         }
@@ -310,7 +311,7 @@ impl Reversal {
         self.delete_users(name, format).await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
-        if status.copies_access {
+        if status.copies_access && !is_repeated {
             let mut kept = existing.clone();
             kept.retain(|topic| namesakes.iter().all(|it| it.name != topic.name));
             self.prepare_acls(status, &kept, format).await?;
@@ -329,15 +330,13 @@ impl Reversal {
                 Failure::failed("not_reversed", message).hint("correct that, and run this command again")
             );
         }
-        let replaced = self.replace_outdated(&mirror, &mut replacements, timeout, format).await?;
+        let replaced = self.replace_outdated((status, &mirror), &mut replacements, timeout, format).await?;
         topics
             .iter_mut()
             .filter(|topic| replaced.contains(&topic.name))
             .for_each(|topic| topic.action = "replaced");
         if !replaced.is_empty() {
-            // This creates them again at once, and has a status without their problems.
-            mirror = self.create(status, false, Vec::new()).await?;
-            replacements.restore(&mirror, format).await?;
+            mirror = request(&self.old, MirrorRequest::Status(Some(name.clone()))).await?;
         }
         let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
         let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();
@@ -386,7 +385,7 @@ impl Reversal {
     /// removed meanwhile, so that they are copied again. Returns their names.
     async fn replace_outdated(
         &self,
-        mirror: &MirrorStatus,
+        (promoted, mirror): (&MirrorStatus, &MirrorStatus),
         replacements: &mut Replacements<'_>,
         timeout: Option<Duration>,
         format: Format,
@@ -407,7 +406,9 @@ impl Reversal {
                     .iter()
                     .any(|it| it.is_stopped && it.problem.as_deref() == Some(MISSED_TOMBSTONES))
                 {
-                    replacements.delete(&name, &[]).await?;
+                    replacements.delete(&name, Some(&[]), format).await?;
+                    // This creates it again at once.
+                    replacements.restore(&self.create(promoted, false, Vec::new()).await?, format).await?;
                     replaced.push(name);
                 } else if partitions
                     .iter()
@@ -470,7 +471,8 @@ impl Reversal {
             if continues {
                 adopt.push(id);
             } else {
-                replacements.delete(&name, &gaps).await?;
+                let is_same = !topic.partitions.is_empty() && gaps.iter().all(|gap| !gap.diverged);
+                replacements.delete(&name, is_same.then_some(&gaps), format).await?;
             }
             topics.push(TopicDocument { name, action: if continues { "adopted" } else { "replaced" }, gaps });
         }

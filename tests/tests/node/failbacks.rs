@@ -53,8 +53,22 @@ fn a_user_who_was_deleted_after_the_promotion_does_not_return() {
     east.run("user create leaver --password-file password\nuser create shop --password-file password");
     west.run(&format!("{} --users *", mirror_as("root", &east)));
     wait(|| west.run("user list"), |users| users.contains("leaver") && users.contains("shop"));
-    west.run("mirror promote dr\nuser delete leaver");
+    west.run("user delete shop\nmirror promote dr\nuser delete leaver");
     reverse(&west, &east, "").unwrap();
     let users = east.run("user list");
     assert!(users.contains("shop") && !users.contains("leaver"), "{users}");
+}
+
+#[test]
+fn a_replaced_topic_locks_out_no_reader_of_its_dead_letters() {
+    let (east, west) = start();
+    east.run("group configure billing --dead-letter-topic dead\ntopic consume orders --queue billing -n 1 --ack reject");
+    wait_for_values(&east, "dead", &[1]);
+    west.run(&format!("{} --topics orders", mirror_as("root", &east)));
+    wait_for_values(&west, "orders", &[1, 2, 3]);
+    west.run("mirror promote dr --force");
+    east.produce("orders", "4");
+    reverse(&west, &east, "").unwrap();
+    wait_for_values(&east, "orders", &[1, 2, 3]);
+    assert!(!east.run("topic describe dead").contains("original.orders"));
 }
