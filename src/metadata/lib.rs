@@ -21,6 +21,7 @@ pub mod health;
 pub mod inherited_acls;
 pub mod mirror;
 pub mod mirror_acls;
+pub mod mirror_pattern;
 pub mod mirror_updates;
 pub mod offsets_topic;
 pub mod permissions;

@@ -5,6 +5,7 @@ use core::fmt::Display;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
 use ringmain_metadata::mirror_updates::{Definition, MirrorUpdate};
 use ringmain_service::rpc;
 use ringmain_wire::collections::SortedMap;
@@ -17,10 +18,9 @@ use ringmain_wire::scram::Mechanism;
 
 use crate::acls::{AclMemory, describe_additions};
 use crate::host::{Committed, Progress};
-use crate::pattern::Filter;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Position};
-use crate::{Result, Service, pattern, users};
+use crate::{Result, Service, users};
 
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;

@@ -5,6 +5,7 @@ use ringmain_metadata::config::DEAD_LETTER_TOPIC;
 use ringmain_metadata::controller::{AlterTopic, Command};
 use ringmain_metadata::group_settings::{GroupSetting, stored_key};
 use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::Api;
 use ringmain_wire::kafka::describe_configs::{
@@ -17,7 +18,6 @@ use crate::admin::some_of;
 use crate::connection::check;
 use crate::controller::Session;
 use crate::host::Committed;
-use crate::pattern::Filter;
 use crate::source::{Client, Metadata};
 use crate::{Result, Service};
 

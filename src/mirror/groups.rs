@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use ringmain_metadata::mirror::{CLIENT_ID, Mirror};
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::kafka::describe_share_group_offsets::{
@@ -14,7 +15,6 @@ use ringmain_wire::kafka::{Api, ErrorCode};
 
 use crate::connection::check;
 use crate::host::GroupOffsets;
-use crate::pattern::Filter;
 use crate::service::local_group;
 use crate::source::{Client, Metadata, Name};
 use crate::{Result, Service};

@@ -27,7 +27,6 @@ mod group_settings;
 mod groups;
 mod namesakes;
 mod offsets;
-mod pattern;
 mod promotion;
 mod scope;
 mod service;

@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use ringmain_access::permissions::{Acl, Operation};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror_pattern as pattern;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
@@ -19,7 +20,7 @@ use crate::groups::Group;
 use crate::host::{Committed, GroupOffsets};
 use crate::service::source_name;
 use crate::source::{Client, Leader, Name, Position};
-use crate::{Result, Service, pattern};
+use crate::{Result, Service};
 
 /// The source is made read-only only once the lag is below this, so that its producers are not stopped for long.
 const LAG_MAX_MS: u64 = 10_000;

@@ -10,6 +10,7 @@ use ringmain_metadata::config::{
 };
 use ringmain_metadata::controller::{AlterTopic, Command, default_replication_factor};
 use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic, SOURCE_CLUSTER};
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode;
@@ -22,7 +23,6 @@ use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
 use crate::connection::check;
 use crate::fetcher::{FIRST_COPY_TIME_MIN, tombstone_lifetime};
 use crate::namesakes::of_source;
-use crate::pattern::Filter;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
 use crate::{Result, Service};

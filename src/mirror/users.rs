@@ -10,6 +10,7 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, SOURCE_CLUSTER};
 use ringmain_metadata::mirror_acls::AclState;
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::kafka::ErrorCode;
@@ -24,7 +25,6 @@ use ringmain_wire::scram::Mechanism;
 
 use crate::admin::some_of;
 use crate::connection::check;
-use crate::pattern::Filter;
 use crate::source::{Client, Metadata};
 use crate::topics::value_of;
 use crate::{Result, Service};

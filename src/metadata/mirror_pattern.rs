@@ -1,14 +1,19 @@
 //! Patterns for the names of topics, groups and users.
 
 use regex_lite::Regex;
-use ringmain_metadata::mirror::Mirror;
 use ringmain_wire::collections::SortedSet;
 
-use crate::Result;
+use crate::mirror::Mirror;
+
+/// An error is a message for the operator.
+type Result<T> = core::result::Result<T, String>;
 
 /// Compiles regular expressions that are separated by commas. Each must match a whole name. A `*` after anything but `.`, `)` or `]` matches
 /// any text, so that `orders-*` does what its author expects.
-pub(crate) fn compile(pattern: &str) -> Result<Regex> {
+///
+/// # Errors
+/// Returns why a pattern is invalid.
+pub fn compile(pattern: &str) -> Result<Regex> {
     let (mut regex, mut previous, mut in_braces) = (String::new(), ',', false);
     for character in pattern.chars().filter(|character| !character.is_whitespace()) {
         in_braces = character == '{' || in_braces && character != '}';
@@ -24,7 +29,8 @@ pub(crate) fn compile(pattern: &str) -> Result<Regex> {
 }
 
 /// Selects the names that one pattern matches, apart from those that a second one matches and the first does not spell out.
-pub(crate) struct Filter {
+#[derive(Debug)]
+pub struct Filter {
     included: Regex,
     excluded: Regex,
     named: SortedSet<String>,
@@ -39,33 +45,48 @@ impl Filter {
         Ok(Self { included: compile(included)?, excluded: compile(excluded)?, named: named.collect() })
     }
 
-    pub(crate) fn of_topics(mirror: &Mirror) -> Result<Self> {
+    /// Selects the topics that a mirror copies.
+    ///
+    /// # Errors
+    /// Returns why a pattern is invalid.
+    pub fn of_topics(mirror: &Mirror) -> Result<Self> {
         Self::new(&mirror.spec.topics, &mirror.options.excluded_topics)
     }
 
-    pub(crate) fn of_groups(mirror: &Mirror) -> Result<Self> {
+    /// Selects the groups that a mirror copies.
+    ///
+    /// # Errors
+    /// Returns why a pattern is invalid.
+    pub fn of_groups(mirror: &Mirror) -> Result<Self> {
         Self::new(mirror.options.groups.as_deref().unwrap_or("*"), &mirror.options.excluded_groups)
     }
 
-    pub(crate) fn of_users(mirror: &Mirror) -> Result<Self> {
+    /// Selects the users that a mirror copies.
+    ///
+    /// # Errors
+    /// Returns why a pattern is invalid.
+    pub fn of_users(mirror: &Mirror) -> Result<Self> {
         Self::new(mirror.options.users.as_deref().unwrap_or_default(), "")
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+    /// Returns the names that are spelled out.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.named.iter().map(String::as_str)
     }
 
-    pub(crate) fn spells_out(&self, name: &str) -> bool {
+    /// Returns whether the pattern has this very name.
+    pub fn spells_out(&self, name: &str) -> bool {
         self.named.contains(name)
     }
 
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    /// Returns whether a name is selected.
+    pub fn matches(&self, name: &str) -> bool {
         self.spells_out(name) || self.included.is_match(name) && !self.excluded.is_match(name)
     }
 }
 
 /// Returns a mirror's pattern for topics, extended so that it also selects `names`.
-pub(crate) fn extend<'a>(mirror: &Mirror, names: impl Iterator<Item = &'a str>) -> String {
+pub fn extend<'a>(mirror: &Mirror, names: impl Iterator<Item = &'a str>) -> String {
     let filter = Filter::of_topics(mirror).ok();
     let others = names.filter(|name| filter.as_ref().is_some_and(|filter| !filter.matches(name)));
     others.fold(mirror.spec.topics.clone(), |pattern, name| pattern + "," + &name.replace('.', "\\."))
