@@ -145,7 +145,7 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
             };
             match (store.partition(id).filter(is_closed).map(Partition::is_replicated), cluster) {
                 (Some(true), Some(cluster)) => {
-                    cluster.replicas.stand_after(now, id, epoch, Some(offset), store)
+                    cluster.replicas.stand_after(now, id, epoch, Some(offset), store);
                 }
                 // The service repeats this until it sees the result.
                 (Some(false), _) => drop(store.truncate(id, offset, None, effects)),
