@@ -9,6 +9,8 @@ use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_metadata::config::ENCRYPTION;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
@@ -298,9 +300,9 @@ impl Reversal {
         let left = status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name));
         let left: Vec<_> = left.chain(&namesakes).collect();
         let promoted: Vec<String> = self.new.list_groups("").await?.into_iter().map(|it| it.group).collect();
-        let copies_all = self.options.groups.is_none() && self.options.excluded_groups.is_empty();
-        let is_copied =
-            |group: &String| promoted.contains(group) && (copies_all || status.groups.contains(group));
+        let filter = Filter::of_groups(&Mirror { options: self.options.clone(), ..Mirror::default() });
+        let filter = filter.map_err(|problem| Failure::failed("not_reversible", problem))?;
+        let is_copied = |group: &String| promoted.contains(group) && filter.matches(group);
         let mut replacements = Replacements::new(&self.old, is_copied).await?;
         let (mut topics, adopt) = self
             .prepare(name, (&left, &existing), &mut replacements, replaces_diverged, timeout, format)

@@ -72,3 +72,13 @@ fn a_replaced_topic_locks_out_no_reader_of_its_dead_letters() {
     wait_for_values(&east, "orders", &[1, 2, 3]);
     assert!(!east.run("topic describe dead").contains("original.orders"));
 }
+
+#[test]
+fn a_mirror_with_a_filter_for_groups_sets_back_those_that_it_copies() {
+    let (east, west) = start();
+    west.run(&format!("{} --exclude-groups local", mirror_as("root", &east)));
+    wait_for_values(&west, "orders", &[1, 2, 3]);
+    west.run("mirror promote dr --force\ngroup seek billing --topic orders --to 1");
+    east.run("group seek billing --topic orders --to 3");
+    assert!(reverse(&west, &east, "").unwrap().contains("\"billing\" is set back"));
+}
