@@ -29,6 +29,7 @@ pub struct TokenRules {
 /// The checks that an operator has switched off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exceptions {
+    bound_tokens: bool,
     id_tokens: bool,
     unknown_roles: bool,
     unverified_email: bool,
@@ -43,11 +44,12 @@ impl Exceptions {
         let mut exceptions = Self::default();
         for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             *match name {
+                "bound-tokens" => &mut exceptions.bound_tokens,
                 "id-tokens" => &mut exceptions.id_tokens,
                 "unknown-roles" => &mut exceptions.unknown_roles,
                 "unverified-email" => &mut exceptions.unverified_email,
                 _ => {
-                    return Err("expected id-tokens, unknown-roles or unverified-email, separated by commas"
+                    return Err("expected bound-tokens, id-tokens, unknown-roles or unverified-email, separated by commas"
                         .to_owned());
                 }
             } = true;
@@ -73,6 +75,10 @@ impl TokenRules {
             |names: &[&str]| types.iter().any(|it| names.contains(&it.trim_start_matches("application/")));
         if claims["events"].is_object() || is_any(&["logout+jwt", "secevent+jwt", "logout"]) {
             return Err(TokenError::EventToken);
+        }
+        // RFC 7800: only the holder of a key may use it, and no protocol here proves that.
+        if claims["cnf"].is_object() && !self.exceptions.bound_tokens {
+            return Err(TokenError::Bound);
         }
         let is_access = is_any(&["at+jwt", "bearer", "access"])
             || ["scope", "scp"].iter().any(|name| claims.get(name).is_some());

@@ -77,6 +77,7 @@ pub enum TokenError {
     Nonce,
     IdToken,
     EventToken,
+    Bound,
     UnverifiedEmail,
     RolesOmitted,
     RolesFormat,
@@ -123,6 +124,9 @@ impl TokenError {
                 "the token is an ID token; send an access token, or see the broker's --oidc-accept"
             }
             Self::EventToken => "the token reports a logout or another event; send an access token",
+            Self::Bound => {
+                "the token is bound to a key (cnf); send a bearer token, or see the broker's --oidc-accept"
+            }
             Self::UnverifiedEmail => {
                 "the token's user name is an unverified address (email_verified); verify it, or see the broker's --oidc-accept"
             }

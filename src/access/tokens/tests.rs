@@ -149,6 +149,7 @@ fn doubtful_tokens_are_refused_unless_there_is_an_exception() {
         (json!({ "email": "a@b", "email_verified": "False" }), UnverifiedEmail, "unverified-email"),
         (json!({ "email": "a@b" }), UnverifiedEmail, "unverified-email"),
         (json!({ "email": "a@b", "xms_edov": false }), UnverifiedEmail, "unverified-email"),
+        (json!({ "cnf": { "jkt": "key" } }), TokenError::Bound, "bound-tokens"),
         (json!({ "nonce": "n" }), IdToken, "id-tokens"),
         (json!({ "at_hash": "h" }), IdToken, "id-tokens"),
         (json!({ "typ": "ID" }), IdToken, "id-tokens"),

@@ -41,7 +41,7 @@ pub(super) struct OidcArguments {
     /// What separates the roles if that claim is a string.
     #[arg(long, value_name = "TEXT", value_parser = checked(OIDC_ROLES_DELIMITER.name))]
     oidc_roles_delimiter: Option<String>,
-    /// Doubtful tokens to accept: id-tokens, unknown-roles, unverified-email.
+    /// Doubtful tokens to accept: bound-tokens, id-tokens, unknown-roles, unverified-email.
     #[arg(long, value_name = "LIST", value_parser = checked(OIDC_ACCEPT.name))]
     oidc_accept: Option<String>,
     /// File with a bearer token with which the provider's keys are fetched.

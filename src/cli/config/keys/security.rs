@@ -59,7 +59,7 @@ pub(in crate::cli) const OIDC_ACCEPT: Key = Key {
         "oidc.accept",
         "--oidc-accept",
         "",
-        "doubtful tokens to accept: id-tokens, unknown-roles, unverified-email",
+        "doubtful tokens to accept: bound-tokens, id-tokens, unknown-roles, unverified-email",
     )
 };
 
