@@ -121,6 +121,8 @@ pub struct Status {
     pub expired_upto: Offset,
     /// Compaction has not used any record from this offset on.
     pub closed_end: Offset,
+    /// Compaction has removed no record from this offset on.
+    pub compacted_upto: Offset,
     /// Changes whenever compaction replaces a segment.
     pub compactions: u64,
     pub stable_end: Offset,

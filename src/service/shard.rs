@@ -77,6 +77,7 @@ pub fn status(
         epoch: partition.leader_epoch(),
         log_start: partition.log_start(),
         expired_upto: partition.expired_upto.min(end),
+        compacted_upto: segments.compacted_upto(),
         closed_end: segments
             .open()
             .map(|open| open.base)

@@ -241,13 +241,17 @@ pub(crate) fn backs_up(service: &Service) -> bool {
     service.settings.backup_interval.is_some() || service.node.now() < service.leaders.backs_up_until.get()
 }
 
-fn mode_of(catalog: &Catalog, id: PartitionId, backs_up: bool) -> Option<Mode> {
+fn mode_of(catalog: &Catalog, status: Status, backs_up: bool) -> Option<Mode> {
+    // Earlier uploads may have records whose tombstones the log no longer has, also after the topic's policy has changed again.
+    let (id, has_compacted) = (status.partition, status.compacted_upto > status.log_start);
     let topic = catalog.topic_of(id);
     match topic.map(|topic| (topic, topic.settings_in_force())) {
         Some((topic, settings)) if catalog.is_tiered(topic) => {
             Some(if settings.tier.is_copy_disabled { Mode::ReadOnlyTier } else { Mode::Tiered })
         }
-        Some((_, settings)) if settings.is_compacted() => backs_up.then_some(Mode::Compacted),
+        Some((_, settings)) if settings.is_compacted() || has_compacted => {
+            backs_up.then_some(Mode::Compacted)
+        }
         _ => (backs_up && (topic.is_some() || id == PartitionId::METADATA)).then_some(Mode::Plain),
     }
 }
@@ -259,7 +263,7 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
     let mut all = service.leaders.led.borrow_mut();
     let update = |status: Status| {
         let id = status.partition;
-        let mode = mode_of(&catalog, id, backs_up)?;
+        let mode = mode_of(&catalog, status, backs_up)?;
         let has_start = catalog.storage().starts.contains_key(&id);
         // A start disappears if the tier is switched off, even if it is switched on again at once.
         if let Some(led) =

@@ -1,4 +1,4 @@
-//! Partitions that resume on a log which the bucket's records do not continue.
+//! Partitions whose logs and whose records in the bucket do not continue each other.
 
 use std::fs;
 use std::path::Path;
@@ -11,6 +11,7 @@ use ringmain_tier::settings::Settings;
 
 use super::backups::quiet;
 use super::cluster::wait;
+use super::restores::run;
 use super::resumes::{self, copy_disk, empty_disk, recover};
 use super::tier::{self, TIERED, delete_records};
 use super::{client_of, directory};
@@ -150,4 +151,33 @@ fn an_older_snapshot_deletes_the_records_that_were_deleted_since() {
         assert_eq!(keys(&client, "orders"), [&["c"], later].concat(), "{settings}");
         node.stop().unwrap();
     }
+}
+
+#[test]
+fn a_topic_that_was_compacted_for_a_while_is_restored_without_its_deleted_keys() {
+    let directory = directory();
+    let (node, client) =
+        start_compacting(&directory.path().join("data"), quiet(&directory.path().join("tier")));
+    let set_policy = |policy| {
+        assert!(run(Some(node.native()), &format!("topic alter people --set cleanup.policy={policy}")).0);
+    };
+    tier::create(&client, "people", "segment.ms=100 max.compaction.lag.ms=100 delete.retention.ms=100");
+    send(&client, "people", &["ann", "bob"]);
+    client.back_up().unwrap();
+    set_policy("compact");
+    client
+        .producer(ProducerConfig::default())
+        .send("people", &ProduceRecord::tombstone("ann"))
+        .unwrap()
+        .wait()
+        .unwrap();
+    wait(
+        || (send(&client, "people", &["cy"]), keys(&client, "people")).1,
+        |keys| !keys.contains(&"ann".to_owned()),
+    );
+    set_policy("delete");
+    client.back_up().unwrap();
+    client.restore_whole_topic("people", "restored", None).unwrap();
+    assert_eq!(keys(&client, "restored")[..2], ["bob", "cy"]);
+    node.stop().unwrap();
 }
