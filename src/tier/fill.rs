@@ -331,7 +331,7 @@ async fn record_gap(
     }
     if !source.accepts_gaps {
         return Err(Error::Damaged(format!(
-            "{loss}; put the objects back, choose another backup with --at, or restore the rest with --accept-missing-records"
+            "{loss}; put the objects back, begin again with another backup, or restore the rest with --accept-missing-records"
         )));
     }
     service

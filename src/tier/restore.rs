@@ -408,11 +408,25 @@ pub(crate) async fn restore_topic(
             "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
         )));
     }
-    let id = TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]);
+    // A restore continues after its command was interrupted, and a repeated command waits for it.
+    let is_named =
+        |id: &PartitionId| service.node.catalog().by_id(id.topic).is_some_and(|topic| topic.name == name);
+    let running = fill::restoring(service).into_iter().find(|(id, _)| is_named(id));
+    let id = match &running {
+        Some((id, running)) if (running.topic, &running.cut) == (source.id, &key) => id.topic,
+        Some(_) => {
+            return Err(Error::Invalid(format!(
+                "another backup or topic is being restored as {name:?}; wait until it is listed, or choose another name"
+            )));
+        }
+        None => TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]),
+    };
     if accepts_gaps && service.node.role().await.level >= Level::RESTORES {
         service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
     }
-    service.submit(restored_topic(service, source, id, name, &key)).await?;
+    if running.is_none() {
+        service.submit(restored_topic(service, source, id, name, &key)).await?;
+    }
     inherit_gaps(service, &backup, source.id, id).await?;
     while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
         service.node.sleep(POLL_INTERVAL / 5).await;
