@@ -344,6 +344,7 @@ impl Catalog {
             }
             Record::AddPartitions { id, partitions } => changes = self.add_partitions(*id, *partitions, None),
             Record::DeleteTopic { id } => {
+                self.pass_on_originals(*id);
                 if let Some(topic) = self.topics.remove(id) {
                     // The name of a hidden topic may belong to another by now.
                     if self.storage.hidden.remove(id).is_none() {

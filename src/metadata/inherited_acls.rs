@@ -2,11 +2,12 @@
 //! readers need rights on those too. As a setting, the list follows the records into backups and mirrors.
 
 use ringmain_wire::collections::SortedSet;
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::peer::ListChange;
 
 use crate::catalog::{Catalog, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
-use crate::config::originals::{names, qualified};
+use crate::config::originals::{inherit, names, qualified};
 use crate::controller::AlterTopic;
 use crate::runtime_settings::Setting;
 
@@ -66,6 +67,15 @@ impl Catalog {
             }
         }
         found
+    }
+
+    /// Has the copies of a topic that is about to lose its name inherit directly what they have inherited through it.
+    pub(crate) fn pass_on_originals(&mut self, id: TopicId) {
+        let Some(topic) = self.visible(id).filter(|topic| topic.originals().next().is_some()) else { return };
+        let (name, originals) = (topic.name.clone(), Vec::from_iter(topic.originals().map(str::to_owned)));
+        for copy in self.topics.values_mut().filter(|copy| copy.originals().any(|it| it == name)) {
+            originals.iter().filter(|&it| *it != copy.name).for_each(|it| inherit(&mut copy.configs, it));
+        }
     }
 
     /// Returns the names that a topic has to inherit if it comes back from the trash or from a backup under another name.

@@ -203,6 +203,7 @@ impl Catalog {
             StorageChange::Mirror(change) => return self.apply_mirror(*change),
             StorageChange::Trash { id, at } => {
                 self.storage.mirrors.topics.remove(&id);
+                self.pass_on_originals(id);
                 self.hide(id, Hidden::Trashed(at));
             }
             StorageChange::Reveal { id, name } => {

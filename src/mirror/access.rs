@@ -50,12 +50,7 @@ impl Service<'_> {
         let scope = if mirror.options.copies_all_acls {
             Scope::Everything
         } else if mirror.options.is_for_all_topics(&mirror.spec.topics) {
-            Scope::all_but_own(
-                &self.host.catalog(),
-                namesakes::unrelated_topics(&self.host.catalog(), mirror),
-                acls.as_ref().unwrap_or(&SortedSet::new()),
-                mirror.options.adopts_acls,
-            )
+            Scope::all_but_own(&self.host.catalog(), mirror, acls.as_ref().unwrap_or(&SortedSet::new()))
         } else {
             let mut topics = planned.clone();
             topics.extend(self.host.catalog().topics_of_mirror(name).map(|(topic, _)| topic.name.clone()));

@@ -14,6 +14,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use crate::admin::some_of;
+use crate::namesakes;
 use crate::scope::{Scope, for_each_of, implies};
 
 const ACLS_PER_COMMAND: usize = 200;
@@ -82,6 +83,32 @@ impl AclMemory {
             tracked.iter().filter(|&(acl, state)| *state == AclState::Present && !source.contains(acl));
         let denials = dropped.filter(|(acl, _)| !acl.is_allowed && acl.kind == Kind::Topic);
         wanted.extend(denials.flat_map(|(acl, _)| for_each_of(acl, detached)));
+        if let Some(mirror) = mirrors.by_name.get(name).filter(|_| !matches!(scope, Scope::Everything)) {
+            let foreign = namesakes::foreign_users(catalog, mirror);
+            wanted.retain(|acl| {
+                !acl.is_allowed
+                    || catalog.permissions().has(acl)
+                    || !foreign.contains(
+                        acl.membership()
+                            .map_or(acl.principal.strip_prefix(USER).unwrap_or_default(), |(_, user)| user),
+                    )
+            });
+            let in_force = wanted.iter().filter(|acl| !is_removed(acl));
+            let denials = namesakes::deny_unrelated(catalog, mirror, in_force, unrelated);
+            wanted.extend(denials);
+        }
+        // A topic that is gone may come back from a backup.
+        let protects_unrelated = |acl: &Acl| {
+            let is_gone = || {
+                acl.kind == Kind::Topic
+                    && !acl.is_prefix
+                    && acl.name != ANY
+                    && catalog.by_name(&acl.name).is_none()
+            };
+            !acl.is_allowed
+                && (is_on(unrelated, acl)
+                    || scope.unrelated_topics().is_some() && is_gone() && acl.operation == Operation::Read)
+        };
         let (mut changes, absent_before) = (Changes::default(), core::mem::take(&mut self.absent_since));
         for acl in wanted.iter().filter(|acl| matches!(tracked.get(acl), None | Some(AclState::Pending))) {
             if catalog.permissions().has(acl) { &mut changes.track } else { &mut changes.add }
@@ -104,7 +131,7 @@ impl AclMemory {
                     changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
                 }
                 _ if wanted.contains(acl) || is_detached(acl) => {}
-                AclState::Present if !acl.is_allowed && is_on(unrelated, acl) => {}
+                AclState::Present if protects_unrelated(acl) => {}
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
                     outside.push(acl);
@@ -119,12 +146,7 @@ impl AclMemory {
                 _ => changes.forget.push(acl.clone()),
             }
         }
-        changes.keep_closed(catalog, &detached.iter().chain(unrelated).cloned().collect());
-        // A reversal copies those topics with the same login.
-        let login = mirrors.by_name.get(name).and_then(|mirror| mirror.spec.source.login.as_ref());
-        let is_login =
-            |acl: &Acl| login.is_some_and(|login| acl.principal.strip_prefix(USER) == Some(&login.user));
-        changes.add.retain(|acl| wanted.contains(acl) || !is_on(unrelated, acl) || !is_login(acl));
+        changes.keep_closed(catalog, detached);
         let left_out: Vec<&Acl> = source
             .difference(&wanted)
             .filter(|acl| {

@@ -1,10 +1,11 @@
 //! Keeps the ACLs of one source from opening the records of another, or this cluster's own. ACLs go by name, and all share one set of names.
 
-use ringmain_access::permissions::{Acl, Operation};
+use ringmain_access::permissions::{Acl, Operation, USER, denials_to_keep};
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::config::originals::qualified;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirroredTopic};
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::native::mirror::TopicState;
 
@@ -29,6 +30,49 @@ pub(crate) fn unrelated_topics(catalog: &Catalog, mirror: &Mirror) -> SortedSet<
         .filter(|topic| of_source(catalog, mirror, topic).is_none())
         .map(|topic| topic.name.clone())
         .collect()
+}
+
+/// Returns deny ACLs for the users who could read the `unrelated` topics only by what `mirror` is to copy.
+pub(crate) fn deny_unrelated<'a>(
+    catalog: &Catalog,
+    mirror: &Mirror,
+    copied: impl Iterator<Item = &'a Acl>,
+    unrelated: &SortedSet<String>,
+) -> SortedSet<Acl> {
+    if unrelated.is_empty() {
+        return SortedSet::new();
+    }
+    // A reversed mirror also counts this cluster's own ACLs as copied.
+    let is_own = |acl: &&Acl| {
+        mirror.options.adopts_acls
+            || !mirror.acls.contains_key(acl)
+            || !catalog.mirrors().copied_acls.contains(*acl)
+    };
+    let before: SortedSet<Acl> = catalog.permissions().iter().filter(is_own).cloned().collect();
+    let mut denials =
+        denials_to_keep(&before, &copied.cloned().chain(before.iter().cloned()).collect(), unrelated);
+    // A reversal copies these topics with the same login.
+    let login = mirror.spec.source.login.as_ref().map(|login| &*login.user);
+    denials.retain(|acl| acl.principal.strip_prefix(USER) != login);
+    denials
+}
+
+/// Returns the users whose passwords are those of another source, unless the operator has chosen them by name.
+pub(crate) fn foreign_users<'a>(catalog: &'a Catalog, mirror: &Mirror) -> SortedSet<&'a str> {
+    let mut users = SortedSet::new();
+    for other in
+        catalog.mirrors().by_name.values().filter(|it| it.cluster != mirror.cluster && !it.is_promoted)
+    {
+        let filter = Filter::of_users(other).ok();
+        users.extend(
+            other
+                .users
+                .keys()
+                .map(|user| &**user)
+                .filter(|user| !filter.as_ref().is_some_and(|it| it.spells_out(user))),
+        );
+    }
+    users
 }
 
 /// Returns the commands that keep the ACLs of the `new` topics from opening copies of earlier topics with those names.

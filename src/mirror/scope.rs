@@ -2,9 +2,14 @@
 
 use core::ops::Bound;
 
-use ringmain_access::permissions::{ANY, Acl, Kind, Operation, USER, denials_to_keep, without_memberships};
+use ringmain_access::permissions::{
+    ANY, Acl, Kind, Operation, ROLE, USER, denials_to_keep, without_memberships,
+};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_wire::collections::SortedSet;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+
+use crate::namesakes::unrelated_topics;
 
 /// The resources on which a mirror may grant rights.
 pub(crate) enum Scope {
@@ -13,6 +18,8 @@ pub(crate) enum Scope {
     Except {
         topics: SortedSet<String>,
         roles: SortedSet<String>,
+        /// The roles that have further rights here, and so get none of the source's members.
+        privileged: SortedSet<String>,
     },
     /// These topics and groups, and the transactional ids of the topics' writers.
     Limited(Limits),
@@ -29,25 +36,26 @@ pub(crate) struct Limits {
 }
 
 impl Scope {
-    pub(crate) fn all_but_own(
-        catalog: &Catalog,
-        topics: SortedSet<String>,
-        source: &SortedSet<Acl>,
-        is_reversed: bool,
-    ) -> Self {
-        let mirrors = catalog.mirrors();
-        // A member who is added to a role after that has been copied is meant to get its rights.
-        let copied: SortedSet<&String> =
-            mirrors.copied_acls.iter().filter(|acl| acl.is_allowed).map(|acl| &acl.principal).collect();
-        let is_own_member = |acl: &&Acl| {
-            acl.membership().is_some()
-                && !is_reversed
-                && !source.contains(acl)
-                && !copied.contains(&acl.principal)
+    pub(crate) fn all_but_own(catalog: &Catalog, mirror: &Mirror, source: &SortedSet<Acl>) -> Self {
+        let (mirrors, none) = (catalog.mirrors(), SortedMap::new());
+        let tracked = mirrors.by_name.get(&mirror.spec.name).map_or(&none, |mirror| &mirror.acls);
+        let is_copied = |acl: &&Acl| tracked.contains_key(acl) && mirrors.copied_acls.contains(*acl);
+        let of_roles =
+            || catalog.permissions().iter().filter(|acl| acl.is_allowed && acl.principal.starts_with(ROLE));
+        let own = || {
+            of_roles().filter(|acl| !mirror.options.adopts_acls && !source.contains(acl) && !is_copied(acl))
         };
-        let roles =
-            catalog.permissions().iter().filter(is_own_member).map(|acl| acl.principal.clone()).collect();
-        Self::Except { topics, roles }
+        // A member who is added to a role here after that has been copied is meant to get its rights.
+        let copied: SortedSet<&String> = of_roles().filter(is_copied).map(|acl| &acl.principal).collect();
+        let members = own().filter(|acl| acl.membership().is_some() && !copied.contains(&acl.principal));
+        Self::Except {
+            topics: unrelated_topics(catalog, mirror),
+            roles: members.map(|acl| acl.principal.clone()).collect(),
+            privileged: own()
+                .filter(|acl| acl.membership().is_none())
+                .map(|acl| acl.principal.clone())
+                .collect(),
+        }
     }
 
     /// Returns the topics that the source's wider ACLs and roles would reach, but must not open.
@@ -64,16 +72,18 @@ impl Scope {
     ) -> SortedSet<Acl> {
         match self {
             Self::Everything => source.clone(),
-            Self::Except { topics, roles } => {
+            Self::Except { topics, roles, privileged } => {
                 let grants_own = |acl: &Acl| {
                     let is_own_topic =
                         acl.kind == Kind::Topic && !acl.is_prefix && topics.contains(&acl.name);
-                    acl.is_allowed
-                        && (is_own_topic || roles.contains(&acl.principal) && !catalog.permissions().has(acl))
+                    let is_of_own_role = roles.contains(&acl.principal)
+                        || acl.membership().is_some() && privileged.contains(&acl.principal);
+                    acl.is_allowed && (is_own_topic || is_of_own_role && !catalog.permissions().has(acl))
                 };
-                let of_roles = source
-                    .iter()
-                    .filter(|acl| roles.contains(&acl.principal) && !(acl.is_allowed && is_removed(acl)));
+                let of_roles = source.iter().filter(|acl| {
+                    (roles.contains(&acl.principal) || privileged.contains(&acl.principal))
+                        && !(acl.is_allowed && is_removed(acl))
+                });
                 let of_members = without_memberships(&of_roles.cloned().collect());
                 source.iter().cloned().chain(of_members).filter(|acl| !grants_own(acl)).collect()
             }

@@ -125,7 +125,18 @@ fn inherited(mirror: &Mirror, described: &[DescribeConfigsResourceResult<'_>]) -
             "its setting {ACL_INHERIT_FROM} is too long to be copied; give its queues several dead-letter topics"
         ));
     }
-    Ok(originals::names(names.as_ref()).map(|name| [&mirror.options.prefix, name].concat()).collect())
+    let names: Vec<&str> = originals::names(names.as_ref()).collect();
+    // A reversal does not bring back what the mirror had added for an original that it does not copy.
+    let filter = Filter::of_topics(mirror)?;
+    let is_added = |name: &&&str| {
+        mirror.options.adopts_acls
+            && names.iter().any(|it| originals::qualified(it) == **name && !filter.matches(it))
+    };
+    Ok(names
+        .iter()
+        .filter(|name| !is_added(name))
+        .map(|name| [&mirror.options.prefix, *name].concat())
+        .collect())
 }
 
 fn entries(settings: Settings) -> Vec<ConfigEntry> {
@@ -285,12 +296,19 @@ impl Service<'_> {
         let (mut settings, mut notes) = translate(described, replication_factor);
         let inherited = inherited(mirror, described)?;
         if !inherited.is_empty() {
-            // The former primary has the originals themselves.
-            let is_taken = |name: &&String| {
-                !mirror.options.adopts_acls
-                    && catalog.by_name(name).is_some_and(|topic| of_source(&catalog, mirror, topic).is_none())
+            // Unless the mirror copies an original's ACLs, a topic of this cluster's own may have its name, now or later.
+            let filter = Filter::of_topics(mirror)?;
+            let is_limited = mirror.spec.copies_access && mirror.options.limits_acls(&mirror.spec.topics);
+            let is_uncopied = |name: &&String| match catalog.by_name(name) {
+                // The former primary has the originals themselves.
+                _ if mirror.options.adopts_acls => false,
+                Some(topic) => of_source(&catalog, mirror, topic).is_none(),
+                None => {
+                    let name = source_name(mirror, name);
+                    is_limited && !(metadata.topics.contains_key(name) && filter.matches(name))
+                }
             };
-            let qualified = inherited.iter().filter(is_taken).map(|name| originals::qualified(name));
+            let qualified = inherited.iter().filter(is_uncopied).map(|name| originals::qualified(name));
             let names = inherited.iter().cloned().chain(qualified).collect::<SortedSet<_>>();
             let names = Vec::from_iter(names).join(",");
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));

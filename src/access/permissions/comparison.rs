@@ -1,5 +1,7 @@
 //! Compares the effects of two sets of ACLs.
 
+use core::ops::Bound;
+
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::{ANY, Acl, Operation, ROLE, USER};
@@ -40,7 +42,9 @@ pub fn denials_to_keep(
                 operation: Operation::Read,
                 ..acl.clone()
             };
-            literals.extend(topics.iter().filter(|name| acl.is_for_topic(name)).map(literal));
+            let first = if acl.name == ANY { "" } else { &acl.name };
+            let candidates = topics.range::<str, _>((Bound::Included(first), Bound::Unbounded));
+            literals.extend(candidates.take_while(|name| acl.is_for_topic(name)).map(literal));
         }
         literals
     };

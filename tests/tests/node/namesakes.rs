@@ -89,3 +89,46 @@ fn a_revoked_right_is_a_refusal_over_http() {
     node.run("acl remove --user cy --operation read --topic *");
     wait(status, |status| *status == 403);
 }
+
+#[test]
+fn a_topic_that_is_created_later_does_not_open_mirrored_dead_letters() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run(REJECT);
+    node.run(&format!("user create bob --password-file password\n{} --topics copy.dead", mirror_of(&source)));
+    assert_eq!(readers(&node, "copy.dead"), [""; 0]);
+    node.run("mirror promote m --force\ntopic create payroll\nacl allow --user bob --operation read --topic payroll");
+    assert_eq!(readers(&node, "copy.dead"), [""; 0]);
+}
+
+#[test]
+fn a_role_or_a_user_of_one_source_gets_no_rights_that_are_meant_for_a_namesake() {
+    let (first, second, node) = (Served::start(""), start(""), Served::start(""));
+    first.run("topic create feed\nuser create cy --password-file password\nuser create di --password-file password\nrole add ops di");
+    node.run(&format!("acl allow --role ops --operation alter --cluster\n{} --users *", mirror_of(&first)));
+    wait(|| node.run("user list"), |users| users.contains("cy") && users.contains("di"));
+    assert!(node.run_as("di", "user create boss --super --password-file password").is_err());
+    node.run(&format!("{} --prefix b.", mirror_of(&second).replace(" m ", " b ")));
+    assert_eq!(readers(&node, "b.payroll"), [""; 0]);
+}
+
+#[test]
+fn a_wildcard_of_the_source_does_not_stand_in_for_a_revoked_right() {
+    let (source, node) = (Served::start(""), start(""));
+    source.run("acl allow --user cy --operation read --topic pay --prefix");
+    node.run(&format!("{0}\nacl remove --user cy --operation read --topic *\n{0}", mirror_of(&source)));
+    assert_eq!(readers(&node, "payroll"), [""; 0]);
+    node.run(&format!("topic delete payroll --now\n{}", mirror_of(&source)));
+    let denies = |line: &str| line.split_whitespace().take(2).eq(["cy", "no"]);
+    assert!(node.run("acl list").lines().any(denies));
+}
+
+#[test]
+fn a_copy_keeps_what_it_has_inherited_through_a_topic_that_is_deleted() {
+    for flags in ["", " --now"] {
+        let node = start("");
+        node.run(&format!("{REJECT}\nacl deny --user cy --operation read --topic secret"));
+        assert_eq!(readers(&node, "copy.dead"), ["cy"]);
+        node.run(&format!("topic alter payroll --set acl.inherit.from=secret\ntopic delete payroll{flags}"));
+        assert_eq!(readers(&node, "copy.dead"), [""; 0]);
+    }
+}

@@ -77,10 +77,17 @@ impl CreateMirrorRequest {
     /// Returns the request's line in the audit log, if it changes something.
     pub fn describe(&self) -> Option<String> {
         let Self { spec, options, is_dry_run, .. } = self;
-        let acls = if options.copies_all_acls { ", with all ACLs" } else { "" };
+        let acls = match (spec.copies_access, options.copies_all_acls) {
+            (false, _) => ", without ACLs",
+            (true, true) => ", with all ACLs",
+            (true, false) => "",
+        };
+        let topics =
+            if spec.topics == "*" { String::new() } else { format!(", for the topics {:?}", spec.topics) };
         let flags = options.flags().map(|flags| format!(", with {flags:?}")).unwrap_or_default();
-        (!is_dry_run)
-            .then(|| format!("mirror {:?} of {:?} created{acls}{flags}", spec.name, spec.source.brokers))
+        (!is_dry_run).then(|| {
+            format!("mirror {:?} of {:?} created{acls}{flags}{topics}", spec.name, spec.source.brokers)
+        })
     }
 }
 
