@@ -2,8 +2,11 @@
 
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
+use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
@@ -62,7 +65,9 @@ pub(super) fn kafka_metadata(
                 |resource: Resource<'_>| evaluator.grants(context.from, Operation::Create, resource);
             let may_create_any = may_create(Resource::CLUSTER);
             let is_creatable = |name: &&String| {
-                check_name(name).is_ok() && (may_create_any || may_create(Resource::topic(name)))
+                check_name(name).is_ok()
+                    && (may_create_any || may_create(Resource::topic(name)))
+                    && !awaits_mirror(&host.state.catalog, name)
             };
             wanted.created = others.into_iter().filter(is_creatable).cloned().collect();
             if own.iter().any(|name| *name == OFFSETS_TOPIC) {
@@ -145,6 +150,20 @@ pub(super) fn missing_topic(host: &ShardHost, name: &str, refused: Option<Reason
         None | Some(Reason::TopicExists) => KafkaError::UnknownTopicOrPartition,
         Some(code) => code_of(code),
     }
+}
+
+/// Returns whether a deleted topic is about to be copied again, by a mirror or a reversal. Its clients must not take the name first.
+fn awaits_mirror(catalog: &Catalog, name: &str) -> bool {
+    let copies = |mirror: &Mirror| {
+        let is_selected = |name| Filter::of_topics(mirror).is_ok_and(|filter| filter.matches(name));
+        !mirror.is_promoted
+            && mirror.scratch.is_none()
+            && name.strip_prefix(&mirror.options.prefix).is_some_and(is_selected)
+    };
+    let deleted = catalog.trash().into_iter().rfind(|(_, topic)| topic.name == name);
+    deleted.is_some_and(|(_, topic)| {
+        topic.settings_in_force().is_read_only || catalog.mirrors().by_name.values().any(copies)
+    })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use ringmain_client::{
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_wire::kafka::ErrorCode;
+use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic};
 use ringmain_wire::kafka::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -412,6 +413,26 @@ fn a_reversal_copies_a_topic_again_whose_first_records_only_the_promoted_cluster
     assert!(reversed.0, "{reversed:?}");
     wait_until_equal(&pair.source, &pair.mirror, "orders");
     pair.stop();
+}
+
+#[test]
+fn clients_do_not_create_a_topic_that_is_to_be_copied_again() {
+    let Pair { east, source, west, mirror, directory: _directory, .. } = Pair::start();
+    let is_created = |node: &Beside, client: &Client, name| {
+        client.delete_topic(name).unwrap();
+        let topics = Some(vec![MetadataRequestTopic { name: Some(name), ..Default::default() }]);
+        kafka_request(
+            node,
+            9,
+            &MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() },
+        );
+        client.list_topics(false).unwrap().iter().any(|topic| topic.name == name)
+    };
+    assert!(run(Some(east.native()), "topic alter orders --set read.only=true").0);
+    assert_eq!(["orders", "other"].map(|name| is_created(&east, &source, name)), [false, true]);
+    east.stop().unwrap();
+    assert!(!is_created(&west, &mirror, "orders"));
+    west.stop().unwrap();
 }
 
 #[test]
