@@ -57,6 +57,8 @@ pub(crate) struct Copier {
 pub(crate) struct Report {
     pub(crate) problems: Vec<String>,
     pub(crate) notes: Vec<String>,
+    /// The topics that were not copied when the source was last reached, and why.
+    pub(crate) uncopied: Vec<(Rc<str>, String)>,
     /// The last error about groups, and since when there has been one.
     groups_error: Option<(String, Mono)>,
     is_groups_error_old: bool,
@@ -270,7 +272,7 @@ impl Service<'_> {
         let surveyed: Result<_> = survey.await;
         let mut report = session.report.borrow_mut();
         match &surveyed {
-            Ok(_) => report.notes = notes,
+            Ok((_, plan)) => (report.notes, report.uncopied) = (notes, plan.problems.clone()),
             Err(error) => problems.push(error.clone()),
         }
         if self.is_current(mirror) {

@@ -95,6 +95,15 @@ impl Service<'_> {
         if mirror.is_promoted || topics.is_some() && mirroring().next().is_none() {
             // An earlier attempt has come this far.
         } else if is_forced {
+            notes.extend(
+                session
+                    .report
+                    .borrow()
+                    .uncopied
+                    .iter()
+                    .filter(|(topic, _)| is_selected(topic))
+                    .map(|(topic, problem)| format!("topic {topic:?} was not copied: {problem}")),
+            );
             begin().await?;
         } else if mirror.is_paused {
             return Err(crate::controller::paused(name));

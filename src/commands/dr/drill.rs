@@ -20,7 +20,7 @@ use crate::failure::{Failure, note};
 use crate::mirror::access::acls;
 use crate::mirror::promote::promote;
 use crate::mirror::request;
-use crate::mirror::reverse::Reversal;
+use crate::mirror::reverse::{Reversal, group_filter};
 use crate::session::Interrupts;
 
 const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
@@ -131,6 +131,12 @@ impl<'a> Drill<'a> {
         recorder.not_measured(Step::PEOPLE, "confirm these yourself");
         if let Some(reversal) = reversal {
             let dry_run = async {
+                if let Some(topic) = mirror.topics.iter().find(|topic| topic.state != TopicState::Mirroring) {
+                    return Err(failed(format!(
+                        "{} has been promoted, and would move back to the primary",
+                        topic.name
+                    )));
+                }
                 // The failback would leave these on the primary, and make such topics read-only here.
                 if let Some(topic) = reversal.dry_run(mirror).await?.topics.first() {
                     return Err(failed(format!(
@@ -157,12 +163,14 @@ impl<'a> Drill<'a> {
         reference: &Client,
         is_primary: bool,
     ) -> Option<BTreeMap<String, Vec<GroupOffset>>> {
-        let Self { mirror, traffic, recorder, .. } = self;
+        let Self { standby, mirror, traffic, recorder, .. } = self;
         let mut offsets = BTreeMap::new();
         let read = async {
             let mut groups = mirror.groups.clone();
             if is_primary {
                 groups = reference.list_groups("").await?.into_iter().map(|it| it.group).collect();
+                let filter = group_filter(&standby.mirror_details(&mirror.name).await?.options)?;
+                groups.retain(|group| filter.matches(group));
             }
             offsets = checks::group_offsets(reference, groups, mirror).await?;
             let partitions: usize = mirror.topics.iter().map(|topic| topic.partitions.len()).sum();

@@ -55,7 +55,7 @@ pub(super) async fn fence(
 }
 
 /// Returns a client for each node. A node that is down could return with records that it has not yet replicated.
-async fn connect_to_all(client: &Client, security: &Security) -> Result<Vec<Client>, Failure> {
+pub(super) async fn connect_to_all(client: &Client, security: &Security) -> Result<Vec<Client>, Failure> {
     let (cluster, endpoints) = (client.describe_cluster().await?, client.other_nodes().await?);
     let mut nodes = vec![client.clone()];
     for node in cluster.nodes.iter().filter(|node| node.node != cluster.node) {

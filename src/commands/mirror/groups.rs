@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, ClientError, GroupListing, GroupOffset};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::native::groups::GroupPartition;
 use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 
 use crate::common::Format;
@@ -44,15 +45,33 @@ pub(super) async fn set_back(
             .map(|it| ((it.topic, it.partition), it.offset))
             .collect();
         let mut earlier = offsets_of(new, group).await?;
+        // It has first committed these after the mirror last reached the old primary. Queues have no offsets to delete by partition.
+        let is_unknown = |(topic, partition): &&(String, PartitionIndex)| {
+            topics.contains_key(&**topic)
+                && !is_queue(listing)
+                && earlier.iter().all(|it| (&it.topic, it.partition) != (topic, *partition))
+        };
+        let unknown: Vec<_> = current
+            .keys()
+            .filter(is_unknown)
+            .map(|(topic, partition)| GroupPartition { topic: topic.clone(), partition: *partition })
+            .collect();
         earlier.retain(|it| {
             let is_ahead =
                 current.get(&(it.topic.clone(), it.partition)).is_some_and(|&offset| offset > it.offset);
             is_ahead && it.offset >= Offset::ZERO && topics.contains_key(&*it.topic)
         });
-        if earlier.is_empty() {
+        if earlier.is_empty() && unknown.is_empty() {
             continue;
         }
-        let message = match set_offsets(old, listing, earlier, topics).await {
+        let mut result = Ok(());
+        if !earlier.is_empty() {
+            result = set_offsets(old, listing, earlier, topics).await;
+        }
+        if result.is_ok() && !unknown.is_empty() {
+            result = old.delete_offsets(group, unknown).await;
+        }
+        let message = match result {
             Ok(()) => format!("group {group:?} is set back to its offsets on the promoted cluster"),
             Err(_) if has_members(old, listing).await? => format!(
                 "group {group:?} still runs on the old primary, and keeps its offsets there, which are further"

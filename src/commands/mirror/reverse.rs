@@ -20,7 +20,7 @@ use ringmain_wire::native::mirror::{
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
-use super::fence::fence;
+use super::fence::{connect_to_all, fence};
 use super::gap::{self, Gap};
 use super::replace::Replacements;
 use super::source::{Brokers, SourceArguments, parse_brokers};
@@ -154,6 +154,12 @@ fn default_address(brokers: &[String]) -> Result<String, Failure> {
     Ok(brokers.iter().map(native).collect::<Result<Vec<_>, Failure>>()?.join(","))
 }
 
+/// Returns the filter for the groups of a mirror with these options.
+pub(crate) fn group_filter(options: &MirrorOptions) -> Result<Filter, Failure> {
+    Filter::of_groups(&Mirror { options: options.clone(), ..Mirror::default() })
+        .map_err(|problem| Failure::failed("invalid_pattern", problem))
+}
+
 /// Returns a cluster's id in Kafka's format.
 async fn kafka_id(client: &Client) -> Result<String, Failure> {
     Ok(format_uuid(&client.describe_cluster().await?.cluster_id))
@@ -222,6 +228,7 @@ impl Reversal {
 
     /// Checks that the old primary can mirror the new one. Returns what that would do.
     pub(crate) async fn dry_run(&self, status: &MirrorStatus) -> Result<MirrorStatus, Failure> {
+        connect_to_all(&self.old, &self.security).await?;
         let planned = self.create(status, true, Vec::new()).await?;
         if planned.source_cluster != kafka_id(&self.new).await? {
             let message = format!("{} is not the promoted cluster", self.source.brokers.join(","));
@@ -300,8 +307,7 @@ impl Reversal {
         let left = status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name));
         let left: Vec<_> = left.chain(&namesakes).collect();
         let promoted: Vec<String> = self.new.list_groups("").await?.into_iter().map(|it| it.group).collect();
-        let filter = Filter::of_groups(&Mirror { options: self.options.clone(), ..Mirror::default() });
-        let filter = filter.map_err(|problem| Failure::failed("not_reversible", problem))?;
+        let filter = group_filter(&self.options)?;
         let is_copied = |group: &String| promoted.contains(group) && filter.matches(group);
         let mut replacements = Replacements::new(&self.old, is_copied).await?;
         let (mut topics, adopt) = self

@@ -82,3 +82,23 @@ fn a_mirror_with_a_filter_for_groups_sets_back_those_that_it_copies() {
     east.run("group seek billing --topic orders --to 3");
     assert!(reverse(&west, &east, "").unwrap().contains("\"billing\" is set back"));
 }
+
+#[test]
+fn a_reversal_deletes_offsets_that_a_group_first_committed_within_the_lag() {
+    let (east, west) = start();
+    east.run("topic create other");
+    west.run(&mirror_as("root", &east));
+    wait_for_values(&west, "orders", &[1, 2, 3]);
+    west.run("mirror promote dr --force\ngroup seek billing --topic other --to 0");
+    east.run("group seek billing --topic orders --to 3");
+    reverse(&west, &east, "").unwrap();
+    assert!(!east.run("group describe billing").contains("orders"));
+}
+
+#[test]
+fn a_forced_promotion_names_the_topics_that_were_never_copied() {
+    let (east, west) = start();
+    let promoted =
+        west.run(&format!("topic create orders\n{}\nmirror promote dr --force", mirror_as("root", &east)));
+    assert!(promoted.contains("\"orders\" was not copied"), "{promoted}");
+}
