@@ -154,7 +154,7 @@ pub(super) fn missing_topic(host: &ShardHost, name: &str, refused: Option<Reason
 
 /// Returns whether a deleted topic is about to be copied again, by a mirror or a reversal. Its clients must not take the name first.
 fn awaits_mirror(catalog: &Catalog, name: &str) -> bool {
-    let copies = |mirror: &Mirror| {
+    let selects = |mirror: &Mirror| {
         let is_selected = |name| Filter::of_topics(mirror).is_ok_and(|filter| filter.matches(name));
         !mirror.is_promoted
             && mirror.scratch.is_none()
@@ -162,7 +162,7 @@ fn awaits_mirror(catalog: &Catalog, name: &str) -> bool {
     };
     let deleted = catalog.trash().into_iter().rfind(|(_, topic)| topic.name == name);
     deleted.is_some_and(|(_, topic)| {
-        topic.settings_in_force().is_read_only || catalog.mirrors().by_name.values().any(copies)
+        topic.settings_in_force().is_read_only || catalog.mirrors().by_name.values().any(selects)
     })
 }
 

@@ -203,6 +203,7 @@ fn start_compacting(data_dir: &Path) -> (Beside, Client) {
     options.upkeep.compaction_every = Duration::from_millis(20);
     options.upkeep.retention_every = options.upkeep.compaction_every;
     let node = Setup::new(options)
+        .with_upkeep_at_normal_priority()
         .with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default())
         .start()
         .unwrap();
