@@ -54,7 +54,7 @@ fn server(mut response: impl FnMut(usize) -> Vec<u8> + Send + 'static) -> (TcpSt
         }
         // Closing with unread requests would reset the connection, which discards the responses that the client has not read yet.
         let _ = socket.shutdown(std::net::Shutdown::Write);
-        let _ = std::io::copy(&mut socket, &mut std::io::sink());
+        let _ = io::copy(&mut socket, &mut io::sink());
         served
     });
     (client, thread)
