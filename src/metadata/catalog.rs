@@ -294,6 +294,7 @@ impl Catalog {
                 topic.wants_replicas &= assignment.is_none();
                 changes.created = topic.partition_ids().collect();
                 self.purged_encrypted.retain(|purged| purged != name);
+                self.storage.mirrors.handle_created_topic(*id);
                 self.names.insert(name.clone(), *id);
                 self.topics.insert(*id, topic);
                 self.assign(*id, 0, assignment.clone());
@@ -352,7 +353,7 @@ impl Catalog {
                     }
                     self.handle_purged(&topic);
                     self.storage.drop_starts(*id);
-                    self.storage.mirrors.topics.remove(id);
+                    self.storage.mirrors.handle_purged_topic(*id);
                     self.restores.forget(*id);
                     changes.removed = topic.partition_ids().collect();
                     self.drop_moves(*id);

@@ -82,6 +82,8 @@ pub struct Mirror {
     pub is_paused: bool,
     pub options: MirrorOptions,
     pub acls: SortedMap<Acl, AclState>,
+    /// The topics that this cluster has created for itself while the mirror existed, under the ACLs that it had copied.
+    pub later_topics: SortedSet<TopicId>,
     /// The quotas that it has copied.
     pub quotas: Quotas,
     /// See [`MirrorUpdate::TrackUser`](crate::mirror_updates::MirrorUpdate::TrackUser).

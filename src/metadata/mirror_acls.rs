@@ -1,6 +1,7 @@
 //! Which ACLs come from mirrors. It follows from the order of the records: a mirror tracks an ACL, and then adds it.
 
 use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::MirrorOptions;
 use ringmain_wire::native::permissions::AclEntry;
 
@@ -61,6 +62,20 @@ impl Mirrors {
                     _ => {}
                 }
             }
+        }
+    }
+
+    pub(crate) fn handle_created_topic(&mut self, id: TopicId) {
+        for mirror in self.by_name.values_mut().filter(|_| !self.topics.contains_key(&id)) {
+            // A restore, which pauses mirrors, creates topics in another order.
+            mirror.later_topics.extend((!mirror.is_paused && !mirror.is_promoted).then_some(id));
+        }
+    }
+
+    pub(crate) fn handle_purged_topic(&mut self, id: TopicId) {
+        self.topics.remove(&id);
+        for mirror in self.by_name.values_mut() {
+            mirror.later_topics.remove(&id);
         }
     }
 

@@ -23,13 +23,16 @@ pub(crate) fn of_source<'a>(
     mirrors.topics.get(&topic.id).filter(is_of_source)
 }
 
-/// Returns the topics that do not come from the source of `mirror`.
+/// Returns the topics that the ACLs of `mirror` must not open: those that were here before it, and those of other sources. One that is
+/// created here later falls under the ACLs that exist then, so an application that has moved can use its own new topics.
 pub(crate) fn unrelated_topics(catalog: &Catalog, mirror: &Mirror) -> SortedSet<String> {
-    let topics = catalog.topics().filter(|topic| !topic.name.starts_with("__"));
-    topics
-        .filter(|topic| of_source(catalog, mirror, topic).is_none())
-        .map(|topic| topic.name.clone())
-        .collect()
+    let stored = catalog.mirrors().by_name.get(&mirror.spec.name);
+    let is_unrelated = |topic: &&Topic| {
+        !topic.name.starts_with("__")
+            && of_source(catalog, mirror, topic).is_none()
+            && stored.is_none_or(|it| !it.later_topics.contains(&topic.id))
+    };
+    catalog.topics().filter(is_unrelated).map(|topic| topic.name.clone()).collect()
 }
 
 /// Returns deny ACLs for the users who could read the `unrelated` topics only by what `mirror` is to copy.

@@ -2,9 +2,7 @@
 
 use core::ops::Bound;
 
-use ringmain_access::permissions::{
-    ANY, Acl, Kind, Operation, ROLE, USER, denials_to_keep, without_memberships,
-};
+use ringmain_access::permissions::{ANY, Acl, Kind, Operation, ROLE, USER, without_memberships};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -88,12 +86,8 @@ impl Scope {
                 source.iter().cloned().chain(of_members).filter(|acl| !grants_own(acl)).collect()
             }
             Self::Limited(limits) => {
-                let mut narrowed = resolve_roles(limits.narrow(source), source, catalog, is_removed);
-                if limits.is_reversed {
-                    return limits.reconcile(narrowed, source, catalog);
-                }
-                narrowed.extend(limits.deny_local_members(&narrowed, catalog));
-                narrowed
+                let narrowed = resolve_roles(limits.narrow(source), source, catalog, is_removed);
+                if limits.is_reversed { limits.reconcile(narrowed, source, catalog) } else { narrowed }
             }
         }
     }
@@ -146,23 +140,6 @@ impl Limits {
             .filter(allows)
             .flat_map(|acl| for_each_of(acl, &self.topics))
             .map(move |acl| Acl { operation, ..acl })
-    }
-
-    /// Returns deny ACLs for those who could read the topics only because they have joined a role here after its ACLs were copied. Taking
-    /// those away instead would lock out the users whose tokens have the role.
-    fn deny_local_members(&self, narrowed: &SortedSet<Acl>, catalog: &Catalog) -> SortedSet<Acl> {
-        let own = || catalog.permissions().iter().filter(|acl| !catalog.mirrors().copied_acls.contains(*acl));
-        let roles: SortedSet<&String> =
-            own().filter(|acl| acl.membership().is_some()).map(|acl| &acl.principal).collect();
-        let is_of_role = |acl: &&Acl| acl.is_allowed && roles.contains(&acl.principal);
-        let granted: SortedSet<String> = narrowed
-            .iter()
-            .filter(is_of_role)
-            .filter(|acl| acl.kind == Kind::Topic)
-            .map(|acl| acl.name.clone())
-            .collect();
-        let before = own().chain(narrowed.iter().filter(|acl| !is_of_role(acl)));
-        denials_to_keep(&before.cloned().collect(), &own().chain(narrowed).cloned().collect(), &granted)
     }
 
     /// Leaves out what this cluster's wider ACLs imply, which would outlive them. Denies those readers of theirs that the source has dropped.

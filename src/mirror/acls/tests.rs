@@ -222,20 +222,13 @@ fn a_role_grants_a_topic_to_its_members_at_the_source_until_its_acl_is_removed_h
 }
 
 #[test]
-fn a_member_whom_a_role_gets_here_does_not_gain_its_copied_acls() {
-    let mut source = acls(&["allow Role:ops read topic feed"]);
-    source.insert(Acl::of_membership("ops", "ann"));
-    let mut site = Site::new(&["allow User:bob read topic fe*"]);
+fn a_member_whom_an_operator_adds_to_a_role_here_gets_its_copied_acls() {
+    let (mut site, source) = (Site::new(&[]), acls(&["allow Role:ops read topic feed"]));
     site.copy(&source, &feed(), 0);
-    let add = ["ann", "bob", "eve"].map(|user| Acl::of_membership("ops", user)).to_vec();
+    let add = vec![Acl::of_membership("ops", "eve")];
     site.run(vec![Command::AlterAcls(AlterAcls { add, ..AlterAcls::default() })]);
-    let mut expected = site.acls();
-    expected.insert(acl("deny User:eve read topic feed"));
-    for seconds in [5, 10] {
-        assert_eq!(site.copy(&source, &feed(), seconds), expected);
-    }
-    source.insert(Acl::of_membership("ops", "eve"));
-    assert!(site.copy(&source, &feed(), 15).iter().all(|acl| acl.is_allowed));
+    let expected = site.acls();
+    assert_eq!(site.copy(&source, &feed(), 5), expected);
 }
 
 #[test]

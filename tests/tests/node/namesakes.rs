@@ -55,6 +55,16 @@ fn a_mirror_of_all_topics_opens_no_others() {
 }
 
 #[test]
+fn an_application_that_has_moved_can_read_the_topics_that_it_creates() {
+    let (source, node) = (start(""), Served::start(""));
+    node.run(&format!("user create bob --password-file password\n{}", mirror_of(&source)));
+    node.run_as("bob", "topic create copy.state").unwrap();
+    node.produce("copy.state", "salary");
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "copy.state"), ["bob"]);
+}
+
+#[test]
 fn a_topic_is_not_copied_while_the_acls_of_another_source_would_open_it() {
     let (first, second, node) = (Served::start(""), start(""), Served::start(""));
     first.run("topic create feed\nacl allow --user bob --operation read --topic *");
