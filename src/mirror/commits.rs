@@ -1,7 +1,5 @@
 //! Stores the offsets of the source's groups in this cluster. A group that has read further here than at the source is not set back.
 
-use core::cell::RefCell;
-
 use futures_util::future::join_all;
 use ringmain_coordinators::groups::{
     self, Caller, CommitOffset, CommitOffsets, FetchOffsets, GroupError, GroupReply, OFFSETS_TOPIC, Request,
@@ -18,31 +16,11 @@ use crate::host::{Committed, GroupOffsets};
 /// Unchanged offsets are committed again after this time, so that they do not expire.
 const REFRESH_INTERVAL_MS: i64 = 60 * 60 * 1_000;
 
-type Offsets = SortedMap<PartitionId, Offset>;
-
-/// The offsets that this node has last copied, by group. Only those follow the source backwards, because any other may be a consumer's.
-#[derive(Default)]
-pub(crate) struct CopiedOffsets(RefCell<SortedMap<String, Offsets>>);
-
-impl CopiedOffsets {
-    pub(crate) fn clear(&self) {
-        self.0.take();
-    }
-
-    /// Removes the offsets that must not replace the `local` ones. Returns whether there were any.
-    fn keep_local(&self, group: &mut GroupOffsets, local: &Offsets) -> bool {
-        let (all, count) = (self.0.borrow(), group.offsets.len());
-        let is_copied = |id, offset| all.get(&group.group).and_then(|copied| copied.get(&id)) == Some(offset);
-        group.offsets.retain(|&(id, offset, _)| {
-            local.get(&id).is_none_or(|local| *local <= offset || is_copied(id, local))
-        });
-        group.offsets.len() < count
-    }
-
-    fn record(&self, GroupOffsets { group, offsets }: &GroupOffsets) {
-        let mut all = self.0.borrow_mut();
-        all.entry(group.clone()).or_default().extend(offsets.iter().map(|&(id, offset, _)| (id, offset)));
-    }
+/// Removes the offsets that would set back what consumers have `read` here. Returns whether there were any.
+fn keep_local(group: &mut GroupOffsets, read: &SortedMap<PartitionId, Offset>) -> bool {
+    let count = group.offsets.len();
+    group.offsets.retain(|(id, offset, _)| read.get(id).is_none_or(|local| local <= offset));
+    group.offsets.len() < count
 }
 
 impl Service<'_> {
@@ -101,20 +79,16 @@ impl Service<'_> {
 
     async fn commit_group(&self, mut group: GroupOffsets) -> Option<(String, Committed)> {
         let local = self.local_offsets(&group.group).await?;
-        let offsets = local.iter().map(|(&id, committed)| (id, committed.offset)).collect();
-        let result = if self.state.copied_offsets.keep_local(&mut group, &offsets) {
-            Committed::InUse
-        } else {
-            Committed::Done
-        };
+        let is_copied = |it: &groups::Committed| it.leader_epoch == groups::Committed::COPIED_EPOCH;
+        let read = local.iter().filter(|(_, it)| !is_copied(it)).map(|(&id, it)| (id, it.offset)).collect();
+        let result = if keep_local(&mut group, &read) { Committed::InUse } else { Committed::Done };
         let fresh_from = self.host.now().wall.get() - REFRESH_INTERVAL_MS;
         let is_stored = |(id, offset, metadata): &(PartitionId, Offset, String)| {
             local.get(id).is_some_and(|it| {
-                (it.offset, &it.metadata) == (*offset, metadata) && it.at.get() > fresh_from
+                (it.offset, &it.metadata) == (*offset, metadata) && is_copied(it) && it.at.get() > fresh_from
             })
         };
         if group.offsets.iter().all(is_stored) {
-            self.state.copied_offsets.record(&group);
             return Some((group.group, result));
         }
         let offset = |(id, offset, metadata): &(PartitionId, Offset, String)| {
@@ -123,7 +97,7 @@ impl Service<'_> {
                 topic,
                 partition: id.index,
                 offset: *offset,
-                leader_epoch: LeaderEpoch(-1),
+                leader_epoch: groups::Committed::COPIED_EPOCH,
                 metadata,
             })
         };
@@ -132,10 +106,7 @@ impl Service<'_> {
         let commit = Request::Commit(CommitOffsets { from, retention: None, offsets });
         let GroupReply::Commit(results) = self.host.call_group(commit).await else { return None };
         let result = match results.and_then(|results| results.into_iter().collect()) {
-            Ok(()) => {
-                self.state.copied_offsets.record(&group);
-                result
-            }
+            Ok(()) => result,
             Err(error) if is_transient(&error) => return None,
             Err(GroupError::UnknownMember | GroupError::StaleGeneration | GroupError::Rebalancing) => {
                 Committed::InUse
@@ -155,28 +126,31 @@ impl Service<'_> {
             QueueError::NotEmpty => Some(Committed::InUse),
             error => Some(Committed::Refused(format!("{error:?}"))),
         };
-        let local: Offsets = match self.host.call_queue(&queue.group, QueueAction::Describe).await {
-            QueueGroupResponse::Described(QueueDescription { partitions, .. }) => {
-                partitions.into_iter().map(|it| (it.partition, it.start)).collect()
+        let (partitions, states) = match self.host.call_queue(&queue.group, QueueAction::Describe).await {
+            (QueueGroupResponse::Described(QueueDescription { partitions, .. }), states) => {
+                (partitions, states)
             }
-            QueueGroupResponse::Failed(QueueError::UnknownGroup) => Offsets::new(),
-            QueueGroupResponse::Failed(error) => return Some((queue.group, failed(error)?)),
+            (QueueGroupResponse::Failed(QueueError::UnknownGroup), _) => Default::default(),
+            (QueueGroupResponse::Failed(error), _) => return Some((queue.group, failed(error)?)),
             _ => return None,
         };
+        let local: SortedMap<_, _> = partitions.iter().map(|it| (it.partition, it.start)).collect();
+        // A state has no epoch until a leader has delivered from it.
+        let read = partitions.iter().zip(states).filter(|(_, state)| state.leader_epoch >= LeaderEpoch(0));
+        let read = read.map(|(it, _)| (it.partition, it.start)).collect();
         let reads_own_topics =
             local.keys().any(|id| !self.host.catalog().mirrors().topics.contains_key(&id.topic));
-        let is_in_use = self.state.copied_offsets.keep_local(&mut queue, &local) || reads_own_topics;
+        let is_in_use = keep_local(&mut queue, &read) || reads_own_topics;
         let changed = queue.offsets.iter().filter(|(id, offset, _)| local.get(id) != Some(offset));
         let changed: Vec<_> = changed
             .map(|&(id, offset, _)| self.unpromoted_name(id).map(|_| (id, offset)))
             .collect::<Option<_>>()?;
         if !changed.is_empty()
-            && let QueueGroupResponse::Failed(error) =
+            && let (QueueGroupResponse::Failed(error), _) =
                 self.host.call_queue(&queue.group, QueueAction::AlterOffsets(changed)).await
         {
             return Some((queue.group, failed(error)?));
         }
-        self.state.copied_offsets.record(&queue);
         Some((queue.group, if is_in_use { Committed::InUse } else { Committed::Done }))
     }
 }

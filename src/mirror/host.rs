@@ -20,7 +20,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{PartitionStatus, Secret, SourceLogin, SourceTls, TokenEndpoint};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse};
-use ringmain_wire::peer::queues::ShareReply;
+use ringmain_wire::peer::queues::{ShareReply, ShareSnapshot};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::{Result, Tokens};
@@ -157,15 +157,22 @@ impl Host {
         self.node.call(ShardId(0), |reply| Request::Group(Box::new(request), reply)).await
     }
 
-    /// Sends a request to a share group's coordinator.
-    pub(crate) async fn call_queue(&self, group: &str, action: QueueAction) -> QueueGroupResponse {
+    /// Sends a request to a share group's coordinator. A description comes with the state of each partition.
+    pub(crate) async fn call_queue(
+        &self,
+        group: &str,
+        action: QueueAction,
+    ) -> (QueueGroupResponse, Vec<ShareSnapshot>) {
+        let failed = |error| (QueueGroupResponse::Failed(error), Vec::new());
         if self.node.role().await.level < Level::QUEUES {
-            return QueueGroupResponse::Failed(QueueError::UpgradeIncomplete);
+            return failed(QueueError::UpgradeIncomplete);
         }
         match self.node.call(ShardId(0), |reply| Request::Queue(group.to_owned(), action, reply)).await {
-            ShareReply::Client(response, _) => response,
-            ShareReply::Failed(error) => QueueGroupResponse::Failed(error),
-            _ => QueueGroupResponse::Failed(QueueError::Unavailable),
+            ShareReply::Client(response, states) => {
+                (response, states.into_iter().map(|(_, state)| state).collect())
+            }
+            ShareReply::Failed(error) => failed(error),
+            _ => failed(QueueError::Unavailable),
         }
     }
 

@@ -21,7 +21,6 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, PartitionStatus, TopicState};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
-use crate::commits::CopiedOffsets;
 use crate::controller::Session;
 use crate::fetcher::Shared;
 use crate::follower::Follower;
@@ -36,7 +35,6 @@ pub struct State {
     pub(crate) followers: RefCell<SortedMap<PartitionId, Shared>>,
     /// By mirror. There are none unless this node is the controller.
     pub(crate) sessions: RefCell<SortedMap<String, Rc<Session>>>,
-    pub(crate) copied_offsets: CopiedOffsets,
     pub(crate) throttled_until: RefCell<SortedMap<String, Mono>>,
     pub(crate) copied_bytes: Cell<u64>,
 }
@@ -174,7 +172,6 @@ impl<'s> Service<'s> {
                 self.host.publish(None);
                 self.state.followers.take();
                 self.state.sessions.take();
-                self.state.copied_offsets.clear();
                 self.state.throttled_until.take();
                 self.host.node.catalog_changed.notified().await;
             }

@@ -228,7 +228,9 @@ fn joined_body(joined: Result<Joined, GroupError>) -> JoinGroupResponse {
 fn offsets(topic: TopicOffsets) -> impl Iterator<Item = GroupOffset> {
     let TopicOffsets { topic, partitions, .. } = topic;
     partitions.into_iter().map(move |(partition, committed)| match committed {
-        Some(Committed { offset, leader_epoch, metadata, at, .. }) => {
+        Some(committed) => {
+            let (leader_epoch, Committed { offset, metadata, at, .. }) =
+                (committed.visible_epoch(), committed);
             GroupOffset { topic: topic.clone(), partition, offset, leader_epoch, metadata, committed_at: at }
         }
         None => GroupOffset {

@@ -412,6 +412,16 @@ pub struct Committed {
     pub topic_id: Option<TopicId>,
 }
 
+impl Committed {
+    /// The epoch with which a mirror commits, so that it can tell its offsets from those of consumers.
+    pub const COPIED_EPOCH: LeaderEpoch = LeaderEpoch(-2);
+
+    /// Returns the epoch for clients, which know only -1 for none.
+    pub fn visible_epoch(&self) -> LeaderEpoch {
+        self.leader_epoch.max(LeaderEpoch(-1))
+    }
+}
+
 /// See [`Request::DeleteOffsets`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteOffsets {

@@ -204,7 +204,7 @@ fn offset_fields(
     match committed.filter(|_| refusal.is_none()) {
         None => ((-1, -1, ""), refusal.unwrap_or(KafkaError::None)),
         Some(committed) => {
-            let offset = (committed.offset.get(), committed.leader_epoch.get(), &*committed.metadata);
+            let offset = (committed.offset.get(), committed.visible_epoch().get(), &*committed.metadata);
             (offset, KafkaError::None)
         }
     }

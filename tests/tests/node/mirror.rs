@@ -10,11 +10,13 @@ use ringmain_client::{
 };
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
-use ringmain_wire::kafka::ErrorCode;
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic};
 use ringmain_wire::kafka::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use ringmain_wire::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
+use ringmain_wire::kafka::{ErrorCode, Response};
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, MirrorStatus, Source};
 
 use super::cluster::{Cluster, wait};
@@ -477,6 +479,39 @@ fn an_open_transaction_holds_up_the_offsets_of_groups_only_for_a_while() {
     assert!(notes.contains("no longer wait for these partitions") && notes.contains("(other/0)"), "{notes}");
     transaction.abort().unwrap();
     pair.stop();
+}
+
+#[test]
+fn a_seek_backwards_is_copied_after_a_restart_of_the_standby() {
+    let Pair { east, west, source, mirror, ports, directory } = Pair::start();
+    let partition =
+        |client: &Client| PartitionId::new(client.describe_topic("orders").unwrap().id, PartitionIndex(0));
+    let seek = |offset| {
+        commit(&east, &source, offset);
+        wait(
+            || source.alter_queue_offsets("mailers", vec![(partition(&source), Offset(offset))]),
+            Result::is_ok,
+        )
+        .unwrap();
+    };
+    let offsets = |client: &Client| {
+        Some([committed(client)?, client.describe_queue("mailers").ok()?.partitions.pop()?.start])
+    };
+    seek(1);
+    wait(|| offsets(&mirror), |&offsets| offsets == Some([Offset(1); 2]));
+    west.stop().unwrap();
+    seek(0);
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    wait(|| offsets(&mirror), |&offsets| offsets == Some([Offset(0); 2]));
+    let response = kafka_request(
+        &west,
+        7,
+        &OffsetFetchRequest { group_id: "billing", topics: None, ..Default::default() },
+    );
+    let (_, response) = OffsetFetchResponse::decode(&response, 7).unwrap();
+    assert_eq!(response.topics[0].partitions[0].committed_leader_epoch, -1);
+    west.stop().unwrap();
+    east.stop().unwrap();
 }
 
 #[test]
