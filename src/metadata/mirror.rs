@@ -4,6 +4,7 @@
 
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::{AlterQuota, Quotas};
+use ringmain_access::user_export::fingerprint;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
@@ -275,8 +276,10 @@ impl Catalog {
                 }
                 if let Some(promoted) = by_name.get_mut(&mirror).filter(|_| is_whole) {
                     promoted.is_promoted = true;
-                    // Those that are absent from now on have been deleted while this cluster was the primary.
-                    promoted.users.retain(|user, _| self.users.get(user).is_some());
+                    // Those that differ from now on have changed while this cluster was the primary.
+                    promoted.users.retain(|user, known| {
+                        self.users.get(user).is_some_and(|user| known.contains(&fingerprint(Some(user))))
+                    });
                     self.storage.mirrors.release_acls(&mirror);
                 }
             }

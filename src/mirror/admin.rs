@@ -2,6 +2,7 @@
 
 use core::fmt::Display;
 
+use ringmain_access::user_export::fingerprint;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
@@ -130,7 +131,7 @@ impl Service<'_> {
     }
 
     pub(crate) async fn create(&self, request: CreateMirrorRequest) -> Result<MirrorStatus> {
-        let CreateMirrorRequest { spec, options, is_dry_run, adopt } = request;
+        let CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users } = request;
         let (before, start) = (self.mirror(&spec.name).unwrap_or_default().options, options.start);
         let options = MirrorOptions {
             adopts_acls: options.adopts_acls || before.adopts_acls,
@@ -154,16 +155,16 @@ impl Service<'_> {
                 .map(|topic| topic.name.clone())
                 .ok_or(format!("there is no topic {id}"))?;
             let source = metadata.topics.get(&*name).ok_or(format!("the source has no topic {name:?}"))?.id;
-            Ok(MirrorChange::Follow {
-                mirror: mirror.spec.name.clone(),
-                id,
-                source,
-                // It may have been apart from the source for any time.
-                at: TimestampMs(0),
-                new: None,
-            })
+            // It may have been apart from the source for any time.
+            let (mirror, at) = (mirror.spec.name.clone(), TimestampMs(0));
+            Ok(MirrorChange::Follow { mirror, id, source, at, new: None }.into_command())
         };
-        let adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
+        let track = |user: String| {
+            let fingerprints = vec![fingerprint(self.host.catalog().users().get(&user))];
+            MirrorUpdate::TrackUser { mirror: mirror.spec.name.clone(), user, fingerprints }.into_command()
+        };
+        let mut adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
+        adopted.extend(adopt_users.into_iter().map(track));
         self.define(mirror, adopted).await
     }
 
@@ -191,8 +192,8 @@ impl Service<'_> {
         Ok((client, metadata))
     }
 
-    /// Stores a mirror, has it follow the `adopted` topics, and copies what it can at once.
-    async fn define(&self, mirror: Mirror, adopted: Vec<MirrorChange>) -> Result<MirrorStatus> {
+    /// Stores a mirror, has it follow the `adopted` topics and users, and copies what it can at once.
+    async fn define(&self, mirror: Mirror, adopted: Vec<Command>) -> Result<MirrorStatus> {
         let before = self.mirror(&mirror.spec.name).ok();
         let range = if mirror.scratch.is_some() { 0 } else { 1 + self.host.random() % PRODUCER_RANGES };
         let Mirror { spec, options, cluster, scratch, starts, .. } = mirror.clone();
@@ -219,7 +220,7 @@ impl Service<'_> {
         } else {
             MirrorUpdate::Set(Box::new(definition)).into_command()
         };
-        for command in [set].into_iter().chain(adopted.into_iter().map(MirrorChange::into_command)) {
+        for command in [set].into_iter().chain(adopted) {
             self.host.submit(command).await?;
         }
         // The mirror exists by now, so a failure is reported as one of its problems.

@@ -1,7 +1,6 @@
 //! The part of `mirror reverse` that takes rights away on the old primary, which the reverse mirror would not.
 
 use ringmain_access::permissions::{ANY, Acl, Kind, denials_to_keep};
-use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, TopicSummary};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
 use ringmain_wire::collections::SortedSet;
@@ -76,23 +75,6 @@ impl Reversal {
                 format,
                 "acls_removed",
                 &format!("removed {} that only the old primary had", counted(removed.len(), "ACL")),
-            );
-        }
-        Ok(())
-    }
-
-    /// Deletes the users that the mirror has copied, and that were deleted on the promoted cluster.
-    pub(super) async fn delete_users(&self, mirror: &str, format: Format) -> Result<(), Failure> {
-        let deleted = self.new.mirror_details(mirror).await?.deleted_users;
-        if deleted.is_empty() {
-            return Ok(());
-        }
-        for user in self.old.list_users().await?.iter().filter(|user| deleted.contains(&user.name)) {
-            ringmain_admin::users::delete(&self.old, user).await?;
-            note(
-                format,
-                "user_deleted",
-                &printable(&format!("deleted user {:?}, as on the promoted cluster", user.name)),
             );
         }
         Ok(())

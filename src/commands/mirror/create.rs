@@ -111,7 +111,7 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
         start: arguments.start,
         token_endpoint: arguments.source.token_endpoint()?,
     };
-    let request = CreateMirrorRequest { spec, options, is_dry_run: arguments.dry_run, adopt: Vec::new() };
+    let request = CreateMirrorRequest { spec, options, is_dry_run: arguments.dry_run, ..Default::default() };
     let create = async |client: &Client| client.create_mirror(request).await.map_err(escaped);
     let mirror = MirrorDocument::new(&single(with_long_request(&arguments.broker, format, create)?)?);
     let created = CreatedDocument { mirror, dry_run: arguments.dry_run };

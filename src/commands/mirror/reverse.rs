@@ -268,8 +268,10 @@ impl Reversal {
             throttle: status.throttle,
             copies_access: status.copies_access,
         };
-        let options = self.options.clone();
-        let created = self.old.create_mirror(CreateMirrorRequest { spec, options, is_dry_run, adopt }).await;
+        let (options, adopt_users) =
+            (self.options.clone(), self.new.mirror_details(&status.name).await?.users);
+        let request = CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users };
+        let created = self.old.create_mirror(request).await;
         let created = created.map_err(|error| super::escaped(error).into()).and_then(super::single);
         created.map_err(|failure| failure.followed_by(&format!(" (reverse mirror on {})", self.old_address)))
     }
@@ -316,7 +318,6 @@ impl Reversal {
         let adopted =
             existing.iter().filter(|topic| adopt.contains(&topic.id)).map(|topic| (&*topic.name, topic.id));
         groups::set_back((&self.old, &self.new), &adopted.collect(), is_copied, format).await?;
-        self.delete_users(name, format).await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
         if status.copies_access && !is_repeated {

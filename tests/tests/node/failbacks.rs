@@ -48,15 +48,23 @@ fn a_topic_that_both_clusters_have_created_is_saved_before_it_is_replaced() {
 }
 
 #[test]
-fn a_user_who_was_deleted_after_the_promotion_does_not_return() {
+fn neither_a_user_nor_a_password_that_was_withdrawn_after_the_promotion_returns() {
     let (east, west) = start();
-    east.run("user create leaver --password-file password\nuser create shop --password-file password");
+    let users = ["leaver", "renewed", "shop", "shared"];
+    users.iter().for_each(|user| drop(east.run(&format!("user create {user} --password-file password"))));
     west.run(&format!("{} --users *", mirror_as("root", &east)));
-    wait(|| west.run("user list"), |users| users.contains("leaver") && users.contains("shop"));
-    west.run("user delete shop\nmirror promote dr\nuser delete leaver");
+    wait(|| west.run("user list"), |listed| users.iter().all(|user| listed.contains(user)));
+    std::fs::write(west.files.path().join("other"), "crayon").unwrap();
+    west.run(
+        "user delete shop
+         user password shared --password-file other
+         mirror promote dr
+         user delete leaver
+         user password renewed --password-file other",
+    );
     reverse(&west, &east, "").unwrap();
-    let users = east.run("user list");
-    assert!(users.contains("shop") && !users.contains("leaver"), "{users}");
+    assert_eq!(users.map(|user| east.run_as(user, "topic list").is_ok()), [false, false, true, true]);
+    assert!(east.run("user list").contains("renewed"));
 }
 
 #[test]

@@ -64,8 +64,8 @@ bodies! {
         pub options: MirrorOptions,
         /// The id of each of its topics, and the id that this had at the source.
         pub source_ids: Vec<(TopicId, TopicId)>,
-        /// The users that it has copied, and that have been deleted here since its promotion.
-        pub deleted_users: Vec<String>,
+        /// The users that it follows, or did at its promotion.
+        pub users: Vec<String>,
     }
     /// The times of the backups in a prefix, oldest first.
     #[non_exhaustive]

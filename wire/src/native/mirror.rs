@@ -69,7 +69,7 @@ impl MirrorRequest {
 impl CreateMirrorRequest {
     /// Returns the request for nodes that know no further options, unless it would then copy something else.
     pub fn without_options(self) -> Option<MirrorRequest> {
-        let Self { spec, options, is_dry_run, adopt } = self;
+        let Self { spec, options, is_dry_run, adopt, .. } = self;
         (MirrorOptions { adopts_acls: false, ..options } == MirrorOptions::default())
             .then_some(MirrorRequest::Create { spec, is_dry_run, adopt })
     }
@@ -240,6 +240,8 @@ bodies! {
         pub is_dry_run: bool,
         /// Existing topics to continue.
         pub adopt: Vec<TopicId>,
+        /// Existing users that are to follow the source.
+        pub adopt_users: Vec<String>,
     }
 
     /// The Kafka listeners of a source cluster.
