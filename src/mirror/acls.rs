@@ -114,7 +114,7 @@ impl AclMemory {
             if catalog.permissions().has(acl) { &mut changes.track } else { &mut changes.add }
                 .push(acl.clone());
         }
-        let (mut removed, mut outside, mut revoked) = (Vec::new(), Vec::new(), Vec::new());
+        let [mut removed, mut outside, mut revoked, mut retained] = [const { Vec::new() }; 4];
         for (acl, state) in tracked {
             let is_copied = mirrors.copied_acls.contains(acl);
             // A group's offsets may expire, and a deleted topic may be undeleted.
@@ -131,7 +131,7 @@ impl AclMemory {
                     changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
                 }
                 _ if wanted.contains(acl) || is_detached(acl) => {}
-                AclState::Present if protects_unrelated(acl) => {}
+                AclState::Present if protects_unrelated(acl) => retained.push(acl),
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
                     outside.push(acl);
@@ -146,7 +146,8 @@ impl AclMemory {
                 _ => changes.forget.push(acl.clone()),
             }
         }
-        changes.keep_closed(catalog, detached);
+        changes.keep_closed(catalog, detached, None);
+        changes.keep_closed(catalog, unrelated, mirrors.by_name.get(name).and_then(namesakes::login));
         let left_out: Vec<&Acl> = source
             .difference(&wanted)
             .filter(|acl| {
@@ -164,7 +165,7 @@ impl AclMemory {
         };
         let lists = [
             (
-                wanted.iter().filter(is_own_denial).collect(),
+                wanted.iter().chain(retained).filter(is_own_denial).collect(),
                 "these ACLs deny readers whom the source does not allow, and stay after a promotion",
             ),
             (
@@ -207,8 +208,8 @@ fn protects_copies(catalog: &Catalog, acl: &Acl) -> bool {
 }
 
 impl Changes {
-    /// Adds the denials that keep these changes, such as those of a role's members, from opening `topics` to anybody.
-    fn keep_closed(&mut self, catalog: &Catalog, topics: &SortedSet<String>) {
+    /// Adds the denials that keep these changes, such as those of a role's members, from opening `topics` to anybody but `exempt`.
+    fn keep_closed(&mut self, catalog: &Catalog, topics: &SortedSet<String>, exempt: Option<String>) {
         if topics.is_empty() || self.add.is_empty() && self.remove.is_empty() {
             return;
         }
@@ -217,8 +218,8 @@ impl Changes {
         for acl in &self.remove {
             after.remove(acl);
         }
-        self.add
-            .extend(denials_to_keep(&before, &after, topics).into_iter().filter(|acl| !after.contains(acl)));
+        let is_needed = |acl: &Acl| !after.contains(acl) && Some(&acl.principal) != exempt.as_ref();
+        self.add.extend(denials_to_keep(&before, &after, topics).into_iter().filter(is_needed));
     }
 
     /// Each step is recorded before it is made, or undone before that is recorded, so that an interruption leaves nothing behind.

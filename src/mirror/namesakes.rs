@@ -54,10 +54,14 @@ pub(crate) fn deny_unrelated<'a>(
     let before: SortedSet<Acl> = catalog.permissions().iter().filter(is_own).cloned().collect();
     let mut denials =
         denials_to_keep(&before, &copied.cloned().chain(before.iter().cloned()).collect(), unrelated);
-    // A reversal copies these topics with the same login.
-    let login = mirror.spec.source.login.as_ref().map(|login| &*login.user);
-    denials.retain(|acl| acl.principal.strip_prefix(USER) != login);
+    let login = login(mirror);
+    denials.retain(|acl| Some(&acl.principal) != login.as_ref());
     denials
+}
+
+/// Returns the principal of a mirror's login. It is denied no unrelated topic, because a reversal copies those with the same login.
+pub(crate) fn login(mirror: &Mirror) -> Option<String> {
+    mirror.spec.source.login.as_ref().map(|login| format!("{USER}{}", login.user))
 }
 
 /// Returns the users whose passwords are those of another source, unless the operator has chosen them by name.

@@ -68,6 +68,22 @@ fn neither_a_user_nor_a_password_that_was_withdrawn_after_the_promotion_returns(
 }
 
 #[test]
+fn a_denial_that_the_promoted_cluster_drops_still_protects_what_only_the_old_primary_has() {
+    let (east, west) = start();
+    let denial = "--user ann --operation read --topic pay --prefix";
+    east.run(&format!(
+        "user create ann --password-file password\nacl allow --user ann --operation read --topic *\nacl deny {denial}"
+    ));
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    east.run("topic create payroll");
+    east.produce("payroll", "salary");
+    reverse(&west, &east, "").unwrap();
+    west.run(&format!("acl remove {denial}\ntopic create later"));
+    wait(|| east.run("topic list"), |topics| topics.contains("later"));
+    assert!(east.run_as("ann", "topic consume payroll -e").unwrap_err().contains("not permitted"));
+}
+
+#[test]
 fn a_replaced_topic_locks_out_no_reader_of_its_dead_letters() {
     let (east, west) = start();
     east.run("group configure billing --dead-letter-topic dead\ntopic consume orders --queue billing -n 1 --ack reject");
