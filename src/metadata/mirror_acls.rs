@@ -66,7 +66,13 @@ impl Mirrors {
     }
 
     pub(crate) fn handle_created_topic(&mut self, id: TopicId) {
-        for mirror in self.by_name.values_mut().filter(|_| !self.topics.contains_key(&id)) {
+        // A drill's topics inherit the ACLs of their originals.
+        let is_copy = self
+            .topics
+            .get(&id)
+            .and_then(|it| self.by_name.get(&it.mirror))
+            .is_some_and(|it| it.scratch.is_none());
+        for mirror in self.by_name.values_mut().filter(|_| !is_copy) {
             // A restore, which pauses mirrors, creates topics in another order.
             mirror.later_topics.extend((!mirror.is_paused && !mirror.is_promoted).then_some(id));
         }
@@ -97,5 +103,43 @@ impl Mirrors {
                 self.copied_acls.remove(acl);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{ProducerId, TimestampMs};
+    use ringmain_wire::native::mirror::{MirrorSpec, Scratch};
+
+    use super::*;
+    use crate::catalog::Catalog;
+    use crate::mirror::{MirrorChange, NewTopic};
+
+    #[test]
+    fn a_drills_topics_fall_under_the_copied_acls_and_those_of_other_mirrors_do_not() {
+        let mut catalog = Catalog::default();
+        for (number, name, scratch) in
+            [(1, "dr", None), (2, "other", None), (3, "drill", Some(Scratch::default()))]
+        {
+            let (spec, id) =
+                (MirrorSpec { name: name.to_owned(), ..MirrorSpec::default() }, TopicId([number; 16]));
+            catalog.apply_mirror(MirrorChange::Set {
+                spec,
+                cluster: String::new(),
+                scratch,
+                producers_from: ProducerId(0),
+            });
+            let new =
+                NewTopic { name: name.to_owned(), partitions: 1, replication_factor: 1, configs: Vec::new() };
+            let mirror = name.to_owned();
+            catalog.apply_mirror(MirrorChange::Follow {
+                mirror,
+                id,
+                source: id,
+                at: TimestampMs(0),
+                new: Some(new),
+            });
+        }
+        assert_eq!(catalog.mirrors().by_name["dr"].later_topics, [TopicId([3; 16])].into());
     }
 }
