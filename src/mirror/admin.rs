@@ -135,6 +135,7 @@ impl Service<'_> {
         let (before, start) = (self.mirror(&spec.name).unwrap_or_default().options, options.start);
         let options = MirrorOptions {
             adopts_acls: options.adopts_acls || before.adopts_acls,
+            is_on_origin: options.is_on_origin || before.is_on_origin,
             start: start.or(before.start),
             ..options
         };
@@ -177,7 +178,13 @@ impl Service<'_> {
             })
             .collect();
         let spec = MirrorSpec { name, copies_access: false, ..spec };
-        let options = MirrorOptions { copies_all_acls: false, adopts_acls: false, users: None, ..options };
+        let options = MirrorOptions {
+            copies_all_acls: false,
+            adopts_acls: false,
+            is_on_origin: false,
+            users: None,
+            ..options
+        };
         let mut mirror = Mirror { spec, options, scratch: Some(scratch), starts, ..Mirror::default() };
         self.connect(&mut mirror).await?;
         self.define(mirror, Vec::new()).await

@@ -129,7 +129,7 @@ fn inherited(mirror: &Mirror, described: &[DescribeConfigsResourceResult<'_>]) -
     // A reversal does not bring back what the mirror had added for an original that it does not copy.
     let filter = Filter::of_topics(mirror)?;
     let is_added = |name: &&&str| {
-        mirror.options.adopts_acls
+        mirror.options.is_on_origin
             && names.iter().any(|it| originals::qualified(it) == **name && !filter.matches(it))
     };
     Ok(names
@@ -301,7 +301,7 @@ impl Service<'_> {
             let is_limited = mirror.spec.copies_access && mirror.options.limits_acls(&mirror.spec.topics);
             let is_uncopied = |name: &&String| match catalog.by_name(name) {
                 // The former primary has the originals themselves.
-                _ if mirror.options.adopts_acls => false,
+                _ if mirror.options.is_on_origin => false,
                 Some(topic) => of_source(&catalog, mirror, topic).is_none(),
                 None => {
                     let name = source_name(mirror, name);

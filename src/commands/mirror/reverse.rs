@@ -188,7 +188,13 @@ impl Reversal {
         }
         let (adopts_acls, token_endpoint) =
             (status.copies_access || options.users.is_some(), route.source.token_endpoint()?);
-        let options = MirrorOptions { adopts_acls, start: None, token_endpoint, ..options };
+        let options = MirrorOptions {
+            adopts_acls,
+            is_on_origin: !options.is_on_origin,
+            start: None,
+            token_endpoint,
+            ..options
+        };
         let old_address = route.to.clone().map_or_else(|| default_address(&status.brokers), Ok)?;
         let remedy =
             "give the native address of the mirror's source, which must be a Ringmain cluster, with --to";
@@ -222,6 +228,7 @@ impl Reversal {
             old: self.new.clone(),
             old_address: new_address,
             source,
+            options: MirrorOptions { is_on_origin: !self.options.is_on_origin, ..self.options.clone() },
             ..self.clone()
         }
     }

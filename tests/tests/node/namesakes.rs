@@ -2,6 +2,8 @@
 
 use super::cluster::wait;
 use super::copies::{mirror_of, readers, start};
+use super::failovers::mirror_as;
+use super::mirror_options::reverse;
 use super::served::Served;
 
 const REJECT: &str = "group configure billing --dead-letter-topic copy.dead\ntopic consume payroll --queue billing -n 1 --ack reject";
@@ -21,6 +23,20 @@ fn a_right_on_a_local_namesake_of_their_topic_does_not_open_mirrored_dead_letter
     assert_eq!(readers(&node, "copy.dead"), ["bob", "cy"]);
     let report = node.run("group redrive billing --dead-letter-topic copy.dead --topic payroll");
     assert!(report.contains("sent 0") && report.contains("another topic named payroll"), "{report}");
+}
+
+#[test]
+fn a_failback_does_not_open_later_dead_letters_to_the_readers_of_a_namesake() {
+    let (source, node) = (start(""), start(""));
+    node.run(&format!(
+        "acl allow --user bob --operation read --topic payroll\n{} --topics copy.dead\nmirror promote dr",
+        mirror_as("root", &source)
+    ));
+    reverse(&node, &source, "").unwrap();
+    source.run("mirror promote dr");
+    reverse(&source, &node, "").unwrap();
+    source.run(REJECT);
+    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl CreateMirrorRequest {
     /// Returns the request for nodes that know no further options, unless it would then copy something else.
     pub fn without_options(self) -> Option<MirrorRequest> {
         let Self { spec, options, is_dry_run, adopt, .. } = self;
-        (MirrorOptions { adopts_acls: false, ..options } == MirrorOptions::default())
+        (MirrorOptions { adopts_acls: false, is_on_origin: false, ..options } == MirrorOptions::default())
             .then_some(MirrorRequest::Create { spec, is_dry_run, adopt })
     }
 
@@ -204,6 +204,8 @@ bodies! {
         pub copies_all_acls: bool,
         /// It also follows the ACLs and users that both clusters had before. A reversed mirror continues those of its predecessor.
         pub adopts_acls: bool,
+        /// It copies back to where its topics have come from, after an odd number of reversals.
+        pub is_on_origin: bool,
         /// Precedes the names of its topics. It cannot change.
         pub prefix: String,
         /// A pattern like [`MirrorSpec::topics`], for topics that are left out unless that names them.
