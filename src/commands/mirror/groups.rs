@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use ringmain_admin::documents::mirror::printable;
-use ringmain_client::{Client, ClientError, GroupListing, GroupOffset};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use ringmain_wire::native::groups::GroupPartition;
+use ringmain_client::{Client, ClientError, GroupListing, GroupOffset, Start};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 
 use crate::common::Format;
@@ -30,49 +29,44 @@ pub(crate) async fn offsets_of(client: &Client, group: &str) -> Result<Vec<Group
 }
 
 /// Sets the groups of the old primary back to where they are on the promoted cluster, in the `topics` that continue in place. The reverse
-/// mirror would keep their offsets, although what they wrote beyond those is given up.
+/// mirror would keep their offsets, although what they wrote beyond those is given up. If `has_gaps`, that may be all that a group has
+/// written for a partition in which the promoted cluster has no offset, so it begins again there.
 pub(super) async fn set_back(
     (old, new): (&Client, &Client),
-    topics: &BTreeMap<&str, TopicId>,
+    (topics, has_gaps): (&BTreeMap<&str, TopicId>, bool),
     is_copied: impl Fn(&String) -> bool,
     format: Format,
 ) -> Result<(), Failure> {
     for listing in old.list_groups("").await?.iter().filter(|it| is_copied(&it.group)) {
         let group = &listing.group;
-        let current: BTreeMap<_, _> = offsets_of(old, group)
-            .await?
-            .into_iter()
-            .map(|it| ((it.topic, it.partition), it.offset))
-            .collect();
-        let mut earlier = offsets_of(new, group).await?;
-        // It has first committed these after the mirror last reached the old primary. Queues have no offsets to delete by partition.
-        let is_unknown = |(topic, partition): &&(String, PartitionIndex)| {
-            topics.contains_key(&**topic)
-                && !is_queue(listing)
-                && earlier.iter().all(|it| (&it.topic, it.partition) != (topic, *partition))
-        };
-        let unknown: Vec<_> = current
-            .keys()
-            .filter(is_unknown)
-            .map(|(topic, partition)| GroupPartition { topic: topic.clone(), partition: *partition })
-            .collect();
-        earlier.retain(|it| {
-            let is_ahead =
-                current.get(&(it.topic.clone(), it.partition)).is_some_and(|&offset| offset > it.offset);
-            is_ahead && it.offset >= Offset::ZERO && topics.contains_key(&*it.topic)
-        });
-        if earlier.is_empty() && unknown.is_empty() {
+        let promoted = offsets_of(new, group).await?.into_iter().filter(|it| it.offset >= Offset::ZERO);
+        let mut promoted: BTreeMap<_, _> =
+            promoted.map(|it| ((it.topic.clone(), it.partition), it)).collect();
+        let (mut earlier, mut repeated) = (Vec::new(), Vec::new());
+        for it in offsets_of(old, group).await?.into_iter().filter(|it| topics.contains_key(&*it.topic)) {
+            match promoted.remove(&(it.topic.clone(), it.partition)) {
+                Some(promoted) => earlier.extend((promoted.offset < it.offset).then_some(promoted)),
+                None if has_gaps => {
+                    let offset = old.offset_of(&it.topic, it.partition, Start::Beginning).await?;
+                    if offset < it.offset {
+                        repeated.push(format!("{}/{} at {}", it.topic, it.partition, it.offset));
+                        earlier.push(GroupOffset { offset, ..it });
+                    }
+                }
+                None => {}
+            }
+        }
+        if earlier.is_empty() {
             continue;
         }
-        let mut result = Ok(());
-        if !earlier.is_empty() {
-            result = set_offsets(old, listing, earlier, topics).await;
-        }
-        if result.is_ok() && !unknown.is_empty() {
-            result = old.delete_offsets(group, unknown).await;
-        }
-        let message = match result {
-            Ok(()) => format!("group {group:?} is set back to its offsets on the promoted cluster"),
+        let message = match set_offsets(old, listing, earlier, topics).await {
+            Ok(()) if repeated.is_empty() => {
+                format!("group {group:?} is set back to its offsets on the promoted cluster")
+            }
+            Ok(()) => format!(
+                "group {group:?} is set back to its offsets on the promoted cluster, and to the first record where that has none; it was in {}",
+                repeated.join(", ")
+            ),
             Err(_) if has_members(old, listing).await? => format!(
                 "group {group:?} still runs on the old primary, and keeps its offsets there, which are further"
             ),

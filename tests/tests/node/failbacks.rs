@@ -108,15 +108,22 @@ fn a_mirror_with_a_filter_for_groups_sets_back_those_that_it_copies() {
 }
 
 #[test]
-fn a_reversal_deletes_offsets_that_a_group_first_committed_within_the_lag() {
-    let (east, west) = start();
-    east.run("topic create other");
-    west.run(&mirror_as("root", &east));
-    wait_for_values(&west, "orders", &[1, 2, 3]);
-    west.run("mirror promote dr --force\ngroup seek billing --topic other --to 0");
-    east.run("group seek billing --topic orders --to 3");
-    reverse(&west, &east, "").unwrap();
-    assert!(!east.run("group describe billing").contains("orders"));
+fn a_group_without_promoted_offsets_begins_again_only_if_its_output_may_be_given_up() {
+    for (has_gap, offset) in [(true, 0), (false, 3)] {
+        let (east, west) = start();
+        east.run("topic create other");
+        west.run(&mirror_as("root", &east));
+        wait_for_values(&west, "orders", &[1, 2, 3]);
+        west.run("mirror promote dr --force\ngroup seek billing --topic other --to 0");
+        east.run("group seek billing --topic orders --to 3");
+        if has_gap {
+            east.produce("other", "4");
+        }
+        assert_eq!(reverse(&west, &east, "").unwrap().contains("it was in orders/0 at 3"), has_gap);
+        let group = east.run("group describe billing");
+        let expected = ["orders", "0", &offset.to_string()];
+        assert!(group.lines().any(|line| line.split_whitespace().take(3).eq(expected)), "{group}");
+    }
 }
 
 #[test]
