@@ -91,9 +91,10 @@ async fn keep_from(service: &Service) -> Result<TimestampMs> {
 
 /// The cuts that have not expired.
 struct Kept {
-    /// The number of the cluster's own, and the oldest of them.
+    /// The number of the cluster's own, the oldest of them, and the key of the latest.
     count: usize,
     oldest: Option<Cut>,
+    latest: Option<String>,
     /// The time of the last of the others, which are from a copy of the cluster or from before a recovery.
     last_foreign: Option<TimestampMs>,
 }
@@ -123,7 +124,12 @@ async fn expire_cuts(service: &Service, keep_from: TimestampMs) -> Result<Kept> 
         Some(oldest) => Some(cut::load(tier, &oldest.key).await?),
         None => None,
     };
-    Ok(Kept { count: own.len(), oldest, last_foreign: foreign.last().map(|cut| cut.at) })
+    Ok(Kept {
+        count: own.len(),
+        oldest,
+        latest: own.pop().map(|cut| cut.key),
+        last_foreign: foreign.last().map(|cut| cut.at),
+    })
 }
 
 /// Deletes the objects that are not needed. Returns false if it has to wait for the first backup.
@@ -145,13 +151,20 @@ async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result
         Some(key) => Some(cut::load(tier, key).await?),
         None => None,
     };
+    let latest = match &kept.latest {
+        Some(key) => match cut::load(tier, key).await {
+            Err(Error::Damaged(_)) => None,
+            loaded => Some(loaded?),
+        },
+        None => None,
+    };
     let is_needed = |object: &ObjectName| {
         let catalog = service.node.catalog();
         let oldest = oldest.filter(|_| last.as_ref().is_none_or(|last| !is_after_cut(object, last)));
         // A cut with an unknown token may need any object of its time, also of topics that this cluster does not know.
         let is_unknown = !catalog.storage().tokens.contains(&object.token) || oldest.is_none();
         is_unknown && kept.last_foreign.is_some_and(|at| object.uploaded.get() < at.get() + UPLOAD_DELAY_MS)
-            || is_needed(object, &catalog, oldest, keep_from)
+            || is_needed(object, &catalog, [oldest, latest.as_ref()], keep_from)
     };
     // Older releases, and cuts with unknown tokens, would not accept all objects that replace others.
     let may_replace = kept.last_foreign.is_none() && service.node.role().await.level >= Level::RESTORES;
@@ -236,8 +249,13 @@ fn is_after_cut(object: &ObjectName, cut: &Cut) -> bool {
         && cut.entry(object.partition).is_none_or(|entry| object.offsets.start >= entry.end)
 }
 
-/// Decides on an object, given the oldest cut that is kept. Starts and chains only advance, so later cuts need nothing that lies before it.
-fn is_needed(object: &ObjectName, catalog: &Catalog, oldest: Option<&Cut>, keep_from: TimestampMs) -> bool {
+/// Decides on an object, given the oldest and the latest cut. Starts and chains only advance, so no cut needs what lies before the oldest.
+fn is_needed(
+    object: &ObjectName,
+    catalog: &Catalog,
+    [oldest, latest]: [Option<&Cut>; 2],
+    keep_from: TimestampMs,
+) -> bool {
     if !catalog.storage().tokens.contains(&object.token) {
         return object.uploaded >= keep_from;
     }
@@ -258,17 +276,21 @@ fn is_needed(object: &ObjectName, catalog: &Catalog, oldest: Option<&Cut>, keep_
         // The cleanup policy has changed.
         (Some(_), None) => is_after(CLOCK_SKEW_MS),
         (None, Some(_)) => {
-            is_after(CLOCK_SKEW_MS) || topic.is_some_and(|topic| !topic.settings_in_force().is_compacted())
+            let chain = latest.and_then(|cut| cut.entry(object.partition)?.location?.chain);
+            is_after(CLOCK_SKEW_MS) || topic.is_some() && chain.is_none()
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ringmain_metadata::catalog::Record;
+    use ringmain_metadata::storage::StorageChange;
     use ringmain_wire::batch::Codec;
     use ringmain_wire::ids::LeaderEpoch;
 
     use super::*;
+    use crate::cut::{Entry, Location};
 
     /// Takes each object's offsets, last epoch and leader epoch, in the order of their uploads. Returns the positions of the replaced ones.
     fn replaced(objects: &[(i64, i64, i32, i32)], damaged: Option<usize>) -> Vec<i64> {
@@ -280,6 +302,34 @@ mod tests {
         let objects: Vec<ObjectName> = objects.iter().zip(0..).map(name).collect();
         let damaged = damaged.iter().map(|&position| objects[position].key()).collect();
         find_replaced(objects, &damaged).iter().rev().map(|object| object.uploaded.get()).collect()
+    }
+
+    #[test]
+    fn an_object_from_before_a_compaction_goes_once_all_cuts_have_chains_whatever_the_policy() {
+        let (object, mut catalog) = (
+            crate::object::tests::object(core::slice::from_ref(&(0..5)), 1, Codec::None).0,
+            Catalog::default(),
+        );
+        let (id, name, configs) = (object.partition.topic, "people".to_owned(), Vec::new());
+        let partitions = object.partition.index.get() + 1;
+        catalog.apply(&Record::CreateTopic {
+            id,
+            name,
+            partitions,
+            replication_factor: 1,
+            configs,
+            assignment: None,
+        });
+        catalog.apply(&Record::Storage(StorageChange::Claim { token: object.token, url: String::new() }));
+        let (at, epoch) = (TimestampMs(2 * CLOCK_SKEW_MS), LeaderEpoch(1));
+        let [plain, chained] = [None, Some(Chain { epoch, started: at })].map(|chain| {
+            let (partition, location) = (object.partition, Some(Location { chain, leader_epoch: epoch }));
+            let entry =
+                Entry { partition, start: Offset(0), end: Offset(5), epoch, open: Vec::new(), location };
+            Cut { at, pause_us: 0, entries: vec![entry], tokens: Vec::new(), warnings: Vec::new() }
+        });
+        let is_needed = |latest| is_needed(&object, &catalog, [Some(&chained), latest], at);
+        assert_eq!([Some(&chained), Some(&plain), None].map(is_needed), [false, true, true]);
     }
 
     #[test]
