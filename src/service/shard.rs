@@ -77,7 +77,8 @@ pub fn status(
         epoch: partition.leader_epoch(),
         log_start: partition.log_start(),
         expired_upto: partition.expired_upto.min(end),
-        compacted_upto: segments.compacted_upto(),
+        // A replica that was copied from a compacted log has not compacted it itself.
+        compacted_upto: segments.compacted_upto().max(partition.forgotten_upto()),
         closed_end: segments
             .open()
             .map(|open| open.base)
