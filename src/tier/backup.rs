@@ -83,13 +83,18 @@ struct Backups {
     progressed_at: Mono,
 }
 
-/// Makes a backup and waits until it is complete.
-pub(crate) async fn back_up(service: &Service) -> Result<BackupReport> {
-    service.tier()?;
+/// Has a backup made, also if nobody waits for it.
+pub(crate) fn request(service: &Service) -> oneshot::Receiver<Result<BackupReport>> {
     let (waiter, done) = oneshot::channel();
     service.backup.requests.borrow_mut().push(waiter);
     service.backup.wake.notify();
-    done.await.unwrap_or_else(|_| {
+    done
+}
+
+/// Makes a backup and waits until it is complete.
+pub(crate) async fn back_up(service: &Service) -> Result<BackupReport> {
+    service.tier()?;
+    request(service).await.unwrap_or_else(|_| {
         Err(Error::Retry("the controller changed during the backup; try again".to_owned()))
     })
 }

@@ -231,7 +231,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
             claim(service, cluster, &[]).await?;
         }
         if service.node.catalog().layout().recoveries().is_empty() {
-            "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other. If this is an older snapshot of the cluster, that gives up the later records that its partitions have not got back, and later topics and group offsets are only in the latest backup"
+            "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other. If this is an older snapshot of the cluster, that gives up the later records that its partitions have not got back, and later topics and group offsets are only in the copy's last backup"
         } else {
             "the cluster has lost its claim to the prefix in a recovery, or a copy of it uses the prefix; if no copy runs, run `ringmain tier claim`"
         }

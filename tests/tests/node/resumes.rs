@@ -166,9 +166,10 @@ fn a_single_node_on_an_older_snapshot_adopts_the_later_records_on_request() {
     let (node, client) = super::tier::start(older, Settings { adopts_later_records: true, ..quiet(&tier) });
     write(&client, "orders", 4..5);
     wait(|| client.claim_tier(), Result::is_ok).unwrap();
-    assert_eq!(client.back_up().unwrap().problems, [""; 0]);
+    wait(|| client.list_backups().unwrap().len(), |&count| count == 2);
     client.restore_whole_topic("orders", "restored", None).unwrap();
     assert_eq!([read(&client, "orders"), read(&client, "restored")], [[0, 1, 2, 3, 4]; 2]);
+    assert_eq!(client.back_up().unwrap().problems, [""; 0]);
     node.stop().unwrap();
 }
 
