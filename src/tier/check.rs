@@ -285,6 +285,11 @@ async fn find_missing(service: &Service) -> Result<Missing> {
         }
         backup => backup?,
     };
+    if let Some(at) =
+        backup.as_ref().map(|it| it.cut.at).filter(|&at| Some(at) > service.backup.backed_up_at.get())
+    {
+        rpc::call_all::<()>(&service.node, &Rpc::BackedUp(at), rpc::TIMEOUT).await;
+    }
     let mut tier_ends = SortedMap::new();
     if !service.node.catalog().storage().starts.is_empty() {
         let nodes =

@@ -165,6 +165,19 @@ fn records_that_only_a_lost_object_had_are_reported_and_not_searched_past() {
 }
 
 #[test]
+fn the_status_has_the_last_backup_after_a_restart() {
+    let directory = directory();
+    let [data, tier] = ["data", "tier"].map(|name| directory.path().join(name));
+    let (node, client, _) = three_backups(data.clone(), quiet(&tier));
+    let last = client.list_backups().unwrap().pop();
+    node.stop().unwrap();
+    let (node, client) =
+        start(data, Settings { cleanup_interval: Duration::from_millis(100), ..quiet(&tier) });
+    wait(|| client.tier_status().unwrap()[0].backed_up_at, |at| *at == last);
+    node.stop().unwrap();
+}
+
+#[test]
 fn a_node_on_a_snapshot_of_its_disk_gets_back_what_the_bucket_has() {
     let directory = directory();
     let [data, snapshot, tier] = ["data", "snapshot", "tier"].map(|name| directory.path().join(name));
