@@ -56,6 +56,7 @@ struct Jwk {
     alg: Option<String>,
     #[serde(rename = "use")]
     usage: Option<String>,
+    key_ops: Option<Vec<String>>,
     crv: Option<String>,
     n: Option<String>,
     e: Option<String>,
@@ -106,7 +107,11 @@ impl KeySet {
 
 impl Key {
     fn of(jwk: Jwk) -> Option<Self> {
-        if jwk.usage.is_some_and(|usage| usage != "sig") {
+        if jwk.usage.is_some_and(|usage| usage != "sig")
+            || jwk
+                .key_ops
+                .is_some_and(|operations| !operations.iter().any(|it| it == "verify" || it == "sign"))
+        {
             return None;
         }
         let algorithm = match jwk.alg {

@@ -92,6 +92,17 @@ fn an_unknown_key_requests_a_refresh_and_a_withdrawn_key_is_unknown() {
 }
 
 #[test]
+fn keys_for_other_purposes_are_skipped() {
+    let set = Signer::new("one").key_set();
+    let is_usable = |field: &str| {
+        !KeySet::parse(&set.replace("\"kid\"", &format!("{field},\"kid\""))).unwrap().is_empty()
+    };
+    let fields =
+        [r#""use":"sig""#, r#""key_ops":["verify"]"#, r#""use":"enc""#, r#""key_ops":["deriveKey"]"#];
+    assert_eq!(fields.map(is_usable), [true, true, false, false]);
+}
+
+#[test]
 fn an_id_token_is_for_one_client_and_one_login() {
     let signer = Signer::new("one");
     let (verifier, token) =
