@@ -301,6 +301,11 @@ pub(super) fn has_empty_policy(configs: &[ConfigEntry]) -> bool {
     configs.iter().any(|entry| entry.key == CLEANUP_POLICY && entry.value.is_empty())
 }
 
+/// Returns whether a key is a setting for the tier.
+pub fn is_for_tier(key: &str) -> bool {
+    key.starts_with("remote.") || key.starts_with("local.retention.")
+}
+
 /// Returns the setting that encrypts a topic.
 pub fn encrypted() -> ConfigEntry {
     ConfigEntry { key: ENCRYPTION.to_owned(), value: "on".to_owned() }

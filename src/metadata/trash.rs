@@ -135,7 +135,8 @@ impl Catalog {
         }
     }
 
-    fn trashed(&self) -> impl Iterator<Item = (TimestampMs, &Topic)> {
+    /// Returns the topics in the trash with the times of their deletion, in no particular order.
+    pub fn trashed(&self) -> impl Iterator<Item = (TimestampMs, &Topic)> {
         self.storage.hidden.keys().filter_map(|&id| self.trashed_at(id).zip(self.by_id(id)))
     }
 }

@@ -73,7 +73,7 @@ impl Plan {
 
 /// Returns whether a setting is copied only when its topic is created. Each cluster decides on its own tier, and encryption cannot change.
 fn is_copied_once(key: &str) -> bool {
-    key == ENCRYPTION || key.starts_with("remote.") || key.starts_with("local.retention.")
+    key == ENCRYPTION || config::is_for_tier(key)
 }
 
 /// Returns the local settings for a topic with `replicas` replicas, and notes on those that differ from the source's.

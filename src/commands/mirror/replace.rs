@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{AlterTopicRequest, Client, ConfigEntry, GroupListing, GroupOffset};
+use ringmain_metadata::config::is_for_tier;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::mirror::MirrorStatus;
 
@@ -36,7 +37,7 @@ impl<'a> Replacements<'a> {
         format: Format,
     ) -> Result<(), Failure> {
         let mut configs = self.old.describe_topic(topic).await?.configs;
-        configs.retain(|entry| entry.key.starts_with("remote.") || entry.key.starts_with("local.retention."));
+        configs.retain(|entry| is_for_tier(&entry.key));
         for (listing, kept) in &mut self.groups {
             let mut offsets = groups::offsets_of(self.old, &listing.group).await?;
             offsets.retain(|it| it.topic == topic && it.offset >= Offset::ZERO);

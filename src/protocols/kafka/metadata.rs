@@ -160,7 +160,7 @@ fn awaits_mirror(catalog: &Catalog, name: &str) -> bool {
             && mirror.scratch.is_none()
             && name.strip_prefix(&mirror.options.prefix).is_some_and(is_selected)
     };
-    let deleted = catalog.trash().into_iter().rfind(|(_, topic)| topic.name == name);
+    let deleted = catalog.trashed().filter(|(_, topic)| topic.name == name).max_by_key(|&(at, _)| at);
     deleted.is_some_and(|(_, topic)| {
         topic.settings_in_force().is_read_only || catalog.mirrors().by_name.values().any(selects)
     })
