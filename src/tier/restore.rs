@@ -396,7 +396,15 @@ pub(crate) async fn restore_topic(
     at: Option<TimestampMs>,
     accepts_gaps: bool,
 ) -> Result<BackupReport> {
-    let Selected { key, cut, .. } = Backups::of_cluster(service).await?.select(at).await?;
+    let backups = Backups::of_cluster(service).await?;
+    // A restore continues after its command was interrupted, and a repeated command waits for it, whichever backup is the latest by then.
+    let is_named =
+        |id: &PartitionId| service.node.catalog().by_id(id.topic).is_some_and(|topic| topic.name == name);
+    let running = fill::restoring(service).into_iter().find(|(id, _)| is_named(id));
+    let Selected { key, cut, .. } = match running.as_ref().filter(|_| at.is_none()) {
+        Some((_, running)) => backups.load(&running.cut).await?,
+        None => backups.select(at).await?,
+    };
     let backup = fill::backup(service, &key).await?;
     let source = backup.catalog.by_name(topic).ok_or_else(|| {
         let time = cut::format_time(cut.at);
@@ -408,10 +416,6 @@ pub(crate) async fn restore_topic(
             "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
         )));
     }
-    // A restore continues after its command was interrupted, and a repeated command waits for it.
-    let is_named =
-        |id: &PartitionId| service.node.catalog().by_id(id.topic).is_some_and(|topic| topic.name == name);
-    let running = fill::restoring(service).into_iter().find(|(id, _)| is_named(id));
     let id = match &running {
         Some((id, running)) if (running.topic, &running.cut) == (source.id, &key) => id.topic,
         Some(_) => {

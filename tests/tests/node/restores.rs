@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use ringmain_client::{AlterTopicRequest, ConfigEntry, PartitionIndex, Start};
@@ -76,6 +76,33 @@ fn a_restore_stops_at_missing_records_and_remembers_those_that_were_accepted() {
     let gap =
         json!({"topic": "orders", "partition": 0, "start_offset": 2, "end_offset": 4, "acknowledged": true});
     assert_eq!(run("topic describe orders").1["gaps"], json!([gap]));
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_repeated_restore_of_a_topic_waits_for_the_first_although_there_is_a_later_backup() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let settings = Settings { tier: Some(bucket), ..Settings::default() };
+    let (node, client, times) = three_backups(directory.path().join("data"), settings);
+    let topic = client.describe_topic("orders").unwrap().id.to_string();
+    let (began, has_begun) = mpsc::channel();
+    let (mut is_running, mut is_repeated) = (false, false);
+    // The first restore gets no records until the second command lists the backups.
+    mock.set_rule(move |request| {
+        is_repeated |= is_running && request.query.get("prefix").is_some_and(|it| it.ends_with("cuts/"));
+        let is_held = !is_repeated && request.path.contains(&topic);
+        if is_held && !std::mem::replace(&mut is_running, true) {
+            began.send(()).unwrap();
+        }
+        is_held.then(|| Response::error(503, "SlowDown", ""))
+    });
+    let restore = |at| client.restore_whole_topic("orders", "restored", at).map(|report| report.at);
+    std::thread::scope(|scope| {
+        let first = scope.spawn(|| restore(Some(times[1])));
+        has_begun.recv().unwrap();
+        assert_eq!([restore(None).unwrap(), first.join().unwrap().unwrap()], [times[1]; 2]);
+    });
+    assert_eq!(read(&client, "restored"), [0, 1, 2, 3]);
     node.stop().unwrap();
 }
 
