@@ -12,6 +12,7 @@ use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::native::mirror::TopicState;
 
 use crate::admin::some_of;
 use crate::namesakes;
@@ -44,7 +45,7 @@ struct Changes {
 
 impl AclMemory {
     /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ. The `detached` topics no
-    /// longer follow a topic of the source, so what happens to their names there neither grants them nor takes their ACLs away.
+    /// longer follow a topic of the source, so what happens to their names there opens them to nobody. Revocations reach them until they are promoted.
     pub(crate) fn plan(
         &mut self,
         catalog: &Catalog,
@@ -117,20 +118,20 @@ impl AclMemory {
         let [mut removed, mut outside, mut revoked, mut retained] = [const { Vec::new() }; 4];
         for (acl, state) in tracked {
             let is_copied = mirrors.copied_acls.contains(acl);
+            let is_in_force = || expanded.iter().any(|wide| implies(wide, acl));
             // A group's offsets may expire, and a deleted topic may be undeleted.
-            let is_implied = || {
-                (!acl.is_allowed || acl.kind == Kind::Group) && expanded.iter().any(|wide| implies(wide, acl))
-            };
+            let is_implied = || (!acl.is_allowed || acl.kind == Kind::Group) && is_in_force();
             match state {
                 AclState::Removed if wanted.contains(acl) => removed.push(acl),
-                AclState::Removed
-                    if source.contains(acl) || expanded.iter().any(|wide| implies(wide, acl)) => {}
+                AclState::Removed if source.contains(acl) || is_in_force() => {}
                 AclState::Removed => {
                     let since = absent_before.get(acl).copied().unwrap_or(now);
                     self.absent_since.insert(acl.clone(), since);
                     changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
                 }
-                _ if wanted.contains(acl) || is_detached(acl) => {}
+                _ if wanted.contains(acl) => {}
+                _ if is_detached(acl)
+                    && (!acl.is_allowed || is_promoted(catalog, &acl.name) || is_in_force()) => {}
                 AclState::Present if protects_unrelated(acl) => retained.push(acl),
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
@@ -196,6 +197,11 @@ impl AclMemory {
 /// Returns whether an ACL names one of `topics`.
 fn is_on(topics: &SortedSet<String>, acl: &Acl) -> bool {
     acl.kind == Kind::Topic && !acl.is_prefix && topics.contains(&acl.name)
+}
+
+fn is_promoted(catalog: &Catalog, name: &str) -> bool {
+    let mirrored = catalog.by_name(name).and_then(|topic| catalog.mirrors().topics.get(&topic.id));
+    mirrored.is_some_and(|it| it.state != TopicState::Mirroring)
 }
 
 /// Returns whether an ACL denies a name under which this cluster keeps records, in a copy or in the trash.

@@ -232,15 +232,16 @@ fn a_member_whom_an_operator_adds_to_a_role_here_gets_its_copied_acls() {
 }
 
 #[test]
-fn a_topic_that_no_longer_follows_the_source_keeps_its_acls_and_gets_no_new_readers() {
+fn a_topic_that_no_longer_follows_the_source_keeps_its_denials_and_gets_no_new_readers() {
     for scope in [feed(), Scope::Everything] {
         let mut site = Site::new(&[]);
         site.copy(&acls(&[READ, "deny User:eve read topic fe*"]), &scope, 0);
         site.detached.insert("feed".to_owned());
         for seconds in [5, 10] {
-            let kept = site.copy(&acls(&["allow User:bob read topic feed"]), &scope, seconds);
+            let kept = site.copy(&acls(&[READ, "allow User:bob read topic feed"]), &scope, seconds);
             assert_eq!(kept, acls(&[READ, "deny User:eve read topic feed"]));
         }
+        assert_eq!(site.copy(&acls(&[]), &scope, 15), acls(&["deny User:eve read topic feed"]));
     }
 }
 

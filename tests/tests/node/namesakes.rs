@@ -158,3 +158,19 @@ fn a_copy_keeps_what_it_has_inherited_through_a_topic_that_is_deleted() {
         assert_eq!(readers(&node, "copy.dead"), [""; 0]);
     }
 }
+
+#[test]
+fn a_revocation_reaches_a_topic_that_the_source_has_deleted_but_not_a_promoted_one() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("topic create moved");
+    source.produce("moved", "salary");
+    node.run(&format!(
+        "user create cy --password-file password\n{} --topics payroll,moved",
+        mirror_of(&source)
+    ));
+    assert_eq!([readers(&node, "payroll"), readers(&node, "moved")], [["cy"]; 2]);
+    node.run("mirror promote m --topics moved");
+    source.run("topic delete payroll\nacl remove --user cy --operation read --topic *");
+    wait(|| readers(&node, "payroll"), Vec::is_empty);
+    assert_eq!(readers(&node, "moved"), ["cy"]);
+}
