@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use ringmain_access::permissions::{
-    ANY, Acl, AlterAcls, Kind, Operation, USER, denials_to_keep, without_memberships,
+    ANY, Acl, AlterAcls, Kind, Operation, PROTECTED_OPERATIONS, USER, denials_to_keep, without_memberships,
 };
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::Command;
@@ -67,11 +67,11 @@ impl AclMemory {
         let reaches_detached = |acl: &Acl| {
             let reaches = |names: &SortedSet<String>| names.iter().any(|name| acl.is_for_topic(name));
             let is_of_user = acl.principal.strip_prefix(USER).is_some_and(|user| user != ANY);
-            let reads = [Operation::Read, Operation::All].contains(&acl.operation);
+            let opens = acl.operation == Operation::All || PROTECTED_OPERATIONS.contains(&acl.operation);
             acl.is_allowed
                 && !catalog.permissions().has(acl)
                 && !is_removed(acl)
-                && (reaches(detached) || reads && !is_of_user && reaches(unrelated))
+                && (reaches(detached) || opens && !is_of_user && reaches(unrelated))
         };
         let too_wide: Vec<Acl> = wanted.iter().filter(|acl| reaches_detached(acl)).cloned().collect();
         if !too_wide.is_empty() {
@@ -167,7 +167,7 @@ impl AclMemory {
         let lists = [
             (
                 wanted.iter().chain(retained).filter(is_own_denial).collect(),
-                "these ACLs deny readers whom the source does not allow, and stay after a promotion",
+                "these ACLs keep users from topics that the source does not grant them, and stay after a promotion",
             ),
             (
                 too_wide.iter().collect(),

@@ -35,7 +35,7 @@ pub(crate) fn unrelated_topics(catalog: &Catalog, mirror: &Mirror) -> SortedSet<
     catalog.topics().filter(is_unrelated).map(|topic| topic.name.clone()).collect()
 }
 
-/// Returns deny ACLs for the users who could read the `unrelated` topics only by what `mirror` is to copy.
+/// Returns deny ACLs for the users who could use the `unrelated` topics only by what `mirror` is to copy.
 pub(crate) fn deny_unrelated<'a>(
     catalog: &Catalog,
     mirror: &Mirror,

@@ -22,7 +22,11 @@ pub fn without_memberships(source: &SortedSet<Acl>) -> SortedSet<Acl> {
     acls
 }
 
-/// Returns the deny ACLs that keep users from reading `topics` if they could not under the ACLs `before`, and could under those `after`.
+/// The operations that read, change or destroy a topic.
+pub const PROTECTED_OPERATIONS: [Operation; 5] =
+    [Operation::Read, Operation::Write, Operation::Delete, Operation::Alter, Operation::AlterConfigs];
+
+/// Returns the deny ACLs that keep users from the [`PROTECTED_OPERATIONS`] on `topics` that the ACLs `after` allow, and those `before` do not.
 ///
 /// They do not cover what `after` newly allows everybody, or those who have a role in their tokens: a deny would lock out others too.
 pub fn denials_to_keep(
@@ -32,16 +36,14 @@ pub fn denials_to_keep(
 ) -> SortedSet<Acl> {
     let on_topics = |acls| {
         let mut literals = SortedSet::new();
-        for acl in without_memberships(acls)
-            .iter()
-            .filter(|acl| [Operation::Read, Operation::All].contains(&acl.operation))
+        for (acl, operation) in
+            without_memberships(acls).iter().flat_map(|acl| PROTECTED_OPERATIONS.map(|it| (acl, it)))
         {
-            let literal = |name: &String| Acl {
-                name: name.clone(),
-                is_prefix: false,
-                operation: Operation::Read,
-                ..acl.clone()
-            };
+            if ![operation, Operation::All].contains(&acl.operation) {
+                continue;
+            }
+            let literal =
+                |name: &String| Acl { name: name.clone(), is_prefix: false, operation, ..acl.clone() };
             let first = if acl.name == ANY { "" } else { &acl.name };
             let candidates = topics.range::<str, _>((Bound::Included(first), Bound::Unbounded));
             literals.extend(candidates.take_while(|name| acl.is_for_topic(name)).map(literal));
@@ -49,17 +51,20 @@ pub fn denials_to_keep(
         literals
     };
     let (before, after, everybody) = (on_topics(before), on_topics(after), format!("{USER}{ANY}"));
-    let readers: SortedSet<_> =
-        before.iter().filter(|acl| acl.is_allowed).map(|acl| (&acl.principal, &acl.name)).collect();
-    let is_new_reader = |acl: &&Acl| {
+    let allowed: SortedSet<_> = before
+        .iter()
+        .filter(|acl| acl.is_allowed)
+        .map(|acl| (&acl.principal, &acl.name, acl.operation))
+        .collect();
+    let is_new = |acl: &&Acl| {
         acl.is_allowed
             && acl.principal.starts_with(USER)
             && acl.principal != everybody
             && [&acl.principal, &everybody]
                 .into_iter()
-                .all(|principal| !readers.contains(&(principal, &acl.name)))
+                .all(|principal| !allowed.contains(&(principal, &acl.name, acl.operation)))
     };
     let lifted = before.difference(&after).filter(|acl| !acl.is_allowed);
-    let denials = lifted.chain(after.iter().filter(is_new_reader));
+    let denials = lifted.chain(after.iter().filter(is_new));
     denials.map(|acl| Acl { is_allowed: false, ..acl.clone() }).collect()
 }

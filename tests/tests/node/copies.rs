@@ -40,7 +40,7 @@ pub(super) fn readers(node: &Served, topic: &str) -> Vec<&'static str> {
         .collect()
 }
 
-fn assert_denied(node: &Served, user: &str, line: &str) {
+pub(super) fn assert_denied(node: &Served, user: &str, line: &str) {
     let error = node.run_as(user, line).unwrap_err();
     assert!(error.contains("not permitted"), "{line}: {error}");
 }

@@ -1,7 +1,7 @@
 //! Mirrors whose ACLs meet records that are not from their source.
 
 use super::cluster::wait;
-use super::copies::{mirror_of, readers, start};
+use super::copies::{assert_denied, mirror_of, readers, start};
 use super::failovers::mirror_as;
 use super::mirror_options::reverse;
 use super::served::Served;
@@ -173,4 +173,16 @@ fn a_revocation_reaches_a_topic_that_the_source_has_deleted_but_not_a_promoted_o
     source.run("topic delete payroll\nacl remove --user cy --operation read --topic *");
     wait(|| readers(&node, "payroll"), Vec::is_empty);
     assert_eq!(readers(&node, "moved"), ["cy"]);
+}
+
+#[test]
+fn a_mirror_of_all_topics_lets_nobody_change_or_delete_an_earlier_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    node.run(&format!("user create ann --password-file password\ntopic create own\n{}", mirror_of(&source)));
+    std::fs::write(node.files.path().join("records"), "forged\n").unwrap();
+    for line in
+        ["topic produce own records", "topic alter own --set retention.ms=1", "topic delete own --now"]
+    {
+        assert_denied(&node, "ann", line);
+    }
 }
