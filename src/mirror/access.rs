@@ -102,9 +102,10 @@ impl Service<'_> {
                 && source.is_some_and(|it| [it.id, TopicId::default()].contains(&mirrored.source))
         };
         let mut attached: SortedSet<&str> = planned.iter().map(|name| &**name).collect();
-        let mut detached = SortedSet::new();
+        let (mut followed, mut detached) = (planned.clone(), SortedSet::new());
         for it @ (topic, _) in catalog.topics_of_mirror(name) {
             if is_attached(&it) {
+                followed.insert(topic.name.clone());
                 attached.extend(topic.originals().chain([&*topic.name]));
             } else {
                 detached.insert(topic.name.clone());
@@ -123,8 +124,9 @@ impl Service<'_> {
                 })
                 .map(str::to_owned),
         );
-        let plan =
-            |source| memory.plan(&catalog, name, &source, (&scope, &detached), self.host.now().mono, notes);
+        let plan = |source| {
+            memory.plan(&catalog, name, &source, (&scope, &followed, &detached), self.host.now().mono, notes)
+        };
         // The topics that a reversal brings replace their own earlier versions.
         let new = planned
             .iter()

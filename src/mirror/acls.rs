@@ -44,14 +44,14 @@ struct Changes {
 }
 
 impl AclMemory {
-    /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ. The `detached` topics no
-    /// longer follow a topic of the source, so what happens to their names there opens them to nobody. Revocations reach them until they are promoted.
+    /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ. The `attached` topics follow a topic of the source, or are about to. The `detached` ones no
+    /// longer do, so what happens to their names there opens them to nobody. Revocations reach them until they are promoted.
     pub(crate) fn plan(
         &mut self,
         catalog: &Catalog,
         name: &str,
         source: &SortedSet<Acl>,
-        (scope, detached): (&Scope, &SortedSet<String>),
+        (scope, attached, detached): (&Scope, &SortedSet<String>, &SortedSet<String>),
         now: Mono,
         notes: &mut Vec<String>,
     ) -> Vec<Command> {
@@ -74,12 +74,8 @@ impl AclMemory {
                 && (reaches(detached) || opens && !is_of_user && reaches(unrelated))
         };
         let too_wide: Vec<Acl> = wanted.iter().filter(|acl| reaches_detached(acl)).cloned().collect();
-        if !too_wide.is_empty() {
-            let names = catalog.topics_of_mirror(name).map(|(topic, _)| topic.name.clone());
-            let attached = names.filter(|name| !detached.contains(name)).collect();
-            wanted.retain(|acl| !too_wide.contains(acl));
-            wanted.extend(too_wide.iter().flat_map(|acl| for_each_of(acl, &attached)));
-        }
+        wanted.retain(|acl| !too_wide.contains(acl));
+        wanted.extend(too_wide.iter().flat_map(|acl| for_each_of(acl, attached)));
         let dropped =
             tracked.iter().filter(|&(acl, state)| *state == AclState::Present && !source.contains(acl));
         let denials = dropped.filter(|(acl, _)| !acl.is_allowed && acl.kind == Kind::Topic);

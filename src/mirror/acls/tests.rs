@@ -89,7 +89,7 @@ impl Site {
             &self.catalog,
             "m",
             source,
-            (scope, &self.detached),
+            (scope, &SortedSet::new(), &self.detached),
             Mono(0) + Duration::from_secs(seconds),
             &mut self.notes,
         )

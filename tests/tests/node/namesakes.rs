@@ -63,6 +63,8 @@ fn a_mirror_of_all_topics_opens_no_others() {
          acl allow --user bob --operation read --topic pay --prefix",
     );
     source.produce("paid", "salary");
+    let planned = node.run(&format!("{} --dry-run", mirror_of(&source)));
+    assert!(planned.contains("would add the ACL: allow User:* read on topic \"paid\""), "{planned}");
     node.run(&mirror_of(&source));
     assert_eq!(readers(&node, "paid"), ["ann", "bob", "cy"]);
     node.run(&format!("{}\nuser create di --password-file password", mirror_of(&source)));
