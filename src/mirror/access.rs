@@ -33,6 +33,8 @@ const ANY: i8 = 1;
 const PREFIXED: i8 = 4;
 const ALLOW: i8 = 3;
 
+const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
+
 impl Service<'_> {
     /// Returns the commands that bring ACLs and quotas up to date, and adds `notes` on what is left out.
     pub(crate) async fn plan_access(
@@ -46,6 +48,10 @@ impl Service<'_> {
         let (name, acls) = (&mirror.spec.name, self.source_acls(client, metadata, notes).await?);
         let acls: Option<SortedSet<Acl>> =
             acls.map(|acls| acls.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect());
+        let is_open =
+            acls.as_ref().is_some_and(|acls| !acls.is_empty() || mirror.spec.source.login.is_some())
+                && !self.host.node.role().await.enforces_acls;
+        notes.extend(is_open.then(|| NOT_ENFORCED.to_owned()));
         let planned: SortedSet<String> = plan.topics.iter().map(|name| local_name(mirror, name)).collect();
         let scope = if mirror.options.copies_all_acls {
             Scope::Everything

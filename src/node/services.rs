@@ -143,7 +143,7 @@ pub(crate) fn respond<T>(reply: Sender<T>, response: T) {
 fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mut Effects<Mail>) {
     let ShardState { services: Some(services), store, catalog, links, .. } = &mut host.state else { return };
     match request {
-        Request::Role(reply) => respond(reply, role(&host.state)),
+        Request::Role(reply) => respond(reply, role(&host.state, host.authorizer().evaluator().is_strict())),
         Request::Submit(command, reply) => {
             let number = host.requests.insert(Waiting::ServiceDecision(reply));
             host.send_command(number, command, effects);
@@ -192,7 +192,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
     }
 }
 
-fn role(state: &ShardState) -> Role {
+fn role(state: &ShardState, enforces_acls: bool) -> Role {
     let node = state.identity.node;
     let leader =
         state.cluster.as_ref().map_or(Some(node), |cluster| cluster.leaders.of(PartitionId::METADATA));
@@ -207,6 +207,7 @@ fn role(state: &ShardState) -> Role {
         controller: leader.filter(|_| !state.may_lack_topics()),
         peers: peers.collect(),
         level: state.metadata_level(),
+        enforces_acls,
     }
 }
 

@@ -102,6 +102,8 @@ pub struct Role {
     pub peers: Vec<NodeId>,
     /// The metadata level that all members read.
     pub level: Level,
+    /// Whether this node denies what the ACLs do not allow.
+    pub enforces_acls: bool,
 }
 
 impl Role {

@@ -188,3 +188,12 @@ fn a_mirror_of_all_topics_lets_nobody_change_or_delete_an_earlier_topic() {
         assert_denied(&node, "ann", line);
     }
 }
+
+#[test]
+fn a_mirror_says_that_its_acls_protect_nothing_unless_they_are_enforced() {
+    let (source, node) = (start(""), Served::start(""));
+    let warns = || node.run(&format!("{} --dry-run", mirror_of(&source))).contains("does not enforce ACLs");
+    assert!(!warns());
+    node.run("acl trial on");
+    assert!(warns());
+}
