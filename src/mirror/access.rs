@@ -1,18 +1,15 @@
-//! Reads the source's ACLs, quotas and users, and copies the quotas. A mirror removes only those that it has copied.
+//! Reads the source's ACLs and users, and decides which topics the ACLs may reach.
 
 use ringmain_access::permissions::{self, Acl, Kind, USER};
-use ringmain_access::quotas::{AlterQuota, Entity, Quotas};
-use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_access::quotas::Quotas;
+use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::Command;
-use ringmain_metadata::mirror::{Mirror, MirrorChange, MirroredTopic};
+use ringmain_metadata::mirror::{Mirror, MirroredTopic};
 use ringmain_metadata::mirror_pattern::Filter;
-use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
-use ringmain_wire::kafka::describe_client_quotas::{
-    DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-};
 use ringmain_wire::kafka::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
@@ -26,7 +23,7 @@ use crate::scope::{Limits, Scope, with_prefix};
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
 use crate::topics::Plan;
-use crate::{Result, Service, namesakes};
+use crate::{Result, Service, namesakes, quotas};
 
 /// Kafka's codes for a filter that matches anything, a prefixed resource, and an ACL that allows.
 const ANY: i8 = 1;
@@ -86,7 +83,7 @@ impl Service<'_> {
         let reply = client.send(self.host, &metadata.origin, &request).await?;
         let users: DescribeUserScramCredentialsResponse<'_> = reply.decode()?;
 
-        let (catalog, none) = (self.host.catalog(), Quotas::default());
+        let catalog = self.host.catalog();
         let is_for_one_user =
             |acl: &Acl| acl.principal.strip_prefix(USER).is_some_and(|name| name != permissions::ANY);
         let is_by_user = matches!(scope, Scope::Limited(_))
@@ -140,8 +137,7 @@ impl Service<'_> {
             .filter(|name| !mirror.options.adopts_acls && catalog.by_name(name).is_none());
         let mut commands = namesakes::protect_copies(&catalog, mirror, &new.collect());
         commands.extend(acls.into_iter().flat_map(plan));
-        let copied = catalog.mirrors().by_name.get(name).map_or(&none, |mirror| &mirror.quotas);
-        commands.extend(plan_quotas(&catalog, name, copied, &quotas));
+        commands.extend(quotas::plan(&catalog, mirror, &quotas, notes));
         Ok(commands)
     }
 
@@ -214,55 +210,4 @@ impl Service<'_> {
         );
         Ok(Some(acls))
     }
-
-    async fn source_quotas(
-        &self,
-        client: &mut Client,
-        metadata: &Metadata,
-        notes: &mut Vec<String>,
-    ) -> Result<Quotas> {
-        let reply = client.send(self.host, &metadata.origin, &DescribeClientQuotasRequest::default()).await?;
-        let response: DescribeClientQuotasResponse<'_> = reply.decode()?;
-        check(response.error_code, "its quotas")?;
-        let (mut quotas, mut unsupported) = (Quotas::default(), SortedSet::new());
-        for entry in response.entries.iter().flatten() {
-            let entity = Entity::parse(
-                entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())),
-            );
-            for value in &entry.values {
-                match entity
-                    .clone()
-                    .and_then(|entity| AlterQuota::new(entity, [(&*value.key, Some(value.value))]))
-                {
-                    Ok(change) => quotas.alter(&change),
-                    Err(problem) => drop(unsupported.replace(problem)),
-                }
-            }
-        }
-        notes.extend(unsupported.into_iter().map(|problem| format!("a quota is not supported: {problem}")));
-        Ok(quotas)
-    }
-}
-
-fn plan_quotas(catalog: &Catalog, name: &str, copied: &Quotas, source: &Quotas) -> Vec<Command> {
-    let entities: SortedSet<&Entity> =
-        copied.after(None).chain(source.after(None)).map(|(entity, _)| entity).collect();
-    let mut commands = Vec::new();
-    for entity in entities {
-        let removed = copied.values(entity).map(|(key, _)| (key, None));
-        let values: SortedMap<_, _> =
-            removed.chain(source.values(entity).map(|(key, rate)| (key, Some(rate)))).collect();
-        let entry = ringmain_access::quotas::entry(entity, values.into_iter());
-        let changes = |quotas: &Quotas| {
-            let mut change = AlterQuota::parse(&entry).ok()?;
-            change.retain_changes(quotas);
-            let is_needed = change.values().next().is_some();
-            is_needed.then_some(change)
-        };
-        commands.extend(changes(catalog.quotas()).map(Command::AlterQuota));
-        commands.extend(changes(copied).map(|_| {
-            MirrorChange::TrackQuota { mirror: name.to_owned(), change: entry.clone() }.into_command()
-        }));
-    }
-    commands
 }

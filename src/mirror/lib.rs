@@ -28,6 +28,7 @@ mod groups;
 mod namesakes;
 mod offsets;
 mod promotion;
+mod quotas;
 mod scope;
 mod service;
 mod source;

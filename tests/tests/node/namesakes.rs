@@ -197,3 +197,14 @@ fn a_mirror_says_that_its_acls_protect_nothing_unless_they_are_enforced() {
     node.run("acl trial on");
     assert!(warns());
 }
+
+#[test]
+fn a_mirror_replaces_no_quota_of_this_cluster_and_one_of_some_topics_copies_no_default() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("quota set --user * --produce 1KiB\nquota set --user ann --produce 1KiB\nquota set --user bob --produce 2KiB");
+    node.run("quota set --user ann --produce 10MiB");
+    let created = node.run(&format!("{} --topics payroll", mirror_of(&source)));
+    let quotas = node.run("quota list --format json");
+    assert!(quotas.contains("10485760") && quotas.contains("2048") && !quotas.contains("1024"), "{quotas}");
+    assert!(created.contains("these quotas are not copied"), "{created}");
+}
