@@ -7,7 +7,9 @@ use ringmain_coordinators::groups::{
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
-use ringmain_wire::native::queues::{QueueAction, QueueDescription, QueueError, QueueGroupResponse};
+use ringmain_wire::native::queues::{
+    QueueAction, QueueDescription, QueueError, QueueGroupResponse, QueuePartition,
+};
 
 use crate::Service;
 use crate::groups::Group;
@@ -116,6 +118,11 @@ impl Service<'_> {
         Some((group.group, result))
     }
 
+    /// Returns whether a queue has partitions that are not mirrored.
+    pub(crate) fn has_own_topics(&self, partitions: &[QueuePartition]) -> bool {
+        partitions.iter().any(|it| !self.host.catalog().mirrors().topics.contains_key(&it.partition.topic))
+    }
+
     /// Sets the start offsets of a share group.
     async fn move_queue(&self, mut queue: GroupOffsets) -> Option<(String, Committed)> {
         let failed = |error| match error {
@@ -138,9 +145,7 @@ impl Service<'_> {
         // A state has no epoch until a leader has delivered from it.
         let read = partitions.iter().zip(states).filter(|(_, state)| state.leader_epoch >= LeaderEpoch(0));
         let read = read.map(|(it, _)| (it.partition, it.start)).collect();
-        let reads_own_topics =
-            local.keys().any(|id| !self.host.catalog().mirrors().topics.contains_key(&id.topic));
-        let is_in_use = keep_local(&mut queue, &read) || reads_own_topics;
+        let is_in_use = keep_local(&mut queue, &read) || self.has_own_topics(&partitions);
         let changed = queue.offsets.iter().filter(|(id, offset, _)| local.get(id) != Some(offset));
         let changed: Vec<_> = changed
             .map(|&(id, offset, _)| self.unpromoted_name(id).map(|_| (id, offset)))

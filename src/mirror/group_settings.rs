@@ -13,6 +13,7 @@ use ringmain_wire::kafka::describe_configs::{
 };
 use ringmain_wire::kafka::list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse};
 
 use crate::admin::some_of;
 use crate::connection::check;
@@ -77,7 +78,15 @@ impl Service<'_> {
                 results.iter().filter(|result| page.iter().any(|name| *name == result.resource_name))
             {
                 match check(result.error_code, &format!("the settings of {:?}", result.resource_name)) {
-                    Ok(()) => commands.extend(self.alter_group(mirror, result, &mut left_out)),
+                    Ok(()) => match self.alter_group(mirror, result, &mut left_out) {
+                        Some(_) if self.is_own_queue(&result.resource_name).await? => {
+                            left_out.push(format!(
+                                "{:?} is a queue of this cluster's own topics",
+                                result.resource_name
+                            ));
+                        }
+                        command => commands.extend(command),
+                    },
                     Err(error) => left_out.push(error),
                 }
             }
@@ -87,6 +96,19 @@ impl Service<'_> {
                 .then(|| format!("settings of groups are not copied: {}", some_of(&left_out))),
         );
         Ok(commands)
+    }
+
+    async fn is_own_queue(&self, group: &str) -> Result<bool> {
+        if self.host.catalog().by_name(OFFSETS_TOPIC).is_none() {
+            return Ok(false);
+        }
+        match self.host.call_queue(group, QueueAction::Describe).await.0 {
+            QueueGroupResponse::Described(queue) => Ok(self.has_own_topics(&queue.partitions)),
+            QueueGroupResponse::Failed(
+                QueueError::NotLeader | QueueError::Loading | QueueError::Unavailable,
+            ) => Err(format!("the coordinator of group {group:?} is not ready")),
+            _ => Ok(false),
+        }
     }
 
     /// Returns the command that gives a group the settings that it has at the source, unless it has them.
@@ -107,6 +129,9 @@ impl Service<'_> {
             let (key, value) = (stored_key(setting.key, group), described.and_then(|it| it.value.as_deref()));
             match value.filter(|value| !value.is_empty()) {
                 value if value == catalog.group_setting(group, setting) => {}
+                // The source lacks that topic, also if it has been promoted from a mirror of this cluster.
+                None if setting.key == DEAD_LETTER_TOPIC
+                    && catalog.group_setting(group, setting).is_some_and(|it| !is_mirrored(it)) => {}
                 None => alter.unset.push(key),
                 Some(value) if setting.key == DEAD_LETTER_TOPIC && !is_mirrored(value) => {
                     left_out.push(format!("the dead-letter topic {value:?} of {group:?} is not mirrored"));

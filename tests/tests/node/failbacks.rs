@@ -133,3 +133,20 @@ fn a_forced_promotion_names_the_topics_that_were_never_copied() {
         west.run(&format!("topic create orders\n{}\nmirror promote dr --force", mirror_as("root", &east)));
     assert!(promoted.contains("\"orders\" was not copied"), "{promoted}");
 }
+
+#[test]
+fn a_queue_keeps_its_unmirrored_dead_letter_topic_through_a_failback() {
+    let (east, west) = start();
+    east.run("group configure mailers --dead-letter-topic dead\ntopic consume orders --queue mailers -n 1");
+    west.run(&format!("{} --topics orders\nmirror promote dr", mirror_as("root", &east)));
+    west.run("topic consume orders --queue mailers -n 1");
+    reverse(&west, &east, "").unwrap();
+    east.run("mirror promote dr");
+    let settings = east.run("group configure mailers");
+    assert!(
+        settings
+            .lines()
+            .any(|line| line.split_whitespace().take(2).eq(["errors.deadletterqueue.topic.name", "dead"])),
+        "{settings}"
+    );
+}

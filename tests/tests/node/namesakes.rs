@@ -208,3 +208,13 @@ fn a_mirror_replaces_no_quota_of_this_cluster_and_one_of_some_topics_copies_no_d
     assert!(quotas.contains("10485760") && quotas.contains("2048") && !quotas.contains("1024"), "{quotas}");
     assert!(created.contains("these quotas are not copied"), "{created}");
 }
+
+#[test]
+fn a_queue_of_this_cluster_keeps_its_settings() {
+    let (source, node) = (Served::start(""), start(""));
+    source.run("topic create jobs\ngroup configure billing --dead-letter-topic jobs.dead --set share.delivery.count.limit=9");
+    node.run(REJECT);
+    let settings = node.run("group configure billing");
+    assert!(node.run(&mirror_of(&source)).contains("\"billing\" is a queue of this cluster's own topics"));
+    assert_eq!(node.run("group configure billing"), settings);
+}
