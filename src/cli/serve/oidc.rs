@@ -100,7 +100,9 @@ pub(super) fn of(values: &Values) -> Result<Option<Settings>, Failure> {
             .map(|key| text(key).unwrap_or(key.default).to_owned());
     let wrong = |key: Key, problem: String| Failure::usage(format!("{}: {problem}", values.spoken(key.name)));
     // It would find no roles, so their deny ACLs would not apply.
-    if roles_claim.starts_with("$.") || roles_claim.contains([',', '*']) {
+    if roles_claim.starts_with("$.")
+        || roles_claim.strip_suffix(".*").unwrap_or(&roles_claim).contains([',', '*'])
+    {
         return Err(wrong(
             OIDC_ROLES_CLAIM,
             "name one claim, with dots between nested names, as in realm_access.roles".to_owned(),

@@ -110,6 +110,18 @@ fn no_record_is_delivered_after_its_readers_token_has_expired() {
 }
 
 #[test]
+fn roles_can_be_the_keys_of_an_object() {
+    let (folder, signer) = (directory(), Signer::new("one"));
+    let node = Served::start(&format!("{} --oidc-roles-claim roles.*", flags_for(&signer, folder.path())));
+    node.run("topic create orders\nacl allow --role billing --operation read --topic orders");
+    let status = |role: &str| {
+        let claims = json!({ "iss": ISSUER, "aud": "ringmain", "sub": "ann", "exp": seconds() + 600, "roles": { role: {} } });
+        node.get_with_token("/v1/topics/orders/messages", &signer.sign(&claims)).status
+    };
+    assert_eq!(["billing", "guests"].map(status), [200, 403]);
+}
+
+#[test]
 fn refusals_are_counted_and_audited_with_their_reasons_and_users() {
     let (folder, signer) = (directory(), Signer::new("one"));
     let node = Served::start(&flags_for(&signer, folder.path()));
