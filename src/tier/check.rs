@@ -12,10 +12,10 @@ use ringmain_service::Notify;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::storage::BackupReport;
 
-use crate::cut::Selected;
+use crate::cut::{Entry, Selected};
 use crate::cut_reader::{self, describe_loss};
 use crate::incomplete::Sampler;
 use crate::lineage::Backups;
@@ -94,6 +94,8 @@ struct Missing {
     /// The latest backup is missing or corrupt, for this reason.
     cut: Option<String>,
     ranges: SortedMap<(PartitionId, Option<Chain>), Vec<Range<Offset>>>,
+    /// The leader epochs whose objects the backup selects.
+    epochs: SortedMap<PartitionId, LeaderEpoch>,
     /// The number of objects that were listed.
     objects: usize,
 }
@@ -116,6 +118,13 @@ impl Missing {
             range.end = if overlaps { range.end.max(next.end) } else { range.end };
             overlaps
         });
+    }
+
+    /// Adds ranges of an entry of the backup.
+    fn add_of(&mut self, entry: &Entry, ranges: Vec<Range<Offset>>) {
+        let location = entry.location.filter(|_| !ranges.is_empty());
+        self.epochs.extend(location.map(|it| (entry.partition, it.leader_epoch)));
+        self.add((entry.partition, location.and_then(|it| it.chain)), ranges);
     }
 
     fn describe(&self, service: &Service, reason: impl Fn(PartitionId) -> String) -> Vec<String> {
@@ -178,8 +187,9 @@ pub(crate) async fn back_up(service: &Service, is_full: bool) -> Result<BackupRe
         let checking = service.check.checking.lock().await;
         let mut all = Missing::default();
         for entry in latest(service).await?.iter().flat_map(|backup| &backup.cut.entries) {
-            let Some(location) = entry.location.filter(|_| entry.start < entry.end) else { continue };
-            all.add((entry.partition, location.chain), Vec::from([entry.start..entry.end]));
+            if entry.location.is_some() && entry.start < entry.end {
+                all.add_of(entry, Vec::from([entry.start..entry.end]));
+            }
         }
         repair(service, &all, true).await?;
         drop(checking);
@@ -308,7 +318,7 @@ async fn find_missing(service: &Service) -> Result<Missing> {
             let gaps = unreadable(&objects, &damaged, entry.start..entry.end, |objects| {
                 backup.spans(entry, objects)
             });
-            missing.add((id, entry.location.and_then(|location| location.chain)), gaps);
+            missing.add_of(entry, gaps);
         }
         let catalog = service.node.catalog();
         if let Some((start, &end)) = catalog.storage().starts.get(&id).zip(tier_ends.get(&id)) {
@@ -375,6 +385,7 @@ async fn repair(
                     partition,
                     Repairing {
                         partition,
+                        epoch: LeaderEpoch(0),
                         left: 0,
                         needs_backup: true,
                         is_unreadable: false,
@@ -390,6 +401,12 @@ async fn repair(
         }
         let waited = service.node.now().since(progress.1);
         if left == 0 && (silent.is_empty() || !is_full && waited >= LEADER_TIMEOUT) {
+            for report in reports.values_mut() {
+                // A cut accepts no upload from after a loss of disks.
+                let is_earlier =
+                    |epoch: &LeaderEpoch| epoch.recovery_generation() < report.epoch.recovery_generation();
+                report.needs_backup |= missing.epochs.get(&report.partition).is_some_and(is_earlier);
+            }
             let replaced = reports.values().filter(|report| report.needs_backup);
             service.backup.relocated.borrow_mut().extend(replaced.map(|report| report.partition));
             return Ok(reports);

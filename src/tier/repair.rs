@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use ringmain_service::port::Status;
 use ringmain_service::rpc;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::leader::{self, Led, Mode};
@@ -33,6 +33,7 @@ pub(crate) struct Repairs {
 #[derive(Clone, Debug, Archive, Serialize, Deserialize)]
 pub(crate) struct Repairing {
     pub(crate) partition: PartitionId,
+    pub(crate) epoch: LeaderEpoch,
     /// The number of offsets that are still to be uploaded.
     pub(crate) left: u64,
     pub(crate) needs_backup: bool,
@@ -90,7 +91,7 @@ pub(crate) async fn handle_request(service: &Service, request: rpc::Repairs) -> 
     let partitions: SortedMap<PartitionId, &rpc::Repair> =
         request.partitions.iter().map(|it| (it.partition, it)).collect();
     let report = |led: &Led| {
-        let (partition, mut repairs) = (led.status.get().partition, led.repairs.borrow_mut());
+        let (Status { partition, epoch, .. }, mut repairs) = (led.status.get(), led.repairs.borrow_mut());
         if repairs.number != Some(request.number) {
             *repairs = Repairs::plan(led, request.number, request.is_full, partitions[&partition]);
             service.leaders.wake.notify();
@@ -98,7 +99,14 @@ pub(crate) async fn handle_request(service: &Service, request: rpc::Repairs) -> 
         let left =
             repairs.ranges.iter().map(|range| range.end.get().abs_diff(range.start.get())).sum::<u64>();
         let Repairs { needs_backup, is_unreadable, is_withheld, drops_chain, .. } = *repairs;
-        Repairing { partition, left: left + u64::from(drops_chain), needs_backup, is_unreadable, is_withheld }
+        Repairing {
+            partition,
+            epoch,
+            left: left + u64::from(drops_chain),
+            needs_backup,
+            is_unreadable,
+            is_withheld,
+        }
     };
     let all = leader::refresh(service, &partitions.keys().copied().collect::<Vec<_>>()).await;
     all.iter().map(|led| report(led)).collect()

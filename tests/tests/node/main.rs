@@ -44,6 +44,7 @@ mod restores;
 mod resumes;
 mod rewinds;
 mod served;
+mod snapshots;
 mod store_faults;
 mod stores;
 mod test_broker;
