@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! owners/CLUSTER-TOKEN: version | an archived Lineage; empty if release 0.3.0 wrote it
+//! forks/CLUSTER-TOKEN: the same, for an owner from which the prefix was taken
 //! ```
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
 
 const VERSION: u8 = 1;
+const FORKS: &str = "forks/";
 
 /// A cluster's history.
 #[derive(Clone, Debug, Default, Archive, Serialize, Deserialize)]
@@ -66,6 +68,26 @@ impl Lineage {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Keeps the history of the owner with this key, which is about to lose the prefix. It may have replaced objects of earlier backups.
+pub(crate) async fn keep_fork(remote: &Remote, owner: &str) -> Result<()> {
+    match remote.get(owner, None).await {
+        Err(Error::Damaged(_)) => Ok(()),
+        stored => remote.put(&owner.replacen(OWNERS, FORKS, 1), vec![stored?]).await,
+    }
+}
+
+/// Returns the histories that have lost the prefix.
+async fn forks(remote: &Remote) -> Result<Vec<Lineage>> {
+    let mut forks = Vec::new();
+    for key in remote.list(FORKS).await? {
+        match remote.get(&key, None).await {
+            Err(Error::Damaged(_)) => {}
+            stored => forks.extend(Lineage::decode(&stored?)),
+        }
+    }
+    Ok(forks)
 }
 
 /// The backups in a prefix.
@@ -177,10 +199,14 @@ impl<'a> Backups<'a> {
     /// Loads the backup with this key.
     pub(crate) async fn load(&self, key: &str) -> Result<Selected> {
         let (cut, name) = (cut::load(self.remote, key).await?, CutName::parse(key.to_owned()));
-        let later_tokens = match (&self.lineages[..], name) {
+        let mut later_tokens: SortedSet<u64> = match (&self.lineages[..], name) {
             ([only], Some(name)) if only.knows(name.token) => only.tokens.iter().copied().collect(),
             _ => SortedSet::new(),
         };
+        // A fork that knows all tokens of the cut has branched off after the elections of its leaders, and so has the same records.
+        let is_later = |fork: &Lineage| cut.tokens.iter().all(|&token| fork.knows(token));
+        later_tokens
+            .extend(forks(self.remote).await?.into_iter().filter(is_later).flat_map(|fork| fork.tokens));
         Ok(Selected { key: key.to_owned(), cut, later_tokens })
     }
 

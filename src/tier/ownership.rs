@@ -19,7 +19,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::TopicId;
 
 use crate::bucket::ErrorKind;
-use crate::lineage::Lineage;
+use crate::lineage::{self, Lineage};
 use crate::remote::{Error, Remote, Result, Verb};
 use crate::service::Service;
 
@@ -346,10 +346,14 @@ pub(crate) async fn confirm(service: &Service) -> Result<()> {
         .ok_or_else(|| Error::Retry("this node is no longer the controller".to_owned()))
 }
 
-/// Takes the prefix from copies of this cluster. Their objects are ignored, and expire like backups.
+/// Takes the prefix from copies of this cluster. Their objects serve only the backups from before they branched off, and expire like backups.
 pub(crate) async fn take_over(service: &Service) -> Result<()> {
     let cluster = cluster_id(service).await?;
-    claim(service, cluster, &owners(service.tier()?, cluster).await?).await?;
+    let owners = owners(service.tier()?, cluster).await?;
+    for owner in owners.iter().filter(|owner| owner.is_ours && !owner.is_known(service)) {
+        lineage::keep_fork(service.tier()?, &owner.key).await?;
+    }
+    claim(service, cluster, &owners).await?;
     service.check.request();
     Ok(())
 }

@@ -1,14 +1,18 @@
 //! Clusters that return to older metadata, while the bucket has their later history.
 
 use std::fs;
+use std::path::Path;
 
+use ringmain_client::blocking::Client;
 use ringmain_client::{PartitionIndex, Start};
+use ringmain_server::serve::Beside;
+use ringmain_tier::settings::Settings;
 
-use super::backups::objects;
+use super::backups::{objects, quiet};
 use super::cluster::wait;
 use super::directory;
-use super::resumes::{self, empty_disk, recover};
-use super::tier::{read, write};
+use super::resumes::{self, copy_disk, empty_disk, recover};
+use super::tier::{create, read, start, write};
 
 #[test]
 fn a_backup_after_a_recovery_repairs_a_partition_that_has_not_changed() {
@@ -28,4 +32,48 @@ fn a_backup_after_a_recovery_repairs_a_partition_that_has_not_changed() {
     assert_eq!(wait(|| client.back_up(), Result::is_ok).unwrap().problems, [""; 0]);
     client.restore_whole_topic("orders", "restored", None).unwrap();
     assert_eq!(read(&client, "restored"), [0, 1]);
+}
+
+/// Backs up two records of `orders` and takes a snapshot. Then adds two more, runs `later`, makes a backup, and returns to the snapshot.
+fn return_to_snapshot(
+    directory: &Path,
+    settings: &str,
+    later: impl FnOnce(&Beside, &Client),
+) -> (Beside, Client) {
+    let [tier, data, snapshot] = ["tier", "data", "snapshot"].map(|name| directory.join(name));
+    let (node, client) = start(data.clone(), quiet(&tier));
+    create(&client, "orders", settings);
+    write(&client, "orders", 0..2);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    copy_disk(&data, &snapshot);
+    let (node, client) = start(data, quiet(&tier));
+    write(&client, "orders", 2..4);
+    later(&node, &client);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    start_adopting(directory)
+}
+
+fn start_adopting(directory: &Path) -> (Beside, Client) {
+    start(
+        directory.join("snapshot"),
+        Settings { adopts_later_records: true, ..quiet(&directory.join("tier")) },
+    )
+}
+
+#[test]
+fn an_earlier_backup_keeps_the_objects_that_have_replaced_its_own_after_the_snapshot() {
+    let directory = directory();
+    let (node, client) = return_to_snapshot(directory.path(), "retention.ms=-1", |_, client| {
+        let first = objects(&directory.path().join("tier"), client, "orders");
+        client.back_up_fully().unwrap();
+        // As the next cleanup would.
+        first.into_iter().for_each(|path| fs::remove_file(path).unwrap());
+    });
+    write(&client, "orders", 4..5);
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    client.restore_whole_topic("orders", "restored", Some(client.list_backups().unwrap()[0])).unwrap();
+    assert_eq!(read(&client, "restored"), [0, 1]);
+    node.stop().unwrap();
 }
