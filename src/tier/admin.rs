@@ -163,6 +163,7 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
     let problems = [
         service.tier().map_or_else(|error| Some(error.to_string()), |tier| tier.failure()),
         service.ownership.problem(),
+        service.outdated.problem.borrow().clone().filter(|_| service.ownership.problem().is_some()),
         service.backup.cleanup_problem.borrow().clone().filter(|_| role.is_controller()),
         crate::cut::warning(&service.node.catalog(), &leader::stuck(service), STUCK),
         count(

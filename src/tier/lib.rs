@@ -36,6 +36,7 @@ mod leader;
 mod lineage;
 mod listing;
 mod merge;
+mod outdated;
 mod ownership;
 mod reader;
 mod remote;

@@ -272,7 +272,7 @@ async fn inherit_gaps(service: &Service, backup: &fill::Backup, source: TopicId,
 }
 
 /// Keeps retention from deleting the records of these topics as soon as they are restored.
-async fn hold_retention(service: &Service, topics: &[TopicId]) -> Result<()> {
+pub(crate) async fn hold_retention(service: &Service, topics: &[TopicId]) -> Result<()> {
     let now = service.node.runtime.now().wall;
     let hold = |&id: &TopicId| {
         let retention_ms = service.node.catalog().by_id(id)?.settings_in_force().limits().retention_ms?;

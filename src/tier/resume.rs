@@ -29,7 +29,7 @@ use crate::lineage::Backups;
 use crate::remote::{Error, Partitions, Result};
 use crate::service::Service;
 use crate::verify::CONCURRENT_PARTITIONS;
-use crate::{object, ownership, port, rewind, rollback, starts};
+use crate::{object, outdated, ownership, port, rewind, rollback, starts};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node without a tier looks whether its cluster has one.
@@ -169,6 +169,11 @@ impl Bucket {
         self.latest.as_ref().and_then(|cut| cut.entry(id)).map_or(Offset::ZERO, |entry| entry.start)
     }
 
+    /// Returns whether an object is from the history that this node does not know.
+    pub(crate) fn is_later(&self, object: &object::ObjectName) -> bool {
+        self.lost_tokens.contains(&object.token)
+    }
+
     /// Returns whether the prefix's owner continues this cluster's history beyond what this node knows.
     pub(crate) fn is_ahead(&self) -> bool {
         !self.lost_tokens.is_empty()
@@ -263,6 +268,9 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         stays_in_tier: status.end == Offset::ZERO && has_start && is_servable,
     });
     if begun.is_none() {
+        if bucket.is_ahead() {
+            outdated::hold_retention(service, vec![id.topic]).await?;
+        }
         service.submit_restore(RestoreChange::BeginResume { partition: id, plan, at: now }).await?;
     }
     if reuses_epoch && is_replicated {

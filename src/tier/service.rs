@@ -31,8 +31,8 @@ use crate::settings::Settings;
 use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{
-    NO_TIER, admin, backup, check, cleanup, fill, freeze, leader, ownership, reader, repair, restore, resume,
-    rollback, scrub, starts, upload,
+    NO_TIER, admin, backup, check, cleanup, fill, freeze, leader, outdated, ownership, reader, repair,
+    restore, resume, rollback, scrub, starts, upload,
 };
 
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
@@ -85,6 +85,7 @@ pub struct Service {
     /// The prefix that a whole cluster is restored from.
     pub(crate) source: Option<Remote>,
     pub(crate) ownership: ownership::State,
+    pub(crate) outdated: outdated::State,
     pub(crate) leaders: leader::State,
     pub(crate) starts: starts::State,
     pub(crate) reader: reader::State,
@@ -112,6 +113,7 @@ impl Service {
             stats,
             shards,
             ownership: ownership::State::default(),
+            outdated: outdated::State::default(),
             leaders: leader::State::default(),
             starts: starts::State::default(),
             reader: reader::State::default(),
@@ -165,7 +167,7 @@ impl Service {
                 tasks.extend([ownership::run(self).boxed_local(), never(ownership::watch_store(self))]);
                 tasks.extend([never(leader::run(self)), never(starts::run(self))]);
                 tasks.extend([never(backup::run(self)), never(cleanup::run(self))]);
-                tasks.push(never(check::run(self)));
+                tasks.extend([never(check::run(self)), never(outdated::run(self))]);
             }
             select_all(tasks).await.0
         };

@@ -4,15 +4,16 @@ use std::fs;
 use std::path::Path;
 
 use ringmain_client::blocking::Client;
-use ringmain_client::{PartitionIndex, Start};
+use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig, Start};
 use ringmain_server::serve::Beside;
 use ringmain_tier::settings::Settings;
 
-use super::backups::{objects, quiet};
+use super::backups::{objects, problems, quiet};
 use super::cluster::wait;
-use super::directory;
+use super::restores::run;
 use super::resumes::{self, copy_disk, empty_disk, recover};
 use super::tier::{create, read, start, write};
+use super::{client_of, directory};
 
 #[test]
 fn a_backup_after_a_recovery_repairs_a_partition_that_has_not_changed() {
@@ -75,5 +76,44 @@ fn an_earlier_backup_keeps_the_objects_that_have_replaced_its_own_after_the_snap
     wait(|| client.claim_tier(), Result::is_ok).unwrap();
     client.restore_whole_topic("orders", "restored", Some(client.list_backups().unwrap()[0])).unwrap();
     assert_eq!(read(&client, "restored"), [0, 1]);
+    node.stop().unwrap();
+}
+
+#[test]
+fn an_outdated_retention_spares_the_adopted_records() {
+    let directory = directory();
+    let short = "retention.ms=60000 segment.ms=100";
+    let (node, client) = return_to_snapshot(directory.path(), short, |node, client| {
+        assert!(run(Some(node.native()), "topic alter orders --set retention.ms=-1").0);
+        write(client, "orders", 4..6);
+    });
+    write(&client, "orders", 6..7);
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    create(&client, "control", short);
+    write(&client, "control", 0..1);
+    wait(
+        || client.offset_of("control", PartitionIndex(0), Start::Beginning).unwrap().get(),
+        |&start| start == 1,
+    );
+    assert!(read(&client, "orders").ends_with(&[4, 5, 6]));
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_partition_that_was_added_after_the_snapshot_is_named_and_can_be_adopted() {
+    let (directory, add) = (directory(), |node: &Beside| {
+        assert!(run(Some(node.native()), "topic add-partitions orders --partitions 2").0);
+    });
+    let (node, client) = return_to_snapshot(directory.path(), "retention.ms=-1", |node, _| {
+        add(node);
+        let record = ProduceRecord::new("later").partition(PartitionIndex(1));
+        client_of(node).producer(ProducerConfig::default()).send("orders", &record).unwrap().wait().unwrap();
+    });
+    wait(|| problems(&client), |problems| problems.contains("orders/1: the prefix has records"));
+    add(&node);
+    node.stop().unwrap();
+    let (node, client) = start_adopting(directory.path());
+    let end = || client.offset_of("orders", PartitionIndex(1), Start::End).ok();
+    wait(end, |end| end.is_some_and(|end| end.get() == 1));
     node.stop().unwrap();
 }

@@ -1,0 +1,84 @@
+//! Guards against what a cluster has forgotten when it continues on older metadata than the prefix's owner had.
+
+use core::cell::RefCell;
+use core::convert::Infallible;
+use core::time::Duration;
+
+use ringmain_metadata::level::Level;
+use ringmain_wire::collections::SortedSet;
+use ringmain_wire::ids::{PartitionId, TopicId};
+
+use crate::lineage::Backups;
+use crate::object::TOPICS;
+use crate::remote::{Partitions, Result};
+use crate::resume::Bucket;
+use crate::service::Service;
+use crate::{cut, restore};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const UNKNOWN: &str = "the prefix has records of these partitions, which were created after this cluster's metadata; restore their topics from a backup, or add partitions with one replica again and restart their nodes with --adopt-later-records, before `ringmain tier claim` gives them up";
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// Names the partitions that only the later history has, until the cluster owns the prefix.
+    pub(crate) problem: RefCell<Option<String>>,
+}
+
+/// Examines the prefix once each time that the cluster turns out not to own it.
+pub(crate) async fn run(service: &Service) -> Infallible {
+    let mut is_examined = false;
+    loop {
+        service.node.sleep(POLL_INTERVAL).await;
+        if service.ownership.problem().is_none() {
+            service.outdated.problem.take();
+            is_examined = false;
+        } else if !is_examined && service.node.role().await.is_controller() {
+            let examined = examine(service).await;
+            is_examined = examined
+                .inspect_err(|error| tracing::debug!("the prefix is examined later: {error}"))
+                .is_ok();
+        }
+    }
+}
+
+async fn examine(service: &Service) -> Result<()> {
+    let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
+    if !bucket.is_ahead() {
+        return Ok(());
+    }
+    if service.settings.adopts_later_records || !service.node.catalog().layout().recoveries().is_empty() {
+        let topics = service.node.catalog().topics().map(|topic| topic.id).collect();
+        hold_retention(service, topics).await?;
+    }
+    let (mut partitions, mut unknown) = (Partitions::new(service.tier()?, TOPICS), SortedSet::new());
+    while let Some((id, objects)) = partitions.next().await? {
+        let is_unknown = id != PartitionId::METADATA && service.node.catalog().topic_of(id).is_none();
+        unknown.extend((is_unknown && objects.iter().any(|object| bucket.is_later(object))).then_some(id));
+    }
+    let problem = cut::warning(&service.node.catalog(), &unknown, UNKNOWN);
+    problem.iter().for_each(|problem| tracing::error!("{problem}"));
+    service.outdated.problem.replace(problem);
+    Ok(())
+}
+
+/// Spares the records of `topics` for a while, because their retention may have been raised in the metadata that is lost.
+pub(crate) async fn hold_retention(service: &Service, mut topics: Vec<TopicId>) -> Result<()> {
+    let now = service.node.runtime.now().wall;
+    topics.retain(|&id| {
+        let catalog = service.node.catalog();
+        catalog.restores().hold(id) < Some(now) && catalog.by_id(id).is_some_and(|topic| !topic.is_internal())
+    });
+    if service.node.role().await.level < Level::RESTORES {
+        return Ok(());
+    }
+    restore::hold_retention(service, &topics).await?;
+    let catalog = service.node.catalog();
+    for (topic, until) in topics.iter().filter_map(|&id| catalog.by_id(id).zip(catalog.restores().hold(id))) {
+        tracing::warn!(
+            "topic {:?} may have had a longer retention.ms than in this older metadata, which deletes records from {} on; to keep them, raise it with `ringmain topic alter`",
+            topic.name,
+            cut::format_time(until)
+        );
+    }
+    Ok(())
+}
