@@ -12,9 +12,9 @@ use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::native::mirror::TopicState;
 
 use crate::admin::some_of;
+use crate::moved::Moved;
 use crate::namesakes;
 use crate::scope::{Scope, for_each_of, implies};
 
@@ -37,6 +37,8 @@ pub(crate) struct AclMemory {
 struct Changes {
     add: Vec<Acl>,
     remove: Vec<Acl>,
+    /// ACLs that preserve a part of those that are removed.
+    replace: Vec<Acl>,
     /// ACLs that exist already.
     track: Vec<Acl>,
     /// ACLs that stay as they are.
@@ -45,7 +47,7 @@ struct Changes {
 
 impl AclMemory {
     /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ. The `attached` topics follow a topic of the source, or are about to. The `detached` ones no
-    /// longer do, so what happens to their names there opens them to nobody. Revocations reach them until they are promoted.
+    /// longer do, so what happens to their names there opens them to nobody. Revocations reach them unless they have [`Moved`].
     pub(crate) fn plan(
         &mut self,
         catalog: &Catalog,
@@ -61,6 +63,8 @@ impl AclMemory {
         let (mut wanted, expanded) = (scope.narrow(source, catalog, is_removed), without_memberships(source));
         let is_detached = |acl: &Acl| is_on(detached, acl);
         wanted.retain(|acl| !acl.is_allowed || !is_detached(acl));
+        let moved = Moved::of(catalog, name);
+        moved.spare(&mut wanted, (catalog, tracked), attached.iter().chain(detached));
         let no_topics = SortedSet::new();
         let unrelated = scope.unrelated_topics().unwrap_or(&no_topics);
         // A new prefix or wildcard is narrowed to the other topics. A user can keep it for future topics, and be denied unrelated ones.
@@ -111,7 +115,7 @@ impl AclMemory {
             if catalog.permissions().has(acl) { &mut changes.track } else { &mut changes.add }
                 .push(acl.clone());
         }
-        let [mut removed, mut outside, mut revoked, mut retained] = [const { Vec::new() }; 4];
+        let [mut removed, mut outside, mut revoked, mut retained, mut kept] = [const { Vec::new() }; 5];
         for (acl, state) in tracked {
             let is_copied = mirrors.copied_acls.contains(acl);
             let is_in_force = || expanded.iter().any(|wide| implies(wide, acl));
@@ -126,8 +130,8 @@ impl AclMemory {
                     changes.forget.extend((now >= since + REMOVAL_RETENTION).then(|| acl.clone()));
                 }
                 _ if wanted.contains(acl) => {}
-                _ if is_detached(acl)
-                    && (!acl.is_allowed || is_promoted(catalog, &acl.name) || is_in_force()) => {}
+                AclState::Present if moved.needs(acl) => kept.extend((!is_in_force()).then_some(acl)),
+                _ if is_detached(acl) && (!acl.is_allowed || is_in_force()) => {}
                 AclState::Present if protects_unrelated(acl) => retained.push(acl),
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
@@ -143,6 +147,12 @@ impl AclMemory {
                 _ => changes.forget.push(acl.clone()),
             }
         }
+        changes.replace = changes
+            .remove
+            .iter()
+            .flat_map(|acl| moved.part_of(acl))
+            .filter(|acl| !catalog.permissions().has(acl))
+            .collect();
         changes.keep_closed(catalog, detached, None);
         changes.keep_closed(catalog, unrelated, mirrors.by_name.get(name).and_then(namesakes::login));
         let left_out: Vec<&Acl> = source
@@ -174,6 +184,10 @@ impl AclMemory {
                 outside,
                 "these copied ACLs reach beyond the mirror's topics; remove those that are not needed with `ringmain acl remove`",
             ),
+            (
+                kept,
+                "the source no longer has these ACLs, but the clients of promoted topics may need them, so they stay",
+            ),
             (revoked, "the source no longer has these ACLs, but the mirror has not added them, so they stay"),
             (
                 left_out,
@@ -193,11 +207,6 @@ impl AclMemory {
 /// Returns whether an ACL names one of `topics`.
 fn is_on(topics: &SortedSet<String>, acl: &Acl) -> bool {
     acl.kind == Kind::Topic && !acl.is_prefix && topics.contains(&acl.name)
-}
-
-fn is_promoted(catalog: &Catalog, name: &str) -> bool {
-    let mirrored = catalog.by_name(name).and_then(|topic| catalog.mirrors().topics.get(&topic.id));
-    mirrored.is_some_and(|it| it.state != TopicState::Mirroring)
 }
 
 /// Returns whether an ACL denies a name under which this cluster keeps records, in a copy or in the trash.
@@ -238,7 +247,7 @@ impl Changes {
             Command::AlterAcls(AlterAcls { add: add.to_vec(), remove: remove.to_vec(), trial: None })
         };
         let add = |acls: &[Acl]| [track(acls, &[]), alter(acls, &[])];
-        (denials.chunks(ACLS_PER_COMMAND).flat_map(add))
+        (denials.chunks(ACLS_PER_COMMAND).chain(self.replace.chunks(ACLS_PER_COMMAND)).flat_map(add))
             .chain(self.remove.chunks(ACLS_PER_COMMAND).flat_map(|acls| [alter(&[], acls), track(&[], acls)]))
             .chain(grants.chunks(ACLS_PER_COMMAND).flat_map(add))
             .chain(self.track.chunks(ACLS_PER_COMMAND).map(|acls| track(acls, &[])))

@@ -82,11 +82,11 @@ impl Report {
         self.groups.iter().filter(|(_, it)| *it == result).map(|(group, _)| group.clone()).collect()
     }
 
-    /// Forgets the groups that are not among the source's `names`.
-    pub(crate) fn retain_groups(&mut self, names: &SortedSet<&String>) {
+    /// Forgets the groups that are not among the source's `names`. If some topics are promoted, those may have moved here with them.
+    pub(crate) fn retain_groups(&mut self, names: &SortedSet<&String>, may_have_moved: bool) {
         let copied = self.groups_with(&Committed::Done);
         self.dropped.splice(..0, copied);
-        self.dropped.retain(|name| !names.contains(name));
+        self.dropped.retain(|name| !may_have_moved && !names.contains(name));
         self.dropped.truncate(DROPPED_MAX);
         self.groups.retain(|name, _| names.contains(name));
         self.queues.retain(|name| names.contains(name));

@@ -25,6 +25,7 @@ mod fetcher;
 mod follower;
 mod group_settings;
 mod groups;
+mod moved;
 mod namesakes;
 mod offsets;
 mod promotion;

@@ -10,6 +10,7 @@ use ringmain_metadata::mirror::Mirror;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::native::mirror::TopicState;
 
 use crate::controller::{Copier, Session, about, leaders};
 use crate::groups::Group;
@@ -128,7 +129,15 @@ impl Service<'_> {
             ends.insert(partitions[&name], end.map_err(|error| about(&name, &error))?);
         }
         // A group whose topics are promoted is this cluster's own.
-        session.report.borrow_mut().retain_groups(&groups.iter().map(|group| &group.offsets.group).collect());
+        let is_partial = self
+            .host
+            .catalog()
+            .topics_of_mirror(&mirror.spec.name)
+            .any(|(_, it)| it.state != TopicState::Mirroring);
+        session
+            .report
+            .borrow_mut()
+            .retain_groups(&groups.iter().map(|group| &group.offsets.group).collect(), is_partial);
         let problem = groups.iter().find_map(|group| group.problem.clone());
         groups.retain(|group| group.problem.is_none());
         copier.pending = Some(Snapshot { taken, groups, ends });

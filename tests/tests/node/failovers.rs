@@ -196,3 +196,32 @@ fn a_drill_fails_while_the_standby_lacks_users() {
     west.run("user create shop --password-file password");
     wait(|| west.run_as("root", "dr drill dr --sample 200ms"), Result::is_ok).unwrap();
 }
+
+#[test]
+fn neither_a_denial_nor_a_cleanup_at_the_source_locks_out_an_application_that_has_moved() {
+    for flags in ["", " --topics or*"] {
+        let (east, west) = start();
+        let grants = ["--operation all --topic or --prefix", "--operation read --group shop"];
+        east.run("topic create organs\ngroup seek shop --topic orders --to 1");
+        grants.iter().for_each(|grant| drop(east.run(&format!("acl allow --user shop {grant}"))));
+        let create = format!("{}{flags}", mirror_as("root", &east));
+        west.run(&format!("user create shop --password-file password\n{create}"));
+        wait_for_status(&west, "groups: shop");
+        west.run("mirror promote dr --topics orders");
+        std::fs::write(west.files.path().join("records"), "4\n").unwrap();
+        east.run("acl deny --user shop --operation write --topic *");
+        west.run(&create);
+        west.run_as("shop", "topic produce orders records").unwrap();
+        grants.iter().for_each(|grant| drop(east.run(&format!("acl remove --user shop {grant}"))));
+        west.run(&create);
+        assert!(
+            west.run_as("shop", "topic consume orders --group shop -e").unwrap().starts_with("2\n3\n4\n")
+        );
+        west.run_as("shop", "topic describe organs").unwrap_err();
+        let status = west.run("mirror status");
+        assert!(
+            status.contains("clients of promoted topics may need them") && !status.contains("start over"),
+            "{status}"
+        );
+    }
+}
