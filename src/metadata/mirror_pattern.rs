@@ -74,6 +74,11 @@ impl Filter {
         self.named.iter().map(String::as_str)
     }
 
+    /// Like [`names`](Self::names), without the regular expressions among them.
+    pub fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.names().filter(|name| crate::controller::check_name(name).is_ok())
+    }
+
     /// Returns whether the pattern has this very name.
     pub fn spells_out(&self, name: &str) -> bool {
         self.named.contains(name)

@@ -19,7 +19,7 @@ use ringmain_wire::native::permissions::AclEntry;
 use crate::acls::AclMemory;
 use crate::admin::some_of;
 use crate::connection::check;
-use crate::scope::{Limits, Scope, with_prefix};
+use crate::scope::{Limits, Scope, for_each_of, with_prefix};
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
 use crate::topics::Plan;
@@ -30,6 +30,7 @@ const ANY: i8 = 1;
 const PREFIXED: i8 = 4;
 const ALLOW: i8 = 3;
 
+const NOT_GRANTED: &str = "no ACL of the source allows applications these topics; those that rely on allow.everyone.if.no.acl.found need ACLs here";
 const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
 
 impl Service<'_> {
@@ -45,11 +46,10 @@ impl Service<'_> {
         let (name, acls) = (&mirror.spec.name, self.source_acls(client, metadata, notes).await?);
         let acls: Option<SortedSet<Acl>> =
             acls.map(|acls| acls.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect());
-        let is_open =
-            acls.as_ref().is_some_and(|acls| !acls.is_empty() || mirror.spec.source.login.is_some())
-                && !self.host.node.role().await.enforces_acls;
-        notes.extend(is_open.then(|| NOT_ENFORCED.to_owned()));
         let planned: SortedSet<String> = plan.topics.iter().map(|name| local_name(mirror, name)).collect();
+        let is_enforced = self.host.node.role().await.enforces_acls;
+        notes
+            .extend(acls.as_ref().and_then(|acls| describe_enforcement(mirror, acls, &planned, is_enforced)));
         let scope = if mirror.options.copies_all_acls {
             Scope::Everything
         } else if mirror.options.is_for_all_topics(&mirror.spec.topics) {
@@ -210,4 +210,24 @@ impl Service<'_> {
         );
         Ok(Some(acls))
     }
+}
+
+/// Says how this cluster lets other clients use `topics` than a source with these `acls` may.
+fn describe_enforcement(
+    mirror: &Mirror,
+    acls: &SortedSet<Acl>,
+    topics: &SortedSet<String>,
+    is_enforced: bool,
+) -> Option<String> {
+    if !is_enforced {
+        return (!acls.is_empty() || mirror.spec.source.login.is_some()).then(|| NOT_ENFORCED.to_owned());
+    }
+    let login = namesakes::login(mirror);
+    let grants = acls
+        .iter()
+        .filter(|acl| acl.is_allowed && acl.kind == Kind::Topic && Some(&acl.principal) != login.as_ref());
+    let granted: SortedSet<String> =
+        grants.flat_map(|acl| for_each_of(acl, topics)).map(|acl| acl.name).collect();
+    let others = Vec::from_iter(topics.difference(&granted));
+    (!others.is_empty()).then(|| format!("{NOT_GRANTED}: {}", some_of(&others)))
 }

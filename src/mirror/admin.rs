@@ -253,7 +253,8 @@ impl Service<'_> {
         {
             plan.problems.extend(plan.encrypted.iter().map(|topic| (topic.clone(), problem.clone())));
         }
-        status.notes.extend(plan.notes());
+        let hidden = self.find_hidden(client, mirror, metadata).await.unwrap_or_default();
+        status.notes.extend(plan.notes().chain(hidden.into_iter().map(str::to_owned)));
         status.problems.extend(
             plan.problems.iter().map(|(topic, problem)| format!("topic {topic:?} is not copied: {problem}")),
         );

@@ -34,8 +34,6 @@ const RECORD_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// How many groups that the source has dropped are remembered.
 const DROPPED_MAX: usize = 100;
 
-const HIDDEN_GROUPS: &str = "the mirror's user may not describe all groups at the source; the offsets of those that it cannot see are not copied";
-
 /// What one controller knows of a mirror.
 pub(crate) struct Session {
     /// Held while anything is copied, so that older offsets never replace newer ones.
@@ -47,8 +45,8 @@ pub(crate) struct Copier {
     pub(crate) client: Client,
     pub(crate) acls: AclMemory,
     pub(crate) offsets: OffsetCopier,
-    /// See [`Service::sees_all_groups`]. It is not asked often, because the source logs each refusal.
-    pub(crate) sees_all_groups: Option<bool>,
+    /// See [`Service::find_hidden`]. It is not asked often, because the source logs each refusal.
+    pub(crate) hidden: Option<Vec<&'static str>>,
     pub(crate) fence: Option<Fence>,
     pub(crate) group_wait: Option<GroupWait>,
 }
@@ -155,7 +153,7 @@ impl Service<'_> {
                 client: Client::new(mirror),
                 acls: AclMemory::default(),
                 offsets: OffsetCopier::default(),
-                sees_all_groups: None,
+                hidden: None,
                 fence,
                 group_wait: None,
             };
@@ -219,9 +217,9 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<(Metadata, Plan)> {
-        let Copier { client, acls, sees_all_groups, .. } = copier;
+        let Copier { client, acls, hidden, .. } = copier;
         if client.settings != Settings::of(mirror) {
-            (*client, *sees_all_groups) = (Client::new(mirror), None);
+            (*client, *hidden) = (Client::new(mirror), None);
         }
         let (mut problems, mut notes) = (Vec::new(), Vec::new());
         let survey = async {
@@ -258,10 +256,10 @@ impl Service<'_> {
             problems.extend(
                 self.copy_group_settings(session, client, (mirror, &metadata), &mut notes).await.err(),
             );
-            if sees_all_groups.is_none() {
-                *sees_all_groups = self.sees_all_groups(client, &metadata).await.ok();
+            if hidden.is_none() {
+                *hidden = self.find_hidden(client, mirror, &metadata).await.ok();
             }
-            notes.extend((*sees_all_groups == Some(false)).then(|| HIDDEN_GROUPS.to_owned()));
+            notes.extend(hidden.iter().flatten().map(|&note| note.to_owned()));
             problems.extend(
                 plan.problems
                     .iter()

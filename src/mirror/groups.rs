@@ -6,6 +6,9 @@ use ringmain_metadata::mirror::{CLIENT_ID, Mirror};
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::kafka::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
 use ringmain_wire::kafka::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestGroup,
 };
@@ -17,11 +20,16 @@ use crate::connection::check;
 use crate::host::GroupOffsets;
 use crate::service::local_group;
 use crate::source::{Client, Metadata, Name};
+use crate::topics::TOPIC_RESOURCE;
 use crate::{Result, Service};
 
 /// From this version on, an OffsetFetch may name several groups.
 const FETCHES_SEVERAL: i16 = 8;
 const GROUPS_PER_REQUEST: usize = 100;
+
+const HIDDEN_GROUPS: &str = "the mirror's user may not describe all groups at the source; the offsets of those that it cannot see are not copied";
+const HIDDEN_TOPICS: &str =
+    "the mirror's user may not describe all topics at the source; those that it cannot see are not copied";
 
 /// A group of the source, as far as it concerns some partitions.
 #[derive(Clone, Debug)]
@@ -156,14 +164,38 @@ impl Service<'_> {
             .collect())
     }
 
-    /// Returns whether the mirror's user may describe a group of any name. The source leaves the others out of its list without a word.
-    pub(crate) async fn sees_all_groups(&self, client: &mut Client, metadata: &Metadata) -> Result<bool> {
+    /// Returns notes on the groups and topics that the mirror's user may not describe. The source leaves those out of its lists without a word.
+    pub(crate) async fn find_hidden(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+    ) -> Result<Vec<&'static str>> {
         let groups =
             vec![OffsetFetchRequestGroup { group_id: CLIENT_ID, topics: None, ..Default::default() }];
         let request = OffsetFetchRequest { group_id: CLIENT_ID, topics: None, groups, require_stable: false };
         let reply = client.send(self.host, &metadata.origin, &request).await?;
         let response: OffsetFetchResponse<'_> = reply.decode()?;
         let mut codes = response.groups.iter().map(|group| group.error_code).chain([response.error_code]);
-        Ok(codes.all(|code| code != ErrorCode::GroupAuthorizationFailed))
+        let mut notes = Vec::from_iter(
+            codes.any(|code| code == ErrorCode::GroupAuthorizationFailed).then_some(HIDDEN_GROUPS),
+        );
+        if mirror.spec.topics.split(',').count() > Filter::of_topics(mirror)?.topic_names().count() {
+            let resource = DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: CLIENT_ID,
+                configuration_keys: None,
+            };
+            let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+            let reply = client.send(self.host, &metadata.origin, &request).await?;
+            let results = reply.decode::<DescribeConfigsResponse<'_>>()?.results;
+            notes.extend(
+                results
+                    .iter()
+                    .any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed)
+                    .then_some(HIDDEN_TOPICS),
+            );
+        }
+        Ok(notes)
     }
 }

@@ -185,7 +185,7 @@ impl Service<'_> {
         notes: &mut Vec<String>,
     ) -> Result<()> {
         // A right may have been granted since.
-        copier.sees_all_groups.take_if(|_| copier.fence.is_none());
+        copier.hidden.take_if(|_| copier.fence.is_none());
         let (metadata, plan) = self.survey(session, copier, mirror).await?;
         if let Some((topic, problem)) = plan.problems.iter().find(|(topic, _)| is_selected(topic)) {
             return Err(format!("topic {topic:?} is not copied: {problem}"));

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringmain_access::gateway_auth::KEYS_TOPIC;
+use ringmain_access::internal_topics::is_internal;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::config::originals;
 use ringmain_metadata::config::{
@@ -32,6 +34,9 @@ const NOT_ENCRYPTED: &str =
     "it is encrypted at the source, but not here; delete the topic here to copy it again";
 
 const UNMATCHED: &str = "the mirror's pattern no longer matches these topics; they are copied until they are promoted, or deleted here";
+const RESERVED: &str =
+    "topics whose names begin with two underscores are copied only if --topics spells them out";
+const ABSENT: &str = "the source has no such topics, or hides them from the mirror's user";
 const CYCLE: &str = "these topics are not copied, because they are copies of what this cluster has";
 const SHORT_TOMBSTONE_LIFETIME: &str = "a key that is deleted during the first copy can stay if that takes longer than delete.retention.ms; raise it at the source until then";
 
@@ -231,8 +236,21 @@ impl Service<'_> {
         metadata: &Metadata,
     ) -> Result<Plan> {
         let (filter, cluster) = (Filter::of_topics(mirror)?, self.host.cluster_id().await?);
-        let matching = metadata.topics.keys().filter(|name| !name.starts_with("__") && filter.matches(name));
-        let (mut names, mut plan): (SortedSet<Rc<str>>, _) = (matching.cloned().collect(), Plan::default());
+        let (mut names, mut plan) = (SortedSet::<Rc<str>>::new(), Plan::default());
+        for name in metadata
+            .topics
+            .keys()
+            .filter(|name| filter.matches(name) && !is_internal(name) && ***name != *KEYS_TOPIC)
+        {
+            if name.starts_with("__") && !filter.spells_out(name) {
+                plan.notes.entry(RESERVED.to_owned()).or_default().push(Rc::clone(name));
+            } else {
+                names.insert(Rc::clone(name));
+            }
+        }
+        for name in filter.topic_names().filter(|&name| !metadata.topics.contains_key(name)) {
+            plan.notes.entry(ABSENT.to_owned()).or_default().push(name.into());
+        }
         // A topic that was dropped would be neither complete nor writable.
         for name in self.followed_topics(mirror) {
             if !filter.matches(&name) {

@@ -225,3 +225,27 @@ fn neither_a_denial_nor_a_cleanup_at_the_source_locks_out_an_application_that_ha
         );
     }
 }
+
+#[test]
+fn a_dry_run_names_the_topics_that_would_stay_behind_or_be_closed() {
+    let (east, west) = start();
+    east.run(
+        "user create copier --password-file password
+         acl allow --user copier --operation describe,describe-configs --cluster
+         acl allow --user copier --operation all --topic orders
+         acl allow --user copier --operation all --topic __connect
+         topic create __connect
+         topic create hidden",
+    );
+    let create = mirror_as("copier", &east);
+    let planned = west.run(&format!("{create} --dry-run"));
+    for note in ["spells them out (__connect)", "may not describe all topics", "need ACLs here: orders"] {
+        assert!(planned.contains(note), "{planned}");
+    }
+    let created = west.run(&format!("{create} --topics __connect,hidden"));
+    assert!(
+        created.contains("mirror's user (hidden)") && !created.contains("describe all topics"),
+        "{created}"
+    );
+    west.run("topic describe __connect");
+}
