@@ -29,6 +29,7 @@ mod identity;
 mod kafka_cluster;
 mod members;
 mod mirror;
+mod mirror_compaction;
 mod mirror_options;
 mod namesakes;
 mod openapi;

@@ -24,10 +24,10 @@ use super::restores::run;
 use super::tier::{create, delete_records, try_delete_records};
 use super::{client_of, directory, kafka_request};
 
-const NAME: &str = "primary";
+pub(super) const NAME: &str = "primary";
 
 /// Starts a single node whose Kafka port is the same after a restart.
-fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
+pub(super) fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
     let mut options = ServeOptions::small(data_dir.to_owned(), 1);
     options.upkeep.retention_every = Duration::from_millis(20);
     let setup = Setup::new(options);
@@ -36,18 +36,18 @@ fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
     (node, client)
 }
 
-fn create_mirror(client: &Client, source: &Beside) -> MirrorStatus {
+pub(super) fn create_mirror(client: &Client, source: &Beside) -> MirrorStatus {
     let source = Source { brokers: vec![source.kafka().unwrap().to_string()], ..Source::default() };
     let spec =
         MirrorSpec { name: NAME.into(), source, topics: "*".into(), throttle: None, copies_access: true };
     client.mirror(MirrorRequest::Create { spec, is_dry_run: false, adopt: Vec::new() }).unwrap().remove(0)
 }
 
-fn status(client: &Client) -> Option<MirrorStatus> {
+pub(super) fn status(client: &Client) -> Option<MirrorStatus> {
     client.mirror(MirrorRequest::Status(Some(NAME.into()))).ok()?.pop()
 }
 
-fn promote(client: &Client, is_forced: bool) -> MirrorStatus {
+pub(super) fn promote(client: &Client, is_forced: bool) -> MirrorStatus {
     let request = MirrorRequest::Promote { name: NAME.into(), topics: None, is_forced };
     wait(|| client.mirror(request.clone()).unwrap().remove(0), |status| status.waiting_for.is_empty())
 }
@@ -59,19 +59,19 @@ fn send(client: &Client, topic: &str, value: &str) -> Result<i64, String> {
 }
 
 /// Returns a topic's committed records as `OFFSET:TIME:VALUE`.
-fn read(client: &Client, topic: &str) -> Option<Vec<String>> {
+pub(super) fn read(client: &Client, topic: &str) -> Option<Vec<String>> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_range(topic, Start::Beginning..Start::End).ok()?;
     let show = |it: ringmain_client::Record| format!("{}:{}:{:?}", it.offset, it.timestamp, it.value);
     consumer.records().map(|record| record.ok().map(show)).collect()
 }
 
-fn wait_until_equal(mirror: &Client, source: &Client, topic: &str) {
+pub(super) fn wait_until_equal(mirror: &Client, source: &Client, topic: &str) {
     let expected = Some(read(source, topic).unwrap());
     wait(|| read(mirror, topic), |records| *records == expected);
 }
 
-fn commit(node: &Beside, client: &Client, offset: i64) {
+pub(super) fn commit(node: &Beside, client: &Client, offset: i64) {
     let partitions = vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
     let topics = vec![OffsetCommitRequestTopic { name: "orders", partitions }];
     let request = OffsetCommitRequest { group_id: "billing", topics, ..Default::default() };
@@ -81,7 +81,7 @@ fn commit(node: &Beside, client: &Client, offset: i64) {
     );
 }
 
-fn committed(client: &Client) -> Option<Offset> {
+pub(super) fn committed(client: &Client) -> Option<Offset> {
     Some(client.group_lag("billing").ok()?.first()?.offset)
 }
 
@@ -197,87 +197,6 @@ fn partitions_that_the_source_does_not_continue_are_stopped() {
     assert_eq!(ends.collect::<Vec<_>>(), [3, 3, 3, 1, 2]);
     assert_eq!(send(&mirror, "truncated", "next"), Ok(2));
     mirror_node.stop().unwrap();
-}
-
-/// Starts a node that compacts at once.
-fn start_compacting(data_dir: &Path) -> (Beside, Client) {
-    let mut options = ServeOptions::small(data_dir.to_owned(), 1);
-    options.upkeep.compaction_every = Duration::from_millis(20);
-    options.upkeep.retention_every = options.upkeep.compaction_every;
-    let node = Setup::new(options)
-        .with_upkeep_at_normal_priority()
-        .with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default())
-        .start()
-        .unwrap();
-    let client = client_of(&node);
-    (node, client)
-}
-
-fn create_compacted(client: &Client, delete_retention_ms: &str) {
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("segment.ms", "1"),
-        ("min.cleanable.dirty.ratio", "0"),
-        ("delete.retention.ms", delete_retention_ms),
-    ];
-    let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).into();
-    client.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("orders", 1) }).unwrap();
-}
-
-fn put(client: &Client, record: &ProduceRecord<'_>) {
-    client.producer(ProducerConfig::default()).send("orders", record).unwrap().wait().unwrap();
-}
-
-/// Deletes the key `ann`, and waits until compaction has removed its tombstone, which leaves only records with the value `other`.
-fn erase(client: &Client) {
-    put(client, &ProduceRecord::tombstone("ann"));
-    let has_only_others = || {
-        put(client, &ProduceRecord::new("other").key("bob"));
-        read(client, "orders").is_some_and(|records| records.iter().all(|it| it.contains("other")))
-    };
-    wait(has_only_others, |&has_only_others| has_only_others);
-}
-
-#[test]
-fn an_outage_that_may_have_missed_a_tombstone_stops_the_partition() {
-    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
-    let (node, source) = start_compacting(&directory.path().join("data"));
-    create_compacted(&source, "1000");
-    put(&source, &ProduceRecord::new("private").key("ann"));
-    let (standby, mirror) = start(&directory.path().join("standby"), &port);
-    create_mirror(&mirror, &node);
-    wait_until_equal(&mirror, &source, "orders");
-    // The controller has seen that by the time it has copied a later commit.
-    commit(&node, &source, 1);
-    wait(|| committed(&mirror), |committed| *committed == Some(Offset(1)));
-    standby.stop().unwrap();
-    erase(&source);
-    let (standby, mirror) = start(&directory.path().join("standby"), &port);
-    let problem = || status(&mirror)?.topics.pop()?.partitions.pop()?.problem;
-    wait(problem, |problem| problem.as_ref().is_some_and(|it| it.contains("missed tombstones")));
-    standby.stop().unwrap();
-    node.stop().unwrap();
-}
-
-#[test]
-fn a_failback_revives_no_key_whose_tombstone_was_compacted_meanwhile() {
-    let directory = directory();
-    let [(east, old), (west, new)] =
-        ["east", "west"].map(|name| start_compacting(&directory.path().join(name)));
-    create_compacted(&old, "1000");
-    put(&old, &ProduceRecord::new("private").key("ann"));
-    put(&old, &ProduceRecord::new("other").key("cy"));
-    create_mirror(&new, &east);
-    promote(&new, false);
-    erase(&new);
-    let route = format!("--to {} --from kafka://{}", east.native(), west.kafka().unwrap());
-    let reversed = run(Some(west.native()), &format!("mirror reverse {NAME} {route}"));
-    assert!(reversed.0, "{reversed:?}");
-    promote(&old, false);
-    let records = read(&client_of(&east), "orders").unwrap();
-    assert!(!records.is_empty() && records.iter().all(|it| it.contains("other")), "{records:?}");
-    east.stop().unwrap();
-    west.stop().unwrap();
 }
 
 /// A source with a record in each of the topics `orders` and `other`, and a standby that has copied them.
@@ -546,29 +465,6 @@ fn a_drill_for_real_passes_on_three_nodes() {
         run(west, &format!("dr drill {NAME} --for-real --sample 200ms --cluster {cluster} {route}"));
     assert!(has_passed, "{report}");
     nodes.into_iter().chain([east]).for_each(|node| node.stop().unwrap());
-}
-
-#[test]
-fn a_compacted_partition_is_copied_with_its_gaps() {
-    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
-    let (node, source) = start_compacting(&directory.path().join("data"));
-    create_compacted(&source, "86400000");
-    let producer = source.producer(ProducerConfig::default());
-    for record in [
-        ProduceRecord::new("1").key("stays"),
-        ProduceRecord::new("2").key("goes"),
-        ProduceRecord::tombstone("goes"),
-    ] {
-        producer.send("orders", &record).unwrap().wait().unwrap();
-    }
-    wait(|| read(&source, "orders"), |records| records.as_ref().is_some_and(|records| records.len() == 2));
-
-    let (mirror_node, mirror) = start(&directory.path().join("standby"), &port);
-    create_mirror(&mirror, &node);
-    assert_eq!(promote(&mirror, false).topics[0].partitions[0].end, Some(Offset(3)));
-    assert_eq!(read(&mirror, "orders"), read(&source, "orders"));
-    mirror_node.stop().unwrap();
-    node.stop().unwrap();
 }
 
 #[test]
