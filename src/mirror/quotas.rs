@@ -1,4 +1,4 @@
-//! Copies quotas. A mirror replaces and removes only the values that it has copied.
+//! Copies quotas. A mirror removes only the values that it has copied, and one of some topics replaces no others.
 
 use ringmain_access::quotas::{self, AlterQuota, Entity, Name, Quotas};
 use ringmain_metadata::catalog::Catalog;
@@ -55,16 +55,16 @@ pub(crate) fn plan(
     let copied = catalog.mirrors().by_name.get(name).map_or(&none, |mirror| &mirror.quotas);
     let entities: SortedSet<&Entity> =
         copied.after(None).chain(source.after(None)).map(|(entity, _)| entity).collect();
-    let (mut commands, mut left_out) = (Vec::new(), Vec::new());
+    let (mut commands, mut left_out, is_limited) =
+        (Vec::new(), Vec::new(), mirror.options.limits_acls(&mirror.spec.topics));
     for entity in entities {
         let [local, before, wanted] =
             [catalog.quotas(), copied, source].map(|it| it.values(entity).collect::<SortedMap<_, _>>());
         // A default would also throttle the clients of this cluster's own topics.
-        let is_too_wide = before.is_empty()
-            && mirror.options.limits_acls(&mirror.spec.topics)
-            && entity.parts().all(|(_, name)| *name == Name::Default);
+        let is_too_wide =
+            before.is_empty() && is_limited && entity.parts().all(|(_, name)| *name == Name::Default);
         let is_own = |key| {
-            !mirror.options.adopts_acls
+            is_limited
                 && local
                     .get(key)
                     .is_some_and(|rate| ![before.get(key), wanted.get(key)].contains(&Some(rate)))
@@ -94,7 +94,7 @@ pub(crate) fn plan(
         );
     }
     notes.extend((!left_out.is_empty()).then(|| {
-        format!("these quotas are not copied, because this cluster has its own, or they are defaults and the mirror has only some topics: {}", some_of(&left_out))
+        format!("these quotas are not copied, because the mirror has only some topics, and they are defaults or this cluster has its own: {}", some_of(&left_out))
     }));
     commands
 }

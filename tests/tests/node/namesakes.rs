@@ -199,7 +199,7 @@ fn a_mirror_says_that_its_acls_protect_nothing_unless_they_are_enforced() {
 }
 
 #[test]
-fn a_mirror_replaces_no_quota_of_this_cluster_and_one_of_some_topics_copies_no_default() {
+fn a_mirror_of_some_topics_replaces_no_quota_of_this_cluster_and_copies_no_default() {
     let (source, node) = (start(""), Served::start(""));
     source.run("quota set --user * --produce 1KiB\nquota set --user ann --produce 1KiB\nquota set --user bob --produce 2KiB");
     node.run("quota set --user ann --produce 10MiB");
