@@ -354,6 +354,7 @@ pub(crate) async fn take_over(service: &Service) -> Result<()> {
         lineage::keep_fork(service.tier()?, &owner.key).await?;
     }
     claim(service, cluster, &owners).await?;
-    service.check.request();
+    // The next backup cannot use their objects.
+    service.check.handle_suspicion();
     Ok(())
 }

@@ -8,7 +8,7 @@ use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig, Start};
 use ringmain_server::serve::Beside;
 use ringmain_tier::settings::Settings;
 
-use super::backups::{objects, problems, quiet};
+use super::backups::{objects, problems, quiet, three_backups};
 use super::cluster::wait;
 use super::restores::run;
 use super::resumes::{self, copy_disk, empty_disk, recover};
@@ -115,5 +115,25 @@ fn a_partition_that_was_added_after_the_snapshot_is_named_and_can_be_adopted() {
     let (node, client) = start_adopting(directory.path());
     let end = || client.offset_of("orders", PartitionIndex(1), Start::End).ok();
     wait(end, |end| end.is_some_and(|end| end.get() == 1));
+    node.stop().unwrap();
+}
+
+#[test]
+fn the_backup_after_a_claim_is_repaired_where_only_disowned_objects_had_its_records() {
+    let directory = directory();
+    let [tier, data, snapshot] = ["tier", "data", "snapshot"].map(|name| directory.path().join(name));
+    let (node, client, _) = three_backups(data.clone(), quiet(&tier));
+    let first = objects(&tier, &client, "orders");
+    node.stop().unwrap();
+    copy_disk(&data, &snapshot);
+    let (node, client) = start(data, quiet(&tier));
+    client.back_up_fully().unwrap();
+    node.stop().unwrap();
+    first.into_iter().for_each(|path| fs::remove_file(path).unwrap());
+    let (node, client) = start_adopting(directory.path());
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    wait(|| client.list_backups().unwrap().len(), |&count| count > 3);
+    // Unlike the cluster's own verification, this starts no repair.
+    wait(|| run(None, &format!("backup verify --from file://{}", tier.display())), |verified| verified.0);
     node.stop().unwrap();
 }
