@@ -73,8 +73,7 @@ impl Mirrors {
             .and_then(|it| self.by_name.get(&it.mirror))
             .is_some_and(|it| it.scratch.is_none());
         for mirror in self.by_name.values_mut().filter(|_| !is_copy) {
-            // A restore, which pauses mirrors, creates topics in another order.
-            mirror.later_topics.extend((!mirror.is_paused && !mirror.is_promoted).then_some(id));
+            mirror.later_topics.extend((!mirror.is_promoted).then_some(id));
         }
     }
 

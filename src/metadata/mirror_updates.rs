@@ -20,6 +20,8 @@ pub enum MirrorUpdate {
     TrackUser { mirror: String, user: String, fingerprints: Vec<String> },
     /// Keeps the drill's mirror `name` from reaching its source. If it does not exist, it gets the source of `of`, and no topics.
     Disconnect { of: String, name: String },
+    /// Adds to a restored mirror's [`later_topics`](Mirror::later_topics).
+    AddLaterTopics { mirror: String, topics: Vec<TopicId> },
 }
 
 /// A topic's local name, and its id at the source.
@@ -56,7 +58,7 @@ impl MirrorUpdate {
             };
             definition.starts.retain(is_in_force);
         }
-        !matches!(self, Self::Fence(..))
+        !matches!(self, Self::Fence(..) | Self::AddLaterTopics { .. })
     }
 }
 
@@ -83,6 +85,9 @@ impl Catalog {
                     Some(mirror) => drop(mirror.users.insert(user, fingerprints)),
                     None => {}
                 }
+            }
+            MirrorUpdate::AddLaterTopics { mirror, topics } => {
+                mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.later_topics.extend(topics));
             }
             MirrorUpdate::Disconnect { of, name } => {
                 if let Some(Mirror { spec, cluster, .. }) = mirrors.by_name.get(&of).map(Mirror::outline) {

@@ -98,17 +98,16 @@ impl AclMemory {
             let denials = namesakes::deny_unrelated(catalog, mirror, in_force, unrelated);
             wanted.extend(denials);
         }
-        // A topic that is gone may come back from a backup.
+        // A topic that is gone may come back from a backup, and then counts as a later one.
         let protects_unrelated = |acl: &Acl| {
-            let is_gone = || {
-                acl.kind == Kind::Topic
-                    && !acl.is_prefix
-                    && acl.name != ANY
-                    && catalog.by_name(&acl.name).is_none()
+            let is_unmirrored = || match catalog.by_name(&acl.name) {
+                Some(topic) => !mirrors.topics.contains_key(&topic.id),
+                None => [Operation::Read, Operation::All].contains(&acl.operation),
             };
+            let names_topic = acl.kind == Kind::Topic && !acl.is_prefix && acl.name != ANY;
             !acl.is_allowed
                 && (is_on(unrelated, acl)
-                    || scope.unrelated_topics().is_some() && is_gone() && acl.operation == Operation::Read)
+                    || scope.unrelated_topics().is_some() && names_topic && is_unmirrored())
         };
         let (mut changes, absent_before) = (Changes::default(), core::mem::take(&mut self.absent_since));
         for acl in wanted.iter().filter(|acl| matches!(tracked.get(acl), None | Some(AclState::Pending))) {

@@ -13,6 +13,7 @@ use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, To
 use ringmain_metadata::config::originals;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::MirrorChange;
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
@@ -35,8 +36,8 @@ const PRODUCER_ID_GAP: i64 = 1 << 40;
 /// Restored records are not deleted for their age for as long as their `retention.ms`, within these bounds. New records wait behind them, so
 /// a longer time could fill the disks.
 const HOLD_MS: (u64, u64) = (60 * 60 * 1_000, 24 * 60 * 60 * 1_000);
-/// Holds, and names of topics, per record of the metadata log.
-const HOLDS_MAX: usize = 4_096;
+/// Ids, and names, of topics per record of the metadata log.
+const TOPICS_MAX: usize = 4_096;
 const NAMES_MAX: usize = 512;
 
 #[derive(Default)]
@@ -178,6 +179,12 @@ async fn drive_cluster_restore(
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
     changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
+    for (name, mirror) in &catalog.mirrors().by_name {
+        let add =
+            |ids: &[TopicId]| MirrorUpdate::AddLaterTopics { mirror: name.clone(), topics: ids.to_vec() };
+        let later: Vec<TopicId> = mirror.later_topics.iter().copied().collect();
+        changes.extend(later.chunks(TOPICS_MAX).map(|ids| Record::Mirror(add(ids).into())));
+    }
     changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
     // The nodes are others, so only the overrides for all of them apply.
     let overrides = catalog.overrides().list().into_iter().filter(|it| it.node.is_none());
@@ -278,7 +285,7 @@ pub(crate) async fn hold_retention(service: &Service, topics: &[TopicId]) -> Res
         let retention_ms = service.node.catalog().by_id(id)?.settings_in_force().limits().retention_ms?;
         Some((id, TimestampMs(now.get() + retention_ms.clamp(HOLD_MS.0, HOLD_MS.1).cast_signed())))
     };
-    for holds in topics.iter().filter_map(hold).collect::<Vec<_>>().chunks(HOLDS_MAX) {
+    for holds in topics.iter().filter_map(hold).collect::<Vec<_>>().chunks(TOPICS_MAX) {
         service.submit_restore(RestoreChange::HoldRetention(holds.to_vec())).await?;
     }
     Ok(())

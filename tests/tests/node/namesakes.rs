@@ -218,3 +218,24 @@ fn a_queue_of_this_cluster_keeps_its_settings() {
     assert!(node.run(&mirror_of(&source)).contains("\"billing\" is a queue of this cluster's own topics"));
     assert_eq!(node.run("group configure billing"), settings);
 }
+
+#[test]
+fn an_earlier_topic_stays_closed_and_a_later_one_open_when_they_are_restored() {
+    let (source, bucket) = (Served::start(""), super::directory());
+    let url = format!("file://{}", bucket.path().display());
+    let node = start(&format!("--tier {url}"));
+    source.run("acl allow --user bob --operation read --topic *");
+    let create = mirror_of(&source);
+    node.run(&format!("{create}\ntopic create later"));
+    node.produce("later", "salary");
+    node.run(&format!(
+        "backup now\ntopic delete payroll --now\nbackup restore payroll --as payroll\n{create}"
+    ));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    let restored = Served::start(&format!("--restore {url}"));
+    restored.run(&create);
+    assert_eq!(
+        [readers(&restored, "payroll"), readers(&restored, "later")],
+        [vec!["cy"], vec!["ann", "bob", "cy"]]
+    );
+}
