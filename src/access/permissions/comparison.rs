@@ -4,7 +4,7 @@ use core::ops::Bound;
 
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
-use super::{ANY, Acl, Operation, ROLE, USER};
+use super::{ANY, Acl, Kind, Operation, ROLE, USER};
 
 /// Replaces memberships by the ACLs of their roles, for each member.
 pub fn without_memberships(source: &SortedSet<Acl>) -> SortedSet<Acl> {
@@ -50,6 +50,7 @@ pub fn denials_to_keep(
         }
         literals
     };
+    let granted = without_memberships(before);
     let (before, after, everybody) = (on_topics(before), on_topics(after), format!("{USER}{ANY}"));
     let allowed: SortedSet<_> = before
         .iter()
@@ -66,5 +67,19 @@ pub fn denials_to_keep(
     };
     let lifted = before.difference(&after).filter(|acl| !acl.is_allowed);
     let denials = lifted.chain(after.iter().filter(is_new));
-    denials.map(|acl| Acl { is_allowed: false, ..acl.clone() }).collect()
+    let denials: SortedSet<Acl> = denials.map(|acl| Acl { is_allowed: false, ..acl.clone() }).collect();
+    // One ACL does for all operations, unless it would also deny a lesser right.
+    let lesser = granted.iter().filter(|acl| {
+        acl.is_allowed && acl.operation != Operation::All && !PROTECTED_OPERATIONS.contains(&acl.operation)
+    });
+    let lesser: Vec<&Acl> = lesser.filter(|acl| acl.kind == Kind::Topic).collect();
+    let merge = |acl: &Acl| {
+        let is_whole =
+            PROTECTED_OPERATIONS.iter().all(|&operation| denials.contains(&Acl { operation, ..acl.clone() }))
+                && !lesser.iter().any(|it| {
+                    [&acl.principal, &everybody].contains(&&it.principal) && it.is_for_topic(&acl.name)
+                });
+        Acl { operation: if is_whole { Operation::All } else { acl.operation }, ..acl.clone() }
+    };
+    denials.iter().map(merge).collect()
 }

@@ -3,6 +3,7 @@
 use ringmain_access::permissions::{ANY, Acl, Kind, denials_to_keep};
 use ringmain_client::{Client, TopicSummary};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
+use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
@@ -65,12 +66,18 @@ impl Reversal {
         if !add.is_empty() {
             let message =
                 format!("added {} for topics that only the old primary has", counted(add.len(), "deny ACL"));
-            self.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
+            for add in add.chunks(CHANGED_MAX).map(<[_]>::to_vec) {
+                self.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
+            }
             note(format, "acls_added", &message);
         }
         if !removed.is_empty() {
-            let remove = removed.iter().map(Acl::entry).collect();
-            self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
+            // The denials go last, so that no state in between allows more.
+            let mut entries: Vec<AclEntry> = removed.iter().map(Acl::entry).collect();
+            entries.sort_by_key(|acl| !acl.is_allowed);
+            for remove in entries.chunks(CHANGED_MAX).map(<[_]>::to_vec) {
+                self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
+            }
             note(
                 format,
                 "acls_removed",

@@ -187,6 +187,10 @@ fn a_mirror_of_all_topics_lets_nobody_change_or_delete_an_earlier_topic() {
     {
         assert_denied(&node, "ann", line);
     }
+    assert_eq!(
+        node.run("acl list").lines().filter(|line| line.starts_with("ann") && line.contains(" own ")).count(),
+        1
+    );
 }
 
 #[test]
