@@ -64,7 +64,7 @@ impl AclMemory {
         let is_detached = |acl: &Acl| is_on(detached, acl);
         wanted.retain(|acl| !acl.is_allowed || !is_detached(acl));
         let moved = Moved::of(catalog, name);
-        moved.spare(&mut wanted, (catalog, tracked), attached.iter().chain(detached));
+        let spared = moved.spare(&mut wanted, (catalog, tracked), attached.iter().chain(detached));
         let no_topics = SortedSet::new();
         let unrelated = scope.unrelated_topics().unwrap_or(&no_topics);
         // A new prefix or wildcard is narrowed to the other topics. A user can keep it for future topics, and be denied unrelated ones.
@@ -182,6 +182,10 @@ impl AclMemory {
             (
                 outside,
                 "these copied ACLs reach beyond the mirror's topics; remove those that are not needed with `ringmain acl remove`",
+            ),
+            (
+                spared.iter().collect(),
+                "these denials of the source do not apply to promoted topics, or to this cluster's own; add them here if they should",
             ),
             (
                 kept,

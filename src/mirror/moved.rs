@@ -31,13 +31,13 @@ impl<'a> Moved<'a> {
         acl.kind == Kind::Topic && for_each_of(acl, &self.topics).next().is_some()
     }
 
-    /// Narrows the denials in `wanted` that are new to the mirror and reach these topics to the others among the mirror's `topics`.
+    /// Narrows the denials in `wanted` that are new to the mirror and reach these topics to the others among the mirror's `topics`. Returns them.
     pub(crate) fn spare<'t>(
         &self,
         wanted: &mut SortedSet<Acl>,
         (catalog, tracked): (&Catalog, &SortedMap<Acl, AclState>),
         topics: impl Iterator<Item = &'t String>,
-    ) {
+    ) -> Vec<Acl> {
         let is_new = |acl: &&Acl| {
             !acl.is_allowed
                 && self.is_reached_by(acl)
@@ -46,7 +46,7 @@ impl<'a> Moved<'a> {
         };
         let denials: Vec<Acl> = wanted.iter().filter(is_new).cloned().collect();
         if denials.is_empty() {
-            return;
+            return denials;
         }
         let mut others: SortedSet<String> = topics.cloned().collect();
         let originals =
@@ -58,6 +58,7 @@ impl<'a> Moved<'a> {
             wanted.remove(acl);
             wanted.extend(for_each_of(acl, &others));
         }
+        denials
     }
 
     /// Returns whether an ACL allows one of these topics by its name, or lets their clients use a group or transactions.
