@@ -141,11 +141,10 @@ impl Provider {
             ("code_verifier", verifier),
         ];
         let tokens = self.request_tokens(&grant).await?;
-        let token = tokens["id_token"]
-            .as_str()
-            .ok_or_else(|| LoginError::Refused("the provider has sent no ID token".to_owned()))?;
-        let (mut identity, refresh_token) =
-            (self.verify_id_token(token, Some(&challenge(verifier)), now())?, refresh_token(&tokens));
+        let identity = self.identify(&tokens, Some(&challenge(verifier)), now())?;
+        let mut identity =
+            identity.ok_or_else(|| LoginError::Refused("the provider has sent no ID token".to_owned()))?;
+        let refresh_token = refresh_token(&tokens);
         if refresh_token.is_none() {
             identity.expires = identity.expires.max(TimestampMs(now().get() + UNRENEWABLE_LIFETIME_MS));
         }
@@ -171,7 +170,7 @@ impl Provider {
             self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", &token)]).await?;
         // The old one may be valid only once.
         login.refresh_token = refresh_token(&tokens).or(login.refresh_token.take());
-        match tokens["id_token"].as_str().map(|token| self.verify_id_token(token, None, now())).transpose()? {
+        match self.identify(&tokens, None, now())? {
             Some(identity) if identity.user != login.identity.user => {
                 return Err(LoginError::Token(TokenError::OtherUser.into()));
             }
@@ -232,14 +231,19 @@ impl Provider {
         Ok((response.status(), serde_json::from_slice(response.body()).unwrap_or_default()))
     }
 
-    fn verify_id_token(
+    /// Returns the user of a token response, if that has an ID token.
+    fn identify(
         &self,
-        token: &str,
+        tokens: &Value,
         nonce: Option<&str>,
         now: TimestampMs,
-    ) -> Result<Identity, LoginError> {
+    ) -> Result<Option<Identity>, LoginError> {
+        let Some(token) = tokens["id_token"].as_str() else { return Ok(None) };
         let client = self.console_client().map_err(LoginError::Refused)?;
-        self.verifier.verify_id_token(token, &client.id, nonce, now).map_err(LoginError::Token)
+        let mut identity =
+            self.verifier.verify_id_token(token, &client.id, nonce, now).map_err(LoginError::Token)?;
+        self.verifier.add_denials(&mut identity, tokens["access_token"].as_str().unwrap_or_default());
+        Ok(Some(identity))
     }
 
     fn console_client(&self) -> Result<&ConsoleClient, String> {

@@ -21,6 +21,7 @@ use serde_json::Value;
 pub use self::claims::{Exceptions, TokenRules};
 use self::keys::Algorithm;
 pub use self::keys::KeySet;
+use crate::users::DENY_ONLY;
 
 /// How far the provider's clock may differ from this host's, in seconds.
 const CLOCK_SKEW: f64 = 30.0;
@@ -205,6 +206,17 @@ impl TokenVerifier {
             }
             claims::audiences(claims).any(|name| name == client_id).then_some(()).ok_or(TokenError::Audience)
         })
+    }
+
+    /// Adds the roles of the access token that came with an ID token, for denials only. Some providers put roles only there.
+    pub fn add_denials(&self, identity: &mut Identity, access_token: &str) {
+        let roles = self
+            .signed_claims(access_token)
+            .and_then(|(_, claims)| self.rules.roles(&claims))
+            .unwrap_or_default();
+        let further = roles.iter().filter(|role| !identity.roles.contains(role));
+        let further = further.map(|role| format!("{DENY_ONLY}{}", role.trim_start_matches(DENY_ONLY)));
+        identity.roles = identity.roles.iter().cloned().chain(further).collect();
     }
 
     /// Verifies a token whose header and claims `check_purpose` accepts, and counts the result.

@@ -222,7 +222,7 @@ fn log_in_to_console(takes_header: bool, refreshes: bool) -> (Served, String, Ar
             "/token" if roles.is_empty() => respond("400 Bad Request", &json!({ "error": "invalid_grant" })),
             "/token" => respond(
                 "200 OK",
-                &json!({ "id_token": signer.sign(&claims), "refresh_token": refreshes.then_some("again") }),
+                &json!({ "id_token": signer.sign(&claims), "access_token": signer.sign(&json!({ "iss": url, "groups": ["temps"] })), "refresh_token": refreshes.then_some("again") }),
             ),
             _ => discovery(url),
         }
@@ -264,6 +264,14 @@ fn a_console_session_outlasts_its_id_token_and_follows_the_provider() {
         *roles.lock().unwrap() = current;
         assert_eq!(from_console(&node, "GET /v1/topics/orders", &cookie, "").status, status);
     }
+}
+
+#[test]
+fn a_role_that_only_the_access_token_has_counts_for_denials_in_the_console() {
+    let (node, cookie, _) = log_in_to_console(true, true);
+    node.run("topic create own\nacl allow --role temps --operation describe --topic own\nacl deny --role temps --operation all --topic orders");
+    let status = |topic| from_console(&node, &format!("GET /v1/topics/{topic}"), &cookie, "").status;
+    assert_eq!(["orders", "own"].map(status), [403, 403]);
 }
 
 #[test]
