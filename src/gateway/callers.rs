@@ -40,19 +40,27 @@ pub(super) struct CallerIdentity {
     /// What the caller's token says, if it has used one.
     pub(super) token: Option<Identity>,
     pub(super) address: IpAddr,
+    /// The number of the console session, whose requests end with it.
+    pub(super) session: Option<u64>,
 }
 
 impl CallerIdentity {
     pub(super) const fn anonymous(address: IpAddr) -> Self {
-        Self { user: None, password_stamp: None, token: None, address }
+        Self { user: None, password_stamp: None, token: None, address, session: None }
     }
 
     pub(super) fn of_password(user: Arc<str>, stamp: Hidden, address: IpAddr) -> Self {
-        Self { user: Some(user), password_stamp: Some(stamp.0), token: None, address }
+        Self { user: Some(user), password_stamp: Some(stamp.0), token: None, address, session: None }
     }
 
     pub(super) fn of_token(identity: Identity, address: IpAddr) -> Self {
-        Self { user: Some(Arc::clone(&identity.user)), password_stamp: None, token: Some(identity), address }
+        Self {
+            user: Some(Arc::clone(&identity.user)),
+            password_stamp: None,
+            token: Some(identity),
+            address,
+            session: None,
+        }
     }
 }
 
@@ -99,7 +107,7 @@ impl ShardConnector {
     fn open(
         &self,
         caller: Option<ImpersonatedCaller>,
-        CallerIdentity { user, password_stamp, token, address }: &CallerIdentity,
+        CallerIdentity { user, password_stamp, token, address, .. }: &CallerIdentity,
     ) -> Caller {
         let is_rejected = watch::Sender::new(false);
         let roles = token.as_ref().map(|token| encode_roles(&token.roles).into_bytes());
@@ -193,6 +201,13 @@ impl Callers {
         caller
     }
 
+    /// Ends the requests and streams of a console session.
+    pub(super) fn reject_session(&self, number: u64) {
+        for (_, known) in self.lock().iter().filter(|(who, _)| who.session == Some(number)) {
+            known.caller.is_rejected.send_replace(true);
+        }
+    }
+
     /// Periodically closes the connections of idle callers. Never returns.
     pub(super) async fn close_idle(&self) -> Infallible {
         loop {
@@ -237,6 +252,7 @@ mod tests {
         CallerIdentity {
             user: user.map(Arc::from),
             token: None,
+            session: None,
             password_stamp: None,
             address: Ipv4Addr::from(number).into(),
         }

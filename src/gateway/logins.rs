@@ -233,6 +233,7 @@ async fn find_session(
 ) -> Result<Option<CallerIdentity>, Problem> {
     let Some(session) = app.logins.sessions.find(now(), headers) else { return Ok(None) };
     let address = sender.address.to_canonical();
+    let in_session = |who| Some(CallerIdentity { session: Some(session.number), ..who });
     let password = match session.proof {
         Proof::Password(password) => password,
         Proof::Provider(login, _) => {
@@ -247,13 +248,15 @@ async fn find_session(
                     return Err(problem);
                 }
             }
-            return Ok(Some(CallerIdentity::of_token(login.identity.clone(), address)));
+            return Ok(in_session(CallerIdentity::of_token(login.identity.clone(), address)));
         }
     };
     let auth_caller = app.auth_caller.broker.client().await?;
     let mut cached = password.lock().await;
     match app.logins.passwords.confirm(auth_caller, address, (&session.user, ""), &mut cached).await {
-        Ok(right) => Ok(Some(CallerIdentity::of_password(Arc::clone(&session.user), right.stamp, address))),
+        Ok(right) => {
+            Ok(in_session(CallerIdentity::of_password(Arc::clone(&session.user), right.stamp, address)))
+        }
         Err(problem) => {
             if !problem.is_transient() {
                 app.logins.sessions.end(headers);

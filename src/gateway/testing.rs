@@ -46,6 +46,7 @@ impl Stand {
         };
         let app = Arc::new(App::new(options, is_closing));
         let caller = app.callers.find(CallerIdentity {
+            session: None,
             user: None,
             token: None,
             password_stamp: None,

@@ -54,6 +54,9 @@ async fn log_in(
 
 async fn log_out(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, Problem> {
     check_from_console(&headers)?;
+    if let Some(session) = app.logins.sessions.find(now(), &headers) {
+        app.callers.reject_session(session.number);
+    }
     Ok(([(SET_COOKIE, app.logins.sessions.end(&headers))], json(&json!({ "user": null }))).into_response())
 }
 

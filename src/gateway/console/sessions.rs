@@ -31,6 +31,8 @@ pub(crate) struct Sessions {
 #[derive(Debug)]
 struct SessionTable {
     tokens: Nonces,
+    /// The number of sessions that have begun.
+    count: u64,
     /// Sessions by cookie token.
     sessions: BTreeMap<String, Session>,
 }
@@ -38,6 +40,7 @@ struct SessionTable {
 /// The session of a logged-in user.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
+    pub(crate) number: u64,
     pub user: Arc<str>,
     pub(crate) proof: Proof,
     until: Instant,
@@ -59,7 +62,7 @@ impl Sessions {
             *digest.as_ref().first_chunk::<32>().expect("a digest of 256 bits")
         };
         let number = u64::from_le_bytes(*draw("cookie").first_chunk().expect("it is longer"));
-        let open = SessionTable { tokens: Nonces::new(&draw("tokens")), sessions: BTreeMap::new() };
+        let open = SessionTable { tokens: Nonces::new(&draw("tokens")), count: 0, sessions: BTreeMap::new() };
         Self { cookie: format!("ringmain-{number:016x}"), open: Mutex::new(open) }
     }
 
@@ -81,8 +84,9 @@ impl Sessions {
                 open.sessions.remove(&oldest);
             }
         }
-        let token = open.tokens.draw();
-        open.sessions.insert(token.clone(), Session { user, proof, until: now + lifetime });
+        open.count += 1;
+        let (token, number) = (open.tokens.draw(), open.count);
+        open.sessions.insert(token.clone(), Session { number, user, proof, until: now + lifetime });
         self.cookie(&token, lifetime, is_encrypted)
     }
 

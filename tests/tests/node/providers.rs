@@ -311,3 +311,22 @@ fn a_node_that_joins_says_that_its_certificate_lacks_its_address() {
     second.wait_for_line(&[warning]);
     assert!(second.run_as("root", "cluster health").unwrap_or_else(|text| text).contains(warning));
 }
+
+#[test]
+fn a_logout_ends_the_streams_of_its_session() {
+    let node = Served::start("");
+    node.run("topic create orders");
+    let log_in = || {
+        let response =
+            from_console(&node, "POST /session", "", r#"{ "user": "root", "password": "pencil" }"#);
+        response.header("set-cookie").unwrap_or_else(|| panic!("{}", response.text())).to_owned()
+    };
+    let cookies = [log_in(), log_in()];
+    let [mut ended, mut other] = cookies.each_ref().map(|cookie| {
+        node.http().follow("/v1/topics/orders/messages", &[("cookie", cookie), CONSOLE_HEADER])
+    });
+    assert_eq!(from_console(&node, "DELETE /session", &cookies[0], "").status, 200);
+    node.produce("orders", "later");
+    assert_eq!(other.next_event().1["value"], "later");
+    assert!(!ended.rest().contains("later"));
+}
