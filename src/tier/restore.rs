@@ -53,6 +53,14 @@ fn restored_topic(service: &Service, topic: &Topic, id: TopicId, name: &str, cut
             originals::inherit(&mut configs, &former);
         }
     }
+    // The topic may have been renamed, or have gained originals, since the backup.
+    if let Some(current) = service.node.catalog().by_id(topic.id) {
+        current
+            .originals()
+            .chain([&*current.name])
+            .filter(|&it| it != name)
+            .for_each(|it| originals::inherit(&mut configs, it));
+    }
     StorageChange::CreateRestored(RestoredTopic {
         id,
         name: name.to_owned(),

@@ -332,3 +332,18 @@ fn new_topics_are_encrypted_if_their_predecessor_was_or_the_cluster_says_so() {
             .contains("topics.encryption")
     );
 }
+
+#[test]
+fn a_restored_topic_inherits_what_its_original_has_gained_since_the_backup() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    node.run("topic create staging");
+    node.produce("staging", SECRET);
+    node.run(
+        "backup now
+         topic alter staging --set acl.inherit.from=payroll
+         topic delete staging
+         backup restore staging --as copy.staging",
+    );
+    assert_eq!(readers(&node, "copy.staging"), ["cy"]);
+}
