@@ -334,8 +334,14 @@ async fn cluster_id(service: &Service) -> Result<[u8; 16]> {
 
 /// Proves that this node's catalog is current and its cluster owns the prefix, by committing a new token.
 pub(crate) async fn confirm(service: &Service) -> Result<()> {
-    let role = service.node.role().await;
-    service.ownership.claimed_at.set(None);
+    let (role, latest) = (service.node.role().await, service.node.catalog().storage().claim.clone());
+    match latest.filter(|_| service.ownership.claimed_at.get().is_some()) {
+        // A full store must still be cleaned up. No copy can claim it either, so committing the last token again is proof enough.
+        Some((token, url)) if service.tier()?.fails_uploads() => {
+            service.submit(StorageChange::Claim { token, url }).await?;
+        }
+        _ => service.ownership.claimed_at.set(None),
+    }
     check(service, &role).await?;
     service.ownership.token()?;
     service

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmain_service::{Runtime, compute};
+use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::bucket::{Bucket, BucketError, ErrorKind, Page, Pending};
@@ -20,6 +21,9 @@ use crate::stats::Stats;
 const RETRY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
 /// A request that has been failing for this long is reported before its next retry, which is then its last.
 const REPORT_AFTER: Duration = Duration::from_secs(10);
+/// The failure of an upload of this size is reported for this long, unless one of a similar size succeeds.
+const LARGE_BYTES: usize = 64 << 10;
+const LARGE_FAILURE_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Why an operation of the service failed.
 #[derive(Clone, Debug)]
@@ -50,8 +54,20 @@ impl fmt::Display for Error {
 pub(crate) enum Verb {
     List,
     Get,
-    Put,
+    /// With its size.
+    Put(usize),
     Delete,
+}
+
+impl Verb {
+    const fn index(self) -> usize {
+        match self {
+            Self::List => 0,
+            Self::Get => 1,
+            Self::Put(_) => 2,
+            Self::Delete => 3,
+        }
+    }
 }
 
 /// A bucket, as the service uses it.
@@ -61,11 +77,19 @@ pub(crate) struct Remote {
     pub(crate) stats: Arc<Stats>,
     /// For each [`Verb`], the error of its last request, if that failed. A full store fails only uploads, and permissions differ by verb.
     failures: core::cell::RefCell<[Option<String>; 4]>,
+    /// The size of the last large upload that has failed, and when.
+    failed_upload: core::cell::Cell<Option<(usize, Mono)>>,
 }
 
 impl Remote {
     pub(crate) fn new(bucket: Arc<dyn Bucket>, runtime: Rc<dyn Runtime>, stats: Arc<Stats>) -> Self {
-        Self { bucket, runtime, stats, failures: core::cell::RefCell::default() }
+        Self {
+            bucket,
+            runtime,
+            stats,
+            failures: core::cell::RefCell::default(),
+            failed_upload: core::cell::Cell::default(),
+        }
     }
 
     /// Makes a request, and retries it while the store is unavailable. Once one has failed for good, the next is not retried, which limits
@@ -74,7 +98,7 @@ impl Remote {
         let requests = match verb {
             Verb::List => &self.stats.lists,
             Verb::Get => &self.stats.gets,
-            Verb::Put => &self.stats.puts,
+            Verb::Put(_) => &self.stats.puts,
             Verb::Delete => &self.stats.deletes,
         };
         let (began, mut retries) = (self.runtime.now().mono, 0);
@@ -85,7 +109,7 @@ impl Remote {
                 result.as_ref().err().map(|error| error.kind).filter(|&kind| kind != ErrorKind::Missing);
             self.stats.failed_requests.add(usize::from(kind.is_some()));
             let may_retry =
-                kind == Some(ErrorKind::Unavailable) && self.failures.borrow()[verb as usize].is_none();
+                kind == Some(ErrorKind::Unavailable) && self.failures.borrow()[verb.index()].is_none();
             let pause_ms = RETRY_PAUSES_MS.get(retries).filter(|_| may_retry);
             if pause_ms.is_none() || self.runtime.now().mono >= began + REPORT_AFTER {
                 self.record(verb, result.as_ref().err().filter(|_| kind.is_some()).map(ToString::to_string));
@@ -100,8 +124,19 @@ impl Remote {
 
     /// Records the outcome of a request, for the node's health.
     pub(crate) fn record(&self, verb: Verb, failure: Option<String>) {
-        let before = self.failure();
-        self.failures.borrow_mut()[verb as usize] = failure;
+        let (before, now) = (self.failure(), self.runtime.now().mono);
+        match (verb, &failure, self.failed_upload.get()) {
+            (Verb::Put(bytes @ LARGE_BYTES..), Some(_), _) => self.failed_upload.set(Some((bytes, now))),
+            // A store that is nearly full still takes small objects.
+            (Verb::Put(bytes), None, Some((failed, at)))
+                if bytes < failed / 2 && now < at + LARGE_FAILURE_LIFETIME =>
+            {
+                return;
+            }
+            (Verb::Put(_), None, _) => self.failed_upload.set(None),
+            _ => {}
+        }
+        self.failures.borrow_mut()[verb.index()] = failure;
         match (before, self.failure()) {
             (None, Some(error)) => {
                 tracing::warn!("requests to {} fail: {error}", self.bucket.url());
@@ -117,8 +152,14 @@ impl Remote {
         self.failures.borrow().iter().flatten().next().cloned()
     }
 
+    /// Returns whether the last upload has failed.
+    pub(crate) fn fails_uploads(&self) -> bool {
+        self.failures.borrow()[Verb::Put(0).index()].is_some()
+    }
+
     pub(crate) async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<()> {
-        self.request(Verb::Put, || self.bucket.put(key, parts.clone())).await
+        self.request(Verb::Put(parts.iter().map(Bytes::len).sum()), || self.bucket.put(key, parts.clone()))
+            .await
     }
 
     pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ringmain_client::blocking::Client;
 use ringmain_client::{PartitionIndex, Start};
 use ringmain_tests::tier::minio::open;
-use ringmain_tests::tier::mock::{Mock, Response};
+use ringmain_tests::tier::mock::{Mock, Request, Response};
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::ids::TopicId;
 
@@ -15,7 +15,7 @@ use super::buckets::put;
 use super::cluster::wait;
 use super::directory;
 use super::stores::{s3, variables};
-use super::tier::{create, read, start, write};
+use super::tier::{TIERED, create, read, start, write};
 
 fn problems(client: &Client) -> Vec<String> {
     client.tier_status().unwrap().remove(0).problems
@@ -243,5 +243,41 @@ fn a_revoked_permission_stays_reported() {
         );
     }
     assert!(problems(&client).concat().contains("denied"));
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_full_store_is_reported_and_cleaned_up() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let settings = Settings {
+        tier: Some(bucket),
+        cleanup_interval: Duration::from_millis(200),
+        object_bytes: 1 << 20,
+        ..Settings::default()
+    };
+    let (node, client) = start(directory.path().join("data"), settings);
+    let [old, _] = ["old", "live"].map(|name| {
+        create(&client, name, TIERED);
+        format!("/bucket/p/topics/{}", client.describe_topic(name).unwrap().id)
+    });
+    write(&client, "old", 0..30);
+    wait(|| mock.paths(&old), |paths| !paths.is_empty());
+    let refuse_above = |bytes: usize| {
+        mock.set_rule(move |request| {
+            (request.method == "PUT" && request.body.len() > bytes)
+                .then(|| Response::error(403, "QuotaExceeded", ""))
+        });
+    };
+    refuse_above(10_000);
+    write(&client, "live", 0..30);
+    wait(|| problems(&client).concat(), |problems| problems.contains("QuotaExceeded"));
+    // Its last request shows that a probe has been written.
+    drop(mock.take_requests());
+    let is_probed = |request: &Request| request.method == "DELETE" && request.path.contains("/probes/");
+    wait(|| mock.take_requests().iter().any(is_probed), |&is_probed| is_probed);
+    assert!(problems(&client).concat().contains("QuotaExceeded"));
+    refuse_above(0);
+    assert!(super::restores::run(Some(node.native()), "topic delete old --now").0);
+    wait(|| mock.paths(&old), Vec::is_empty);
     node.stop().unwrap();
 }
