@@ -2,7 +2,9 @@
 
 use core::ops::Bound;
 
-use ringmain_access::permissions::{ANY, Acl, Kind, Operation, ROLE, USER, without_memberships};
+use ringmain_access::permissions::{
+    ANY, Acl, Kind, Operation, PROTECTED_OPERATIONS, ROLE, USER, without_memberships,
+};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -142,7 +144,7 @@ impl Limits {
             .map(move |acl| Acl { operation, ..acl })
     }
 
-    /// Leaves out what this cluster's wider ACLs imply, which would outlive them. Denies those readers of theirs that the source has dropped.
+    /// Leaves out what this cluster's wider ACLs imply, which would outlive them. Denies their users what the source has revoked.
     fn reconcile(
         &self,
         mut narrowed: SortedSet<Acl>,
@@ -153,22 +155,22 @@ impl Limits {
         let mut wider = without_memberships(&local.iter().cloned().collect());
         wider.retain(|acl| acl.is_prefix || is_wildcard(acl) || !local.has(acl));
         let source = without_memberships(source);
-        let readers: SortedSet<_> =
-            self.grants(&source, Operation::Read).map(|acl| (acl.principal, acl.name)).collect();
         let everybody = format!("{USER}{ANY}");
-        // Denying a role, or everybody, would also lock out those who have rights of their own.
-        let is_dropped = |acl: &Acl| {
-            acl.principal.starts_with(USER)
-                && acl.principal != everybody
-                && [&acl.principal, &everybody]
-                    .iter()
-                    .all(|&principal| !readers.contains(&(principal.clone(), acl.name.clone())))
-        };
-        narrowed.extend(
-            self.grants(&wider, Operation::Read)
-                .filter(is_dropped)
-                .map(|acl| Acl { is_allowed: false, ..acl }),
-        );
+        for operation in PROTECTED_OPERATIONS {
+            let allowed: SortedSet<_> =
+                self.grants(&source, operation).map(|acl| (acl.principal, acl.name)).collect();
+            // Denying a role, or everybody, would also lock out those who have rights of their own.
+            let is_dropped = |acl: &Acl| {
+                acl.principal.starts_with(USER)
+                    && acl.principal != everybody
+                    && [&acl.principal, &everybody]
+                        .iter()
+                        .all(|&principal| !allowed.contains(&(principal.clone(), acl.name.clone())))
+            };
+            narrowed.extend(
+                self.grants(&wider, operation).filter(is_dropped).map(|acl| Acl { is_allowed: false, ..acl }),
+            );
+        }
         narrowed.retain(|acl| local.has(acl) || !wider.iter().any(|wide| implies(wide, acl)));
         narrowed
     }

@@ -265,13 +265,14 @@ fn neither_wide_acls_nor_the_members_of_roles_open_a_detached_topic() {
 
 #[test]
 fn a_reversed_mirror_repeats_no_wider_acl_and_denies_whom_its_source_has_dropped() {
-    let own = [WILDCARD, "allow User:bob all topic fe*"];
+    let own = [WILDCARD, "allow User:bob write topic fe*"];
     let (mut site, scope) = (Site::new(&own), Scope::Limited(Limits { is_reversed: true, ..limits() }));
     assert_eq!(
         site.copy(&acls(&[READ]), &scope, 0),
-        acls(&[own[0], own[1], "deny User:bob read topic feed"])
+        acls(&[own[0], own[1], "deny User:bob write topic feed"])
     );
-    assert_eq!(site.copy(&acls(&[READ, "allow User:bob read topic feed"]), &scope, 5), acls(&own));
+    assert_eq!(site.copy(&acls(&[READ, "allow User:bob write topic feed"]), &scope, 5), acls(&own));
+    assert!(site.copy(&acls(&[]), &scope, 10).contains(&acl("deny User:ann read topic feed")));
 }
 
 #[test]
