@@ -146,6 +146,16 @@ impl AclMemory {
                 _ => changes.forget.push(acl.clone()),
             }
         }
+        // A mirror that has been deleted leaves its ACLs behind.
+        let is_orphan = |acl: &Acl| {
+            is_on(attached, acl)
+                && mirrors.copied_acls.contains(acl)
+                && mirrors.by_name.values().all(|it| !it.acls.contains_key(acl))
+        };
+        let further = namesakes::further_readers(catalog, &expanded, attached)
+            .filter(|acl| !wanted.contains(acl) && !tracked.contains_key(acl));
+        let (orphans, further): (Vec<&Acl>, Vec<&Acl>) = further.partition(|acl| is_orphan(acl));
+        changes.remove.extend(orphans.into_iter().cloned());
         changes.replace = changes
             .remove
             .iter()
@@ -190,6 +200,10 @@ impl AclMemory {
             (
                 kept,
                 "the source no longer has these ACLs, but the clients of promoted topics may need them, so they stay",
+            ),
+            (
+                further,
+                "these ACLs of this cluster open mirrored topics to readers whom the source does not allow",
             ),
             (revoked, "the source no longer has these ACLs, but the mirror has not added them, so they stay"),
             (

@@ -1,15 +1,16 @@
 //! Keeps the ACLs of one source from opening the records of another, or this cluster's own. ACLs go by name, and all share one set of names.
 
-use ringmain_access::permissions::{Acl, Operation, USER, denials_to_keep};
+use ringmain_access::permissions::{ANY, Acl, Kind, Operation, USER, denials_to_keep};
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::config::originals::qualified;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirroredTopic};
 use ringmain_metadata::mirror_pattern::Filter;
-use ringmain_wire::collections::SortedSet;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::native::mirror::TopicState;
 
 use crate::Result;
+use crate::scope::for_each_of;
 
 /// Returns a topic's state, if it comes from the source of `mirror`.
 pub(crate) fn of_source<'a>(
@@ -62,6 +63,30 @@ pub(crate) fn deny_unrelated<'a>(
 /// Returns the principal of a mirror's login. It is denied no unrelated topic, because a reversal copies those with the same login.
 pub(crate) fn login(mirror: &Mirror) -> Option<String> {
     mirror.spec.source.login.as_ref().map(|login| format!("{USER}{}", login.user))
+}
+
+/// Returns this cluster's ACLs that let a principal read one of `topics`, if the `source` does not.
+pub(crate) fn further_readers<'a>(
+    catalog: &'a Catalog,
+    source: &'a SortedSet<Acl>,
+    topics: &'a SortedSet<String>,
+) -> impl Iterator<Item = &'a Acl> {
+    let reads =
+        |acl: &&Acl| acl.kind == Kind::Topic && [Operation::Read, Operation::All].contains(&acl.operation);
+    // By principal, the source's grants and this cluster's denials.
+    let mut deciding = SortedMap::<&str, Vec<&Acl>>::new();
+    let denials = catalog.permissions().iter().filter(|acl| !acl.is_allowed);
+    for acl in source.iter().filter(|acl| acl.is_allowed).chain(denials).filter(reads) {
+        deciding.entry(&acl.principal).or_default().push(acl);
+    }
+    let everybody = format!("{USER}{ANY}");
+    catalog.permissions().iter().filter(reads).filter(move |acl| {
+        let others =
+            || [&acl.principal, &everybody].into_iter().filter_map(|it| deciding.get(&**it)).flatten();
+        acl.is_allowed
+            && !source.contains(acl)
+            && for_each_of(acl, topics).any(|it| !others().any(|other| other.is_for_topic(&it.name)))
+    })
 }
 
 /// Returns the users whose passwords are those of another source, unless the operator has chosen them by name.

@@ -243,3 +243,21 @@ fn an_earlier_topic_stays_closed_and_a_later_one_open_when_they_are_restored() {
         [vec!["cy"], vec!["ann", "bob", "cy"]]
     );
 }
+
+#[test]
+fn a_mirror_that_is_created_again_follows_the_revocations_in_between_and_names_local_readers() {
+    let (source, node) = (start(""), Served::start(""));
+    let create = format!("{} --topics payroll", mirror_of(&source));
+    node.run(&format!(
+        "user create bob --password-file password\nuser create cy --password-file password\n{create}"
+    ));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    node.run("mirror delete m\ntopic delete payroll --now\nacl allow --user bob --operation read --topic pay --prefix");
+    source.run("acl remove --user cy --operation read --topic *");
+    let created = node.run(&create);
+    assert_eq!(readers(&node, "payroll"), ["bob"]);
+    assert!(
+        created.contains("whom the source does not allow: allow User:bob read on each topic pay"),
+        "{created}"
+    );
+}
