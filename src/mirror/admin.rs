@@ -27,6 +27,8 @@ use crate::{Result, Service, users};
 const NAMED_MAX: usize = 10;
 /// The limit on a mirror's options, most of which are certificates.
 const SPEC_BYTES_MAX: usize = 512 << 10;
+/// A mirror stores this many of its source's brokers, even if it is given fewer.
+const BROKERS_MIN: usize = 5;
 /// The limit on the offsets at which it starts.
 const STARTS_BYTES_MAX: usize = 256 << 10;
 /// A mirror moves the cluster's producer ids to a random one of this many ranges. All stay exact as JSON numbers.
@@ -141,6 +143,13 @@ impl Service<'_> {
         };
         let mut mirror = Mirror { spec, options, ..Mirror::default() };
         let (mut client, metadata) = self.connect(&mut mirror).await?;
+        // A node that starts while the given brokers are down has to find the others.
+        let given = &mut mirror.spec.source.brokers;
+        for broker in metadata.brokers.iter().filter(|_| metadata.brokers.len() > 1) {
+            if given.len() < BROKERS_MIN && given.iter().all(|it| **it != **broker) {
+                given.push(broker.to_string());
+            }
+        }
         if let Some(start) = start {
             mirror.starts =
                 self.find_starts(&mut client, &mirror, &metadata, start).await?.into_iter().collect();

@@ -509,3 +509,24 @@ fn sole_replicas_are_copied_from_every_node_of_the_source() {
     wait_until_equal(&mirror, &source, "orders");
     nodes.into_iter().chain([node]).for_each(|node| node.stop().unwrap());
 }
+
+#[test]
+fn a_mirror_that_was_given_one_broker_continues_without_it() {
+    let (directory, ports) = (directory(), [3, 1].map(|count| LoopbackPorts::reserve(count).unwrap()));
+    let mut nodes = Vec::from_iter(super::kafka_cluster::start(directory.path(), &ports[0]));
+    let source = client_of(&nodes[1]);
+    wait(|| source.create_topic(CreateTopicRequest::new("orders", 1)), Result::is_ok).unwrap();
+    send(&source, "orders", "one").unwrap();
+    let (node, mirror) = start(&directory.path().join("standby"), &ports[1]);
+    wait(
+        || source.describe_cluster().unwrap().nodes.iter().all(|it| !it.kafka_address.is_empty()),
+        |&are_known| are_known,
+    );
+    create_mirror(&mirror, &nodes[0]);
+    node.stop().unwrap();
+    nodes.remove(0).stop().unwrap();
+    send(&source, "orders", "two").unwrap();
+    let (node, mirror) = start(&directory.path().join("standby"), &ports[1]);
+    wait_until_equal(&mirror, &source, "orders");
+    nodes.into_iter().chain([node]).for_each(|node| node.stop().unwrap());
+}
