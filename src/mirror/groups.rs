@@ -54,7 +54,11 @@ impl Service<'_> {
     ) -> Result<Vec<Group>> {
         let (mut groups, filter) = (SortedMap::new(), Filter::of_groups(mirror)?);
         for broker in &metadata.brokers {
-            let reply = client.send(self.host, broker, &ListGroupsRequest::default()).await?;
+            let reply = match client.send(self.host, broker, &ListGroupsRequest::default()).await {
+                // A broker that hangs may still be listed after others have taken over its groups.
+                Err(_) if metadata.coordinates_nothing(broker) => continue,
+                reply => reply?,
+            };
             let listed: ListGroupsResponse<'_> = reply.decode()?;
             check(listed.error_code, "its groups")?;
             let listed: Vec<_> =

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, TopicId};
@@ -83,6 +84,14 @@ impl Metadata {
         (0..)
             .take(self.topics.get(topic).map_or(0, |topic| topic.leaders.len()))
             .map(|index| (Rc::clone(topic), index))
+    }
+
+    /// Returns whether a broker is known to coordinate no group.
+    pub(crate) fn coordinates_nothing(&self, broker: &str) -> bool {
+        let is_other = |leader: &Option<Leader>| leader.as_ref().is_some_and(|it| *it.address != *broker);
+        self.topics
+            .get(OFFSETS_TOPIC)
+            .is_some_and(|topic| !topic.leaders.is_empty() && topic.leaders.iter().all(is_other))
     }
 
     pub(crate) fn leader(&self, (topic, index): &Name) -> Result<&Leader> {
@@ -302,4 +311,28 @@ fn parse_metadata(reply: &Reply, origin: &Rc<str>) -> Result<Metadata> {
     }
     let cluster = response.cluster_id.unwrap_or_default().into_owned();
     Ok(Metadata { cluster, origin: Rc::clone(origin), brokers: brokers.into_values().collect(), topics })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_coordinates_nothing_only_if_all_offsets_have_other_leaders() {
+        let is_idle = |topic: &str, leaders: &[Option<&str>]| {
+            let leaders = leaders
+                .iter()
+                .map(|it| it.map(|address| Leader { address: address.into(), epoch: 0 }))
+                .collect();
+            let topics =
+                SortedMap::from_iter([(topic.into(), SourceTopic { id: TopicId::default(), leaders })]);
+            Metadata { cluster: String::new(), origin: "a".into(), brokers: Vec::new(), topics }
+                .coordinates_nothing("b")
+        };
+        assert!(is_idle(OFFSETS_TOPIC, &[Some("a"), Some("c")]));
+        assert!(
+            !is_idle(OFFSETS_TOPIC, &[Some("a"), Some("b")]) && !is_idle(OFFSETS_TOPIC, &[Some("a"), None])
+        );
+        assert!(!is_idle("orders", &[Some("a")]));
+    }
 }
