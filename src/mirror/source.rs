@@ -96,7 +96,7 @@ impl Metadata {
 
     pub(crate) fn leader(&self, (topic, index): &Name) -> Result<&Leader> {
         let topic = self.topics.get(topic).ok_or(
-            "the source has no such topic, or hides it from this user; if it exists, allow that `read` on it",
+            "the source has no such topic, or hides it from this user; if it was deleted, delete or promote it here, or else allow the user `read`",
         )?;
         let leader = usize::try_from(*index).ok().and_then(|index| topic.leaders.get(index)?.as_ref());
         leader.ok_or_else(|| "the partition has no leader at the source".to_owned())

@@ -207,7 +207,9 @@ impl Reversal {
         }
         if kafka_id(&old).await? != status.source_cluster {
             let message = format!("{old_address} is not the source of mirror {}", status.name);
-            return Err(Failure::failed("other_cluster", message).hint(remedy));
+            let rebuilt =
+                "if the source was rebuilt, delete this mirror, and create one of this cluster there";
+            return Err(Failure::failed("other_cluster", message).hint(remedy).hint(rebuilt));
         }
         let advertised = cluster.nodes.into_iter().map(|node| node.kafka_address).filter(|it| !it.is_empty());
         let brokers = route.from.clone().map_or_else(|| advertised.collect(), |from| from.0);
