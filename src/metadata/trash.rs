@@ -213,6 +213,8 @@ pub struct Purger {
     pub pending: usize,
     next_check: Mono,
     next_round: Mono,
+    /// Until when nothing is evicted, because a restore may have taken the space.
+    spared_until: Mono,
     /// The number of consecutive rounds that did not free enough space. Each purges twice as many topics as the one before.
     rounds: u32,
 }
@@ -259,14 +261,24 @@ impl Purger {
         node: NodeId,
         space: DiskSpace,
     ) -> Vec<(TimestampMs, &'a Topic)> {
+        let has_replica = |topic: &Topic| topic.partition_ids().any(|id| catalog.has_replica(node, id));
         if space == DiskSpace::Enough {
             self.rounds = 0;
         }
-        if space == DiskSpace::Enough || space == DiskSpace::NearlyFull && now < self.next_round {
+        // A restore that fills the disk fails, and frees its space again. Its records are in the bucket, unlike those in the trash.
+        let is_restoring = |(&id, hidden): (&TopicId, &Hidden)| {
+            matches!(hidden, Hidden::Restoring(_)) && catalog.by_id(id).is_some_and(has_replica)
+        };
+        if catalog.storage.hidden.iter().any(is_restoring) {
+            self.spared_until = now + SAMPLE_DELAY;
+        }
+        if space == DiskSpace::Enough
+            || now < self.spared_until
+            || space == DiskSpace::NearlyFull && now < self.next_round
+        {
             return Vec::new();
         }
-        let is_here =
-            |(_, topic): &(_, &Topic)| topic.partition_ids().any(|id| catalog.has_replica(node, id));
+        let is_here = |(_, topic): &(_, &Topic)| has_replica(topic);
         let oldest: Vec<_> =
             catalog.trash().into_iter().filter(is_here).take(2_usize.saturating_pow(self.rounds)).collect();
         if !oldest.is_empty() {

@@ -1,4 +1,5 @@
 use super::*;
+use crate::storage::{RestoreSource, RestoredTopic};
 
 fn id(number: u16) -> TopicId {
     let mut id = [1; 16];
@@ -51,6 +52,28 @@ fn a_disk_that_stays_nearly_full_loses_ever_more_of_the_oldest() {
     assert_eq!(evicted(0, (1_000, 49)), [id(0)]);
     assert_eq!(evicted(1, (1_000, 49)), [], "the space has not been sampled again");
     assert_eq!(evicted(12, (1_000, 49)), [id(0), id(1)]);
+}
+
+#[test]
+fn a_restore_that_fills_the_disk_evicts_nothing() {
+    let (mut purger, mut catalog) = (Purger::default(), Catalog::default());
+    add_to_trash(&mut catalog, 0, "orders", 1, 0);
+    let source = RestoreSource { cut: String::new(), topic: id(0) };
+    let restored = RestoredTopic {
+        id: id(1),
+        name: "copy".to_owned(),
+        partitions: 1,
+        replication_factor: 1,
+        configs: Vec::new(),
+        source,
+    };
+    catalog.apply(&Record::Storage(StorageChange::CreateRestored(restored)));
+    let mut evicted = |catalog: &Catalog, seconds| {
+        ids(&purger.evicted(catalog, Mono(0) + Duration::from_secs(seconds), NodeId(1), DiskSpace::Full))
+    };
+    assert_eq!(evicted(&catalog, 0), []);
+    catalog.apply(&Record::DeleteTopic { id: id(1) });
+    assert_eq!([evicted(&catalog, 1), evicted(&catalog, 12)], [vec![], vec![id(0)]]);
 }
 
 #[test]
