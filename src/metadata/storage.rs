@@ -198,6 +198,12 @@ impl Catalog {
         settings.tier.is_enabled && !settings.is_compacted() && self.storage.claim.is_some()
     }
 
+    /// Returns whether `remote.log.copy.disable` is in force. A restore uploads regardless, because its disks may be too small.
+    pub fn is_copy_disabled(&self, topic: &Topic) -> bool {
+        topic.settings_in_force().tier.is_copy_disabled
+            && !matches!(self.storage.hidden.get(&topic.id), Some(Hidden::Restoring(_)))
+    }
+
     pub(crate) fn apply_storage(&mut self, change: StorageChange) -> PartitionChanges {
         match change {
             StorageChange::Mirror(change) => return self.apply_mirror(*change),

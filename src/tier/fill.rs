@@ -346,9 +346,7 @@ fn local_start(service: &Service, status: Status, spans: &[Span]) -> Result<Offs
     let catalog = service.node.catalog();
     let settings = catalog.topic_of(status.partition).map(|topic| topic.settings_in_force());
     let is_uploaded = service.tier().is_ok() && !status.awaits_resume && waits_for_tier(service);
-    let Some(settings) = settings
-        .filter(|it| is_uploaded && it.tier.is_enabled && !it.tier.is_copy_disabled && !it.is_compacted())
-    else {
+    let Some(settings) = settings.filter(|it| is_uploaded && it.tier.is_enabled && !it.is_compacted()) else {
         return Ok(Offset::ZERO);
     };
     service.ownership.token()?;

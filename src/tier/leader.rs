@@ -246,8 +246,8 @@ fn mode_of(catalog: &Catalog, status: Status, backs_up: bool) -> Option<Mode> {
     let (id, has_compacted) = (status.partition, status.compacted_upto > status.log_start);
     let topic = catalog.topic_of(id);
     match topic.map(|topic| (topic, topic.settings_in_force())) {
-        Some((topic, settings)) if catalog.is_tiered(topic) => {
-            Some(if settings.tier.is_copy_disabled { Mode::ReadOnlyTier } else { Mode::Tiered })
+        Some((topic, _)) if catalog.is_tiered(topic) => {
+            Some(if catalog.is_copy_disabled(topic) { Mode::ReadOnlyTier } else { Mode::Tiered })
         }
         Some((_, settings)) if settings.is_compacted() || has_compacted => {
             backs_up.then_some(Mode::Compacted)

@@ -135,7 +135,7 @@ fn keeps_records(port: Option<&ShardPort>, catalog: &Catalog, topic: &Topic) -> 
     let settings = topic.settings_in_force();
     // Not `is_tiered`: an earlier leader may have uploaded records after a first claim that this node has not applied yet.
     let has_tier = port.is_some_and(|port| port.has_tier) || catalog.storage().has_starts(topic.id);
-    has_tier && settings.tier.is_enabled && !settings.is_compacted() && !settings.tier.is_copy_disabled
+    has_tier && settings.tier.is_enabled && !settings.is_compacted() && !catalog.is_copy_disabled(topic)
 }
 
 /// Returns whether the records below a partition's log start may be in the tier under a start that this node has not applied yet.

@@ -244,11 +244,20 @@ fn one_node_restored_onto_three_gets_their_replicas_and_its_settings() {
 
 #[test]
 fn a_restore_onto_a_new_tier_keeps_only_the_local_retention_on_its_disk() {
+    restore_onto_a_new_tier(TIERED);
+}
+
+#[test]
+fn a_topic_whose_uploads_are_disabled_is_restored_into_the_tier_too() {
+    restore_onto_a_new_tier(&format!("{TIERED} remote.log.copy.disable=true"));
+}
+
+fn restore_onto_a_new_tier(configs: &str) {
     let directory = directory();
     let [data, new, tier, new_tier] =
         ["data", "new", "tier", "new-tier"].map(|name| directory.path().join(name));
     let (node, client) = start(data, quiet(&tier));
-    create(&client, "orders", TIERED);
+    create(&client, "orders", configs);
     write(&client, "orders", 0..60);
     client.back_up().unwrap();
     node.stop().unwrap();
