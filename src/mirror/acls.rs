@@ -46,8 +46,10 @@ struct Changes {
 }
 
 impl AclMemory {
-    /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ. The `attached` topics follow a topic of the source, or are about to. The `detached` ones no
-    /// longer do, so what happens to their names there opens them to nobody. Revocations reach them unless they have [`Moved`].
+    /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ.
+    ///
+    /// The `attached` topics follow a topic of the source, or are about to. The `detached` ones no longer do, so what happens to their
+    /// names there opens them to nobody. Revocations reach them unless they have [`Moved`].
     pub(crate) fn plan(
         &mut self,
         catalog: &Catalog,
