@@ -22,6 +22,8 @@ pub enum MirrorUpdate {
     Disconnect { of: String, name: String },
     /// Adds to a restored mirror's [`later_topics`](Mirror::later_topics).
     AddLaterTopics { mirror: String, topics: Vec<TopicId> },
+    /// Pauses a mirror that may have been promoted in metadata that is lost.
+    Pause(String),
 }
 
 /// A topic's local name, and its id at the source.
@@ -58,7 +60,7 @@ impl MirrorUpdate {
             };
             definition.starts.retain(is_in_force);
         }
-        !matches!(self, Self::Fence(..) | Self::AddLaterTopics { .. })
+        !matches!(self, Self::Fence(..) | Self::AddLaterTopics { .. } | Self::Pause(_))
     }
 }
 
@@ -88,6 +90,9 @@ impl Catalog {
             }
             MirrorUpdate::AddLaterTopics { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.later_topics.extend(topics));
+            }
+            MirrorUpdate::Pause(name) => {
+                mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);
             }
             MirrorUpdate::Disconnect { of, name } => {
                 if let Some(Mirror { spec, cluster, .. }) = mirrors.by_name.get(&of).map(Mirror::outline) {

@@ -140,7 +140,7 @@ pub(crate) fn about((topic, index): &Name, problem: &str) -> String {
 /// Returns the problem of a mirror that comes from a backup.
 pub(crate) fn paused(name: &str) -> String {
     format!(
-        "it is paused since the cluster was restored, and its topics are read-only; run `ringmain mirror resume {name}`, or `ringmain mirror promote {name} --force`"
+        "it is paused since the cluster was restored or set back to older metadata, and its topics are read-only; run `ringmain mirror resume {name}`, or `ringmain mirror promote {name} --force`"
     )
 }
 

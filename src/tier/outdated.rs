@@ -4,6 +4,7 @@ use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
 
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::level::Level;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TopicId};
@@ -48,7 +49,7 @@ async fn examine(service: &Service) -> Result<()> {
     }
     if service.settings.adopts_later_records || !service.node.catalog().layout().recoveries().is_empty() {
         let topics = service.node.catalog().topics().map(|topic| topic.id).collect();
-        hold_retention(service, topics).await?;
+        protect_records(service, topics).await?;
     }
     let (mut partitions, mut unknown) = (Partitions::new(service.tier()?, TOPICS), SortedSet::new());
     while let Some((id, objects)) = partitions.next().await? {
@@ -61,16 +62,38 @@ async fn examine(service: &Service) -> Result<()> {
     Ok(())
 }
 
+/// Keeps outdated metadata from deleting records of `topics`.
+pub(crate) async fn protect_records(service: &Service, topics: Vec<TopicId>) -> Result<()> {
+    if service.node.role().await.level < Level::RESTORES {
+        return Ok(());
+    }
+    pause_mirrors(service, &topics).await?;
+    hold_retention(service, topics).await
+}
+
+/// Pauses the mirrors of `topics`. One that had been promoted would otherwise follow its source's log start into the later records.
+async fn pause_mirrors(service: &Service, topics: &[TopicId]) -> Result<()> {
+    let running: SortedSet<String> = {
+        let catalog = service.node.catalog();
+        let mirrors = catalog.mirrors();
+        let followed = topics.iter().filter(|&&id| mirrors.unpromoted(id).is_some());
+        let names = followed.filter_map(|id| Some(&mirrors.topics.get(id)?.mirror));
+        names.filter(|name| mirrors.by_name.get(*name).is_some_and(|it| !it.is_paused)).cloned().collect()
+    };
+    for name in running {
+        service.submit_command(MirrorUpdate::Pause(name.clone()).into_command()).await?;
+        tracing::warn!("mirror {name:?} is paused, because it may have been promoted after this older metadata");
+    }
+    Ok(())
+}
+
 /// Spares the records of `topics` for a while, because their retention may have been raised in the metadata that is lost.
-pub(crate) async fn hold_retention(service: &Service, mut topics: Vec<TopicId>) -> Result<()> {
+async fn hold_retention(service: &Service, mut topics: Vec<TopicId>) -> Result<()> {
     let now = service.node.runtime.now().wall;
     topics.retain(|&id| {
         let catalog = service.node.catalog();
         catalog.restores().hold(id) < Some(now) && catalog.by_id(id).is_some_and(|topic| !topic.is_internal())
     });
-    if service.node.role().await.level < Level::RESTORES {
-        return Ok(());
-    }
     restore::hold_retention(service, &topics).await?;
     let catalog = service.node.catalog();
     for (topic, until) in topics.iter().filter_map(|&id| catalog.by_id(id).zip(catalog.restores().hold(id))) {

@@ -269,7 +269,7 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
     });
     if begun.is_none() {
         if bucket.is_ahead() {
-            outdated::hold_retention(service, vec![id.topic]).await?;
+            outdated::protect_records(service, vec![id.topic]).await?;
         }
         service.submit_restore(RestoreChange::BeginResume { partition: id, plan, at: now }).await?;
     }

@@ -5,15 +5,15 @@ use std::path::Path;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig, Start};
-use ringmain_server::serve::Beside;
+use ringmain_server::serve::{Beside, LoopbackPorts};
 use ringmain_tier::settings::Settings;
 
 use super::backups::{objects, problems, quiet, three_backups};
 use super::cluster::wait;
 use super::restores::run;
 use super::resumes::{self, copy_disk, empty_disk, recover};
-use super::tier::{create, read, start, write};
-use super::{client_of, directory};
+use super::tier::{create, delete_records, read, start, write};
+use super::{client_of, directory, mirror};
 
 #[test]
 fn a_backup_after_a_recovery_repairs_a_partition_that_has_not_changed() {
@@ -136,4 +136,33 @@ fn the_backup_after_a_claim_is_repaired_where_only_disowned_objects_had_its_reco
     // Unlike the cluster's own verification, this starts no repair.
     wait(|| run(None, &format!("backup verify --from file://{}", tier.display())), |verified| verified.0);
     node.stop().unwrap();
+}
+
+#[test]
+fn a_standby_on_a_snapshot_from_before_its_promotion_keeps_the_adopted_records() {
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let [tier, data, snapshot, east] = ["tier", "data", "snapshot", "east"].map(|name| directory.path().join(name));
+    let (primary, source) = mirror::start(&east, &port);
+    create(&source, "orders", "retention.ms=-1");
+    write(&source, "orders", 0..2);
+    let (node, client) = start(data.clone(), quiet(&tier));
+    mirror::create_mirror(&client, &primary);
+    mirror::wait_until_equal(&client, &source, "orders");
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    copy_disk(&data, &snapshot);
+    let (node, client) = start(data, quiet(&tier));
+    mirror::promote(&client, true);
+    write(&client, "orders", 2..4);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    write(&source, "orders", 2..6);
+    delete_records(&primary, 5);
+
+    let (node, client) = start_adopting(directory.path());
+    wait(|| mirror::status(&client).unwrap().problems.concat(), |problems| problems.contains("paused"));
+    mirror::promote(&client, true);
+    assert_eq!(read(&client, "orders"), [0, 1, 2, 3]);
+    node.stop().unwrap();
+    primary.stop().unwrap();
 }
