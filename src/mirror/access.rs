@@ -43,7 +43,7 @@ impl Service<'_> {
         memory: &mut AclMemory,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
-        let (name, acls) = (&mirror.spec.name, self.source_acls(client, metadata, notes).await?);
+        let (name, acls) = (&mirror.spec.name, self.source_acls(client, metadata, memory, notes).await?);
         let acls: Option<SortedSet<Acl>> =
             acls.map(|acls| acls.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect());
         let planned: SortedSet<String> = plan.topics.iter().map(|name| local_name(mirror, name)).collect();
@@ -163,8 +163,10 @@ impl Service<'_> {
         &self,
         client: &mut Client,
         metadata: &Metadata,
+        memory: &mut AclMemory,
         notes: &mut Vec<String>,
     ) -> Result<Option<SortedSet<Acl>>> {
+        memory.unsupported_denial = None;
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
             pattern_type_filter: ANY,
@@ -195,9 +197,11 @@ impl Service<'_> {
             });
             match parsed.and_then(|acl| acl.check().map(|()| acl)) {
                 Ok(acl) => drop(acls.replace(acl)),
-                // Without it, the other ACLs could grant what the source denies.
                 Err(problem) if acl.permission_type != ALLOW => {
-                    return Err(format!("an ACL that denies {} is not supported: {problem}", acl.principal));
+                    memory.unsupported_denial = Some(format!(
+                        "an ACL that denies {} is not supported, so only revocations arrive: {problem}",
+                        acl.principal
+                    ));
                 }
                 Err(problem) => {
                     unsupported.push(format!("{} on {} ({problem})", acl.principal, resource.resource_name));

@@ -29,6 +29,8 @@ const REMOVAL_RETENTION: Duration = Duration::from_secs(60);
 pub(crate) struct AclMemory {
     /// An operator has changed what the mirror copies, so the ACLs outside its scope are to be removed. An upgrade removes none.
     pub(crate) has_new_scope: bool,
+    /// Describes a deny ACL of the source that cannot be copied. The other ACLs could grant what it denies, so only revocations are copied.
+    pub(crate) unsupported_denial: Option<String>,
     /// Since when the source has lacked each ACL that was removed here.
     absent_since: SortedMap<Acl, Mono>,
 }
@@ -158,6 +160,10 @@ impl AclMemory {
             .filter(|acl| !wanted.contains(acl) && !tracked.contains_key(acl));
         let (orphans, further): (Vec<&Acl>, Vec<&Acl>) = further.partition(|acl| is_orphan(acl));
         changes.remove.extend(orphans.into_iter().cloned());
+        if self.unsupported_denial.is_some() {
+            changes.add.retain(|acl| !acl.is_allowed);
+            changes.remove.retain(|acl| acl.is_allowed);
+        }
         changes.replace = changes
             .remove
             .iter()

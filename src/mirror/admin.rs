@@ -272,7 +272,8 @@ impl Service<'_> {
             let planned =
                 self.plan_access(client, mirror, (metadata, &plan), memory, &mut status.notes).await;
             status.notes.extend(planned.iter().flat_map(|commands| describe_additions(commands)));
-            status.problems.extend(planned.err().map(|error| access_problem(&error)));
+            let error = planned.err().or(memory.unsupported_denial.take());
+            status.problems.extend(error.map(|error| access_problem(&error)));
         }
         match self.plan_users(client, mirror, metadata, &mut status.notes).await {
             Ok(users) if users.copy.is_empty() => {}

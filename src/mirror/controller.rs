@@ -233,6 +233,7 @@ impl Service<'_> {
                     {
                         self.submit_audited(mirror, command).await?;
                     }
+                    acls.unsupported_denial.clone().map_or(Ok(()), Err)?;
                     acls.has_new_scope = false;
                     Ok(())
                 };

@@ -4,8 +4,8 @@ use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
 
-use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::level::Level;
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TopicId};
 
@@ -82,7 +82,9 @@ async fn pause_mirrors(service: &Service, topics: &[TopicId]) -> Result<()> {
     };
     for name in running {
         service.submit_command(MirrorUpdate::Pause(name.clone()).into_command()).await?;
-        tracing::warn!("mirror {name:?} is paused, because it may have been promoted after this older metadata");
+        tracing::warn!(
+            "mirror {name:?} is paused, because it may have been promoted after this older metadata"
+        );
     }
     Ok(())
 }

@@ -56,7 +56,10 @@ pub(super) fn decide_update(
                 return refuse(format!("mirror {name:?} does not belong to a drill"));
             }
         }
-        MirrorUpdate::TrackUser { .. } | MirrorUpdate::Fence(..) | MirrorUpdate::AddLaterTopics { .. } | MirrorUpdate::Pause(_) => {}
+        MirrorUpdate::TrackUser { .. }
+        | MirrorUpdate::Fence(..)
+        | MirrorUpdate::AddLaterTopics { .. }
+        | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))
 }

@@ -283,3 +283,14 @@ fn an_acl_that_somebody_else_removes_and_adds_again_is_none_of_the_mirrors() {
     }
     assert!(site.catalog.mirrors().by_name["m"].acls.is_empty());
 }
+
+#[test]
+fn an_unsupported_denial_holds_back_grants_but_no_revocation() {
+    let (denial, later) = ("deny User:eve read topic feed", "allow User:bob read topic feed");
+    let mut site = Site::new(&[]);
+    site.copy(&acls(&[READ, denial]), &Scope::Everything, 0);
+    site.memory.unsupported_denial = Some(String::new());
+    assert_eq!(site.copy(&acls(&[later]), &Scope::Everything, 5), acls(&[denial]));
+    site.memory.unsupported_denial = None;
+    assert_eq!(site.copy(&acls(&[later]), &Scope::Everything, 10), acls(&[later]));
+}

@@ -141,7 +141,8 @@ fn the_backup_after_a_claim_is_repaired_where_only_disowned_objects_had_its_reco
 #[test]
 fn a_standby_on_a_snapshot_from_before_its_promotion_keeps_the_adopted_records() {
     let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
-    let [tier, data, snapshot, east] = ["tier", "data", "snapshot", "east"].map(|name| directory.path().join(name));
+    let [tier, data, snapshot, east] =
+        ["tier", "data", "snapshot", "east"].map(|name| directory.path().join(name));
     let (primary, source) = mirror::start(&east, &port);
     create(&source, "orders", "retention.ms=-1");
     write(&source, "orders", 0..2);
