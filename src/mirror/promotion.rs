@@ -198,11 +198,19 @@ impl Service<'_> {
             notes.push(format!("these topics are promoted with the records that they had when they were deleted at the source ({})", some_of(&deleted)));
         }
         let leaders = leaders(&metadata, &partitions)?;
+        // Under long transactions the lag never falls, although all that can be copied is here.
+        let stable = self.all_offsets(&mut copier.client, &leaders, Position::StableEnd).await?;
         let progress = self.cluster_progress().await;
-        let is_near =
-            |id| progress.get(id).is_some_and(|it| it.has_caught_up && it.status.lag_ms < Some(LAG_MAX_MS));
-        require(partitions.iter().filter(|(_, id)| !is_near(id)), "the mirror is still catching up")?;
-
+        let is_near = |name, id| {
+            progress.get(id).is_some_and(|it| {
+                it.has_caught_up && it.status.lag_ms < Some(LAG_MAX_MS)
+                    || it.status.problem.is_none() && it.status.end >= Some(stable[name])
+            })
+        };
+        require(
+            partitions.iter().filter(|(name, id)| !is_near(name, id)),
+            "the mirror is still catching up",
+        )?;
         let is_fenced = mirror.scratch.is_none()
             && self.fence(copier, (mirror, &metadata, &plan), &leaders, notes).await?;
         let Copier { client, fence, .. } = copier;

@@ -530,3 +530,24 @@ fn a_mirror_that_was_given_one_broker_continues_without_it() {
     wait_until_equal(&mirror, &source, "orders");
     nodes.into_iter().chain([node]).for_each(|node| node.stop().unwrap());
 }
+
+#[test]
+fn a_long_transaction_does_not_keep_a_promotion_from_stopping_producers() {
+    let (directory, ports) = (directory(), [(); 2].map(|()| LoopbackPorts::reserve(1).unwrap()));
+    let (node, source) = start(&directory.path().join("primary"), &ports[0]);
+    source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
+    let mut producer =
+        source.transactional_producer("writer", Duration::from_secs(600), ProducerConfig::default()).unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("orders", &ProduceRecord::new("open")).unwrap();
+    transaction.flush().unwrap();
+    let (standby, mirror) = start(&directory.path().join("standby"), &ports[1]);
+    create_mirror(&mirror, &node);
+    let request = MirrorRequest::Promote { name: NAME.into(), topics: None, is_forced: false };
+    let attempt = || mirror.mirror(request.clone()).unwrap().remove(0).waiting_for.concat();
+    wait(attempt, |reason| reason.contains("a transaction is open"));
+    assert!(send(&source, "orders", "late").unwrap_err().contains("read.only=true"));
+    transaction.abort().unwrap();
+    assert!(promote(&mirror, false).is_promoted);
+    [node, standby].into_iter().for_each(|node| node.stop().unwrap());
+}
