@@ -12,7 +12,7 @@ pub fn now() -> TimestampMs {
 }
 
 /// Returns the current instant, for measuring durations.
-#[expect(clippy::disallowed_methods, reason = "the demo shows latencies as its own client sees them")]
+#[expect(clippy::disallowed_methods, reason = "commands time their waits, and the demo its latencies")]
 pub fn instant() -> Instant {
     Instant::now()
 }

@@ -1,6 +1,7 @@
 //! Compares the progress of groups and queues on two clusters.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, ClientError, GroupListing, GroupOffset, Start};
@@ -9,6 +10,10 @@ use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 
 use crate::common::Format;
 use crate::failure::{Failure, note};
+
+/// How long members that have died with the old primary's clients get to expire. Kafka's default session lasts 45 s.
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
+const EXPIRY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 fn is_queue(listing: &GroupListing) -> bool {
     listing.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE)
@@ -37,6 +42,7 @@ pub(super) async fn set_back(
     is_copied: impl Fn(&String) -> bool,
     format: Format,
 ) -> Result<(), Failure> {
+    let expiry = crate::clock::instant() + EXPIRY_TIMEOUT;
     for listing in old.list_groups("").await?.iter().filter(|it| is_copied(&it.group)) {
         let group = &listing.group;
         let promoted = offsets_of(new, group).await?.into_iter().filter(|it| it.offset >= Offset::ZERO);
@@ -54,6 +60,12 @@ pub(super) async fn set_back(
                     }
                 }
                 None => {}
+            }
+        }
+        // Members keep both this command and the mirror from setting offsets, and without those the group would skip records.
+        if !promoted.is_empty() || has_gaps && !earlier.is_empty() {
+            while has_members(old, listing).await? && crate::clock::instant() < expiry {
+                tokio::time::sleep(EXPIRY_POLL_INTERVAL).await;
             }
         }
         if earlier.is_empty() {

@@ -1,5 +1,7 @@
 //! Reversals between clusters that have changed since the promotion.
 
+use std::process::Stdio;
+
 use super::cluster::wait;
 use super::directory;
 use super::failovers::{mirror_as, start};
@@ -149,4 +151,22 @@ fn a_queue_keeps_its_unmirrored_dead_letter_topic_through_a_failback() {
             .any(|line| line.split_whitespace().take(2).eq(["errors.deadletterqueue.topic.name", "dead"])),
         "{settings}"
     );
+}
+
+#[test]
+fn a_dead_member_on_the_old_primary_keeps_no_offsets_from_a_failback() {
+    let (east, west) = start();
+    west.run(&format!("{}\nmirror promote dr\ntopic create late", mirror_as("root", &east)));
+    ["4", "5"].iter().for_each(|value| west.produce("late", value));
+    west.run("group seek billing --topic late --to 1");
+    let mut member = east.command("topic consume orders --group billing");
+    member.envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
+    let mut member = member.stdout(Stdio::null()).spawn().unwrap();
+    wait(|| east.run_as("root", "group describe billing").unwrap_or_default(), |it| it.contains("orders"));
+    member.kill().unwrap();
+    member.wait().unwrap();
+    reverse(&west, &east, "").unwrap();
+    east.run("mirror promote dr");
+    let read = east.run("topic consume late --group billing -e");
+    assert_eq!(read.lines().flat_map(str::parse).collect::<Vec<u32>>(), [5]);
 }
