@@ -350,6 +350,8 @@ impl FakeBroker {
                 let deadline = now + Duration::from_millis(request.wait_ms_max.into());
                 return self.serve_fetch(now, connection, header.correlation, request, deadline);
             }
+            // Like release 0.3.0.
+            Api::IncrementalFetch => self.refuse(connection, &header, ErrorCode::UnsupportedVersion),
             Api::ListOffsets => {
                 let request: ListOffsetsRequest = frame::decode(&body).unwrap();
                 let parts = request.parts.iter().map(|part| {

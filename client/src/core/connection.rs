@@ -11,6 +11,7 @@ use ringmain_wire::native::messages::{ErrorBody, HelloRequest, HelloResponse};
 use ringmain_wire::native::users::{LoginRequest, LoginResponse, OAUTHBEARER};
 
 use super::Purpose;
+use super::consumer::FetchSession;
 use super::greeting::Introduction;
 use crate::error::ClientError;
 use ringmain_wire::scram::{AwaitsChallenge, AwaitsOutcome, ScramError};
@@ -55,6 +56,7 @@ pub(crate) struct Connection {
     write_deadline: Duration,
     /// The last login message with a token that was sent.
     token: Option<Hidden>,
+    pub(crate) fetch_session: FetchSession,
 }
 
 /// Each phase has its own type, so that a request cannot be sent before the handshake completes.
@@ -124,6 +126,7 @@ impl Connection {
             unwritten: Vec::new(),
             write_deadline: Duration::MAX,
             token: None,
+            fetch_session: FetchSession::default(),
         };
         connection.push(frame::encode(Api::Hello.number(), false, 0, HELLO_CORRELATION, &hello, 0));
         connection

@@ -187,6 +187,7 @@ pub(crate) enum Purpose {
         consumer: ConsumerKey,
         shard: NodeShard,
         parts: Vec<SentFetch>,
+        is_incremental: bool,
         sent_at: Duration,
         span: tracing::Span,
     },

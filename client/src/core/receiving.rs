@@ -147,30 +147,39 @@ impl ClientCore {
                 self.handle_moved(now, lane, &moved);
                 Ok(())
             }
-            Purpose::Fetch { consumer, shard, parts, sent_at, span } => {
+            Purpose::Fetch { consumer, shard, mut parts, is_incremental, sent_at, span } => {
                 super::fetch_span::end(span, payload.len(), body.as_ref().err());
                 self.metrics.fetches_answered += 1;
                 self.metrics.fetch_time += now.saturating_sub(sent_at);
                 let Some(consumer) = self.consumers.get_mut(&consumer) else { return Ok(()) };
                 self.metrics.batch_bytes_fetched += payload.len() as u64;
-                let moved = match body {
-                    Ok(body) => match frame::decode::<FetchResponse>(&body) {
-                        Ok(mut response) => {
-                            for part in &mut response.parts {
-                                part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
-                            }
-                            consumer.handle_response(now, shard, &parts, &response, payload)?
-                        }
-                        Err(error) => {
+                let connection = self.links.ready(lane).filter(|_| is_incremental);
+                let session = connection.map(|(_, connection)| &mut connection.fetch_session);
+                let decoded = match (body, session) {
+                    (Ok(body), None) => frame::decode::<FetchResponse>(&body).map_err(ClientError::from),
+                    (Ok(body), Some(session)) => {
+                        frame::decode(&body).map_err(ClientError::from).and_then(|response| {
+                            let (response, unread) = session.complete(&mut parts, response)?;
+                            consumer.handle_lost(now, &unread);
+                            Ok(response)
+                        })
+                    }
+                    (Err(error), session) => {
+                        let is_unsupported = is_incremental && error.code() == ErrorCode::UnsupportedVersion;
+                        session.into_iter().for_each(|session| session.handle_refused(is_unsupported));
+                        if is_unsupported {
                             consumer.handle_lost(now, &parts);
-                            return Err(error.into());
+                        } else {
+                            consumer.handle_refused(now, &parts, &error);
                         }
-                    },
-                    Err(error) => {
-                        consumer.handle_refused(now, &parts, &error);
-                        Vec::new()
+                        return Ok(());
                     }
                 };
+                let mut response = decoded.inspect_err(|_| consumer.handle_lost(now, &parts))?;
+                for part in &mut response.parts {
+                    part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
+                }
+                let moved = consumer.handle_response(now, shard, &parts, &response, payload)?;
                 self.handle_moved(now, lane, &moved);
                 Ok(())
             }

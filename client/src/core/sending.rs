@@ -279,8 +279,15 @@ impl ClientCore {
                     let deadline =
                         now.saturating_add(consumer.fetch_wait()).saturating_add(self.config.request_timeout);
                     let span = super::fetch_span::begin(parts.len());
-                    let purpose = Purpose::Fetch { consumer: key, shard, parts, sent_at: now, span };
-                    connection_mut.send(Api::Fetch, &body, Vec::new(), deadline, purpose);
+                    let is_incremental = connection_mut.fetch_session.is_worthwhile(&body);
+                    let purpose =
+                        Purpose::Fetch { consumer: key, shard, parts, is_incremental, sent_at: now, span };
+                    if is_incremental {
+                        let body = connection_mut.fetch_session.request(body);
+                        connection_mut.send(Api::IncrementalFetch, &body, Vec::new(), deadline, purpose);
+                    } else {
+                        connection_mut.send(Api::Fetch, &body, Vec::new(), deadline, purpose);
+                    }
                 }
             }
         }

@@ -224,56 +224,18 @@ impl ShardHost {
 
     /// Handles a command that another node has forwarded to this node's controller.
     pub(super) fn handle_decide(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(Decide { request, operation }) = frame::decode(frame.body) else { return };
-        self.decide_for(from, request, codec::decode(operation));
-    }
-
-    /// Handles a forwarded command that alters a user.
-    pub(super) fn handle_decide_user(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(DecideUser { request, user, chance }) = frame::decode(frame.body) else { return };
-        let command = AlterUser::parse(user).map(|alter| Command::AlterUser(AlterUser { chance, ..alter }));
-        self.decide_if_parsed(from, request, command);
-    }
-
-    /// Handles a forwarded command that alters ACLs.
-    pub(super) fn handle_decide_acls(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(DecideAcls { request, acls }) = frame::decode(frame.body) else { return };
-        self.decide_if_parsed(from, request, AlterAcls::parse(acls).map(Command::AlterAcls));
-    }
-
-    /// Handles a forwarded command that alters a quota.
-    pub(super) fn handle_decide_quota(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(DecideQuota { request, quota }) = frame::decode(frame.body) else { return };
-        self.decide_if_parsed(from, request, AlterQuota::parse(&quota).map(Command::AlterQuota));
-    }
-
-    /// Handles a forwarded command that changes the layout.
-    pub(super) fn handle_decide_layout(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(DecideLayout { request }) = frame::decode(frame.body) else { return };
-        let command = match Record::decode(frame.payload) {
-            Ok(Record::Layout(change)) => Ok(Command::Layout(change)),
-            _ => Err("the controller does not understand that; run the same release on all nodes".to_owned()),
-        };
-        self.decide_if_parsed(from, request, command);
-    }
-
-    fn decide_if_parsed(&mut self, from: Peer, request: u64, command: Result<Command, String>) {
-        match command {
-            Ok(command) => self.decide_for(from, request, command),
-            Err(message) => {
-                let refusal = Refusal { reason: Reason::InvalidRequest, message };
-                self.state.send_decision_to_peer(from, request, Err(refusal));
+        let Ok((request, command)) = decode_command(frame) else { return };
+        let refusal = match command {
+            Ok(command) if self.state.is_controller() => {
+                let number = self.requests.insert(Waiting::PeerDecision { peer: from, request });
+                return self
+                    .state
+                    .handle_command(Origin { shard: self.state.identity.shard, request: number }, command);
             }
-        }
-    }
-
-    fn decide_for(&mut self, from: Peer, request: u64, command: Command) {
-        if self.state.is_controller() {
-            let number = self.requests.insert(Waiting::PeerDecision { peer: from, request });
-            self.state.handle_command(Origin { shard: self.state.identity.shard, request: number }, command);
-        } else {
-            self.state.send_decision_to_peer(from, request, Err(no_controller()));
-        }
+            Ok(_) => no_controller(),
+            Err(message) => Refusal { reason: Reason::InvalidRequest, message },
+        };
+        self.state.send_decision_to_peer(from, request, Err(refusal));
     }
 
     /// Handles the decision of another node's controller.
@@ -524,6 +486,38 @@ fn decision_of(outcome: Outcome) -> Decision {
         Outcome::Refused { code, message } => {
             let reason = reasons::reason_of(code).unwrap_or(Reason::Internal);
             return Err(Refusal { reason, message });
+        }
+    })
+}
+
+/// Returns the number of a forwarded request, and its command or why that is invalid.
+fn decode_command(frame: &PeerFrame<'_>) -> Result<(u64, Result<Command, String>), frame::FrameError> {
+    Ok(match frame.kind {
+        Kind::DecideUser => {
+            let DecideUser { request, user, chance } = frame::decode(frame.body)?;
+            (request, AlterUser::parse(user).map(|alter| Command::AlterUser(AlterUser { chance, ..alter })))
+        }
+        Kind::DecideAcls => {
+            let DecideAcls { request, acls } = frame::decode(frame.body)?;
+            (request, AlterAcls::parse(acls).map(Command::AlterAcls))
+        }
+        Kind::DecideQuota => {
+            let DecideQuota { request, quota } = frame::decode(frame.body)?;
+            (request, AlterQuota::parse(&quota).map(Command::AlterQuota))
+        }
+        Kind::DecideLayout => {
+            let DecideLayout { request } = frame::decode(frame.body)?;
+            let command =
+                match Record::decode(frame.payload) {
+                    Ok(Record::Layout(change)) => Ok(Command::Layout(change)),
+                    _ => Err("the controller does not understand that; run the same release on all nodes"
+                        .to_owned()),
+                };
+            (request, command)
+        }
+        _ => {
+            let Decide { request, operation } = frame::decode(frame.body)?;
+            (request, Ok(codec::decode(operation)))
         }
     })
 }

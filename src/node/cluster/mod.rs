@@ -219,7 +219,9 @@ impl ShardHost {
             Kind::Membership => self.state.handle_cluster_status(from, frame),
             Kind::Produce => self.handle_forwarded_produce(now, from, frame, effects),
             Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),
-            Kind::Decide => self.handle_decide(from, frame),
+            Kind::Decide | Kind::DecideUser | Kind::DecideAcls | Kind::DecideQuota | Kind::DecideLayout => {
+                self.handle_decide(from, frame)
+            }
             Kind::Decided => self.handle_remote_decision(frame, effects),
             Kind::Find => self.handle_forwarded_lookup(from, frame, effects),
             Kind::Found => self.handle_forwarded_lookup_response(frame, effects),
@@ -251,10 +253,6 @@ impl ShardHost {
             Kind::Reached => self.state.handle_disk_progress(from, frame),
             Kind::Remembered => self.handle_remembered_progress(from, frame),
             Kind::RunsOn => self.state.handle_driver_report(from, frame),
-            Kind::DecideUser => self.handle_decide_user(from, frame),
-            Kind::DecideAcls => self.handle_decide_acls(from, frame),
-            Kind::DecideQuota => self.handle_decide_quota(from, frame),
-            Kind::DecideLayout => self.handle_decide_layout(from, frame),
             Kind::Site => self.state.handle_site(from, frame),
             Kind::Moves => self.state.handle_moves(now.mono, frame),
             Kind::GiveWay => self.state.handle_elect_preferred(frame),

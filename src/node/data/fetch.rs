@@ -1,125 +1,27 @@
-//! Serves fetches. Each shard that owns requested partitions runs a sub-fetch, immediately or once it has enough data, and the client's
-//! shard gathers the results.
-//!
-//! A connection has one fetch at a time, which starts only when all earlier responses have been sent. Fetch memory is therefore bounded by
-//! one response per connection, even if the client never reads. The total is bounded by each shard's limit on borrowed memory (`lending`).
-
-use std::time::Duration;
+//! Serves sub-fetches: the part of a [fetch](super::client_fetch) that one shard's partitions have, immediately or once there is enough data.
 
 use crate::tier::reads;
 use bytes::Bytes;
-use ringmain_access::permissions::Operation;
 use ringmain_shard::effect::Effects;
-use ringmain_shard::event::ConnectionId;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::ShardId;
 
 use super::fetch_messages::FetchMail;
-use super::gathering::{FetchProgress, ProgressAction, ProgressReporter};
-use super::{FetchPart, FetchRequest, FetchedPart, PartError};
-use crate::data::permissions::refuse_records;
+use super::gathering::ProgressAction;
+use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
-use crate::host::components::Clients;
-use crate::host::connection::{Connection, Segment};
 use crate::host::lending::Allowance;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::peers::RequestKind;
-use crate::host::protocol::Flow;
-use crate::host::reply::{Reply, Response, ResponseContext};
-use crate::host::requester::Requester;
-use crate::host::requests::{FetchGather, FetchedParts, LocalFetch, RequestSender, Waiting, ticket};
+use crate::host::requests::{FetchedParts, LocalFetch, RequestSender, Waiting, ticket};
 
-/// The longest that a fetch waits.
-const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of partitions for which one sub-fetch reads segments; the others are read once they move up in the order.
 const SEGMENT_READS_MAX: usize = 4;
 /// A sub-fetch reads segments of one partition per this many bytes of allowance, because each read returns at least one batch.
 const SEGMENT_READ_BYTES: usize = 256 * 1024;
-/// The minimum size limit of a sub-fetch, if the client accepts that much, because the other sub-fetches may return nothing.
-const SUB_FETCH_BYTES_MIN: usize = 32 * 1024;
 
 impl ShardHost {
-    /// Fetches from at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them. Only for connections
-    /// that [may fetch](Clients::can_fetch).
-    pub fn fetch(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        context: ResponseContext,
-        request: FetchRequest,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let mut sub_fetches: SortedMap<ShardId, Vec<(u32, FetchPart)>> = SortedMap::new();
-        let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
-        let (api, mut has_refused) = (context.native_api(), false);
-        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        connection.fetch_order.begin(&request.parts);
-        for position in self.clients.connections[&from.connection].fetch_order.indexes() {
-            let part = request.parts[position as usize];
-            let refused = api.and_then(|api| {
-                refuse_records(self.authorizer(), from, &api, Operation::Read, part.partition)
-            });
-            if let Some(PartError { reason, .. }) = refused {
-                parts[position as usize].0 = FetchedPart::failed(reason);
-                has_refused = true;
-            } else {
-                sub_fetches.entry(self.state.owner(part.partition)).or_default().push((position, part));
-            }
-        }
-        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_response(), context };
-        if sub_fetches.is_empty() {
-            reply.respond(self, Response::Fetched(parts));
-            return Flow::Next;
-        }
-        // Errors are reported without waiting.
-        let wait_max = if has_refused { Duration::ZERO } else { request.wait_max.min(FETCH_WAIT_MAX) };
-        let deadline = now + wait_max;
-        let bytes_max = request.bytes_max.min(connection.records_bytes_max());
-        // A client that only wants the one guaranteed batch still waits for it.
-        let bytes_min = request.bytes_min.min(bytes_max.max(1));
-        let shards = sub_fetches.len();
-        // No tally is needed if a single byte on any shard is enough.
-        let progress = (shards > 1 && bytes_min > 1).then(|| FetchProgress::new(bytes_min, shards));
-        let step_bytes = progress.as_ref().map(FetchProgress::step_bytes);
-        let number = self.requests.insert(Waiting::Fetch(FetchGather {
-            reply,
-            parts,
-            shards: sub_fetches.keys().copied().collect(),
-            cancelled: false,
-            progress,
-            giving: 0,
-            // The client's own limit: a sub-fetch may return a large batch even if the connection's limit is small.
-            bytes_max: request.bytes_max,
-        }));
-        connection.set_fetch(Some(number));
-        // Divide the limit among as many shards as had records last time. If more have records now, the excess is dropped.
-        let giving = connection.fetch_order.shards_with_records.map_or(shards, |giving| giving.min(shards));
-        let bytes_max = (bytes_max / giving).max(bytes_min).max(SUB_FETCH_BYTES_MIN).min(bytes_max);
-        let own = sub_fetches.remove(&self.state.identity.shard);
-        for (shard, parts) in sub_fetches {
-            self.peers.handle_request_sent(shard, RequestKind::Fetch);
-            let operation =
-                FetchMail::Request { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
-            self.peers.fetch_outbox.push(shard, operation);
-        }
-        // Run the local sub-fetch last: if served immediately it may cancel the others, and a cancellation must not overtake its request.
-        if let Some(parts) = own {
-            let here = LocalFetch {
-                requester: RequestSender::Shard(self.state.identity.shard, number),
-                parts,
-                bytes_min,
-                bytes_max,
-                reporter: step_bytes.map(ProgressReporter::with_step),
-                deadline,
-            };
-            self.start_sub_fetch(now, here, effects);
-        }
-        Flow::Next
-    }
-
     /// Runs this shard's sub-fetch: serves it now, or waits until there is enough data.
     pub(crate) fn fetch_local(&mut self, now: Mono, mut here: LocalFetch, effects: &mut Effects<Mail>) {
         reads::start(&mut self.state, now, &mut here);
@@ -233,9 +135,11 @@ impl ShardHost {
         }
     }
 
-    /// Serves a sub-fetch whose deadline has passed.
+    /// Serves a sub-fetch, or a fetch that has none, whose deadline has passed.
     pub(crate) fn finish_local_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        if let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) {
+        if let Some(Waiting::Fetch(_)) = self.requests.get(number) {
+            self.expedite_fetch(number, effects);
+        } else if let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) {
             self.end_wait(number, &here);
             self.serve_fetch(here, effects);
         }
@@ -274,91 +178,6 @@ impl ShardHost {
         if let Some(number) = self.requests.local_fetch_of(shard, request) {
             self.cancel_local_fetch_wait(number, effects);
         }
-    }
-
-    /// Handles the result of a sub-fetch on the gathering shard.
-    pub(crate) fn handle_fetched(
-        &mut self,
-        from: ShardId,
-        number: RequestNumber,
-        fetched: FetchedParts,
-        effects: &mut Effects<Mail>,
-    ) {
-        let foreign = from != self.state.identity.shard;
-        if foreign && fetched.iter().all(|(.., batches)| batches.is_empty()) {
-            // No memory has to be returned, so the request is complete now.
-            self.peers.handle_request_completed(from, RequestKind::Fetch);
-        }
-        let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number) else {
-            // The client is gone.
-            let segments =
-                fetched.into_iter().flat_map(|(.., batches)| batches).map(|bytes| (Some(from), bytes));
-            self.release(segments);
-            return;
-        };
-        gather.giving += usize::from(fetched.iter().any(|(_, part, _)| part.bytes > 0));
-        for (position, part, batches) in fetched {
-            let segments =
-                batches.into_iter().map(|bytes| Segment { bytes, owner: Some(from), times: None }).collect();
-            gather.parts[position as usize] = (part, segments);
-        }
-        gather.shards.remove(&from);
-        if gather.shards.is_empty() {
-            self.finish_gathered_fetch(number);
-        } else if gather.has_records_or_error() {
-            self.expedite_fetch(number, effects);
-        }
-    }
-
-    /// Tells the outstanding sub-fetches to respond with what they have.
-    pub(crate) fn expedite_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        if let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number)
-            && !gather.cancelled
-        {
-            gather.cancelled = true;
-            let missing = gather.shards.clone();
-            self.cancel_sub_fetches(number, missing, effects);
-        }
-    }
-
-    /// Abandons a fetch whose client has disconnected.
-    pub(crate) fn abandon_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        if let Some(Waiting::Fetch(gather)) = self.requests.remove(number) {
-            let held = gather.parts.into_iter().flat_map(|(_, segments)| segments);
-            self.release(held.map(|segment| (segment.owner, segment.bytes)));
-            if !gather.cancelled {
-                self.cancel_sub_fetches(number, gather.shards, effects);
-            }
-        }
-    }
-
-    fn cancel_sub_fetches(
-        &mut self,
-        number: RequestNumber,
-        shards: impl IntoIterator<Item = ShardId>,
-        effects: &mut Effects<Mail>,
-    ) {
-        for shard in shards {
-            if shard == self.state.identity.shard {
-                self.cancel_local_fetch(shard, number, effects);
-            } else {
-                self.peers.fetch_outbox.push(shard, FetchMail::Cancel { request: number });
-            }
-        }
-    }
-
-    fn finish_gathered_fetch(&mut self, number: RequestNumber) {
-        let Some(Waiting::Fetch(gather)) = self.requests.remove(number) else { return };
-        let FetchGather { reply, mut parts, giving, bytes_max, .. } = gather;
-        self.trim_to_limit(reply.key.connection, &mut parts, bytes_max);
-        if let Some(connection) = self.clients.connections.get_mut(&reply.key.connection) {
-            connection.set_fetch(None);
-            let order = &mut connection.fetch_order;
-            order.finish(|position| parts[position as usize].0.bytes);
-            order.shards_with_records =
-                Some(giving).filter(|&giving| giving > 0).or(order.shards_with_records);
-        }
-        reply.respond(self, Response::Fetched(parts));
     }
 
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {
@@ -511,12 +330,5 @@ impl ShardHost {
             }
             RequestSender::Peer(..) | RequestSender::Queue(_) => {}
         }
-    }
-}
-
-impl Clients {
-    /// Whether a fetch can start on a connection. It cannot until all earlier responses are sent, at which point the connection is resumed.
-    pub fn can_fetch(&self, id: ConnectionId) -> bool {
-        self.connections.get(&id).is_none_or(Connection::is_idle)
     }
 }

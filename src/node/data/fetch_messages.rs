@@ -4,8 +4,10 @@ use bytes::Bytes;
 use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::ids::ShardId;
 
+use super::fetch_session::Watcher;
 use super::gathering::ProgressReporter;
 use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
@@ -56,6 +58,25 @@ pub enum FetchMail {
         /// The results, each with its index in the request.
         parts: Vec<(u32, FetchedPart, Vec<Bytes>)>,
     },
+    /// Requests one `Changed` once a partition that a session has parked may have something to read.
+    Watch {
+        /// The session's partition.
+        watcher: Watcher,
+        /// Where the client reads.
+        part: FetchPart,
+    },
+    /// Cancels any `Watch`.
+    Unwatch {
+        /// The session's partition.
+        watcher: Watcher,
+        /// Its id.
+        partition: PartitionId,
+    },
+    /// The response to `Watch`.
+    Changed {
+        /// The session's partition.
+        watcher: Watcher,
+    },
     /// Returns borrowed memory to its owner.
     Release {
         /// Slices that have been sent.
@@ -72,6 +93,7 @@ impl ShardHost {
         envelope: MailEnvelope<FetchMail>,
         effects: &mut Effects<Mail>,
     ) {
+        let mut changed = Vec::new();
         for message in self.peers.fetch_outbox.open(from, envelope) {
             match message {
                 FetchMail::Request { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
@@ -88,10 +110,18 @@ impl ShardHost {
                 }
                 FetchMail::Cancel { request } => self.cancel_local_fetch(from, request, effects),
                 FetchMail::Response { request, parts } => self.handle_fetched(from, request, parts, effects),
+                FetchMail::Watch { watcher, part } => {
+                    changed.extend((!self.state.watch_parked(watcher, &part)).then_some(watcher))
+                }
+                FetchMail::Unwatch { watcher, partition } => {
+                    self.state.store.unwatch(partition, watcher.ticket())
+                }
+                FetchMail::Changed { watcher } => changed.push(watcher),
                 FetchMail::Release { segments } => {
                     self.data.lending.give_back(segments.iter().map(Bytes::len).sum());
                 }
             }
         }
+        self.wake_fetch_sessions(changed, effects);
     }
 }

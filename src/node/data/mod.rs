@@ -4,9 +4,12 @@
 //! Requests and results are protocol-independent; the client's protocol decodes and encodes them, see [`ResponseContext`](crate::host::reply::ResponseContext).
 
 pub mod chunks;
+mod client_fetch;
 pub(crate) mod fetch;
 pub(crate) mod fetch_messages;
 pub(crate) mod fetch_order;
+pub mod fetch_session;
+pub mod fetch_watches;
 pub(crate) mod gathering;
 pub mod list_offsets;
 pub(crate) mod order;
@@ -174,6 +177,8 @@ pub struct FetchRequest {
     pub bytes_max: usize,
     /// Served in this order (KIP-74), except for partitions that were just served: see `fetch_order`.
     pub parts: Vec<FetchPart>,
+    /// Reads the partitions of the connection's [session](fetch_session) instead, and responds only with those that have changed.
+    pub is_incremental: bool,
 }
 
 /// Where to read one partition.

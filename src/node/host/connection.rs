@@ -18,6 +18,7 @@ use super::mail::RequestNumber;
 pub use super::phase::Phase;
 pub use super::protocol::Protocol;
 pub use super::response::{EncodedResponse, Segment};
+use crate::data::fetch_session::FetchSession;
 use crate::host::frame_budget::{FrameBudget, buffer_bytes};
 use ringmain_access::quotas::connection_state::QuotaState;
 use ringmain_access::session::Admission;
@@ -103,6 +104,8 @@ pub struct Connection {
     records_bytes_max: usize,
     /// Which partitions its fetches serve first.
     pub(crate) fetch_order: FetchOrder,
+    /// The partitions that its incremental fetches read.
+    pub fetch_session: Option<Box<FetchSession>>,
     /// The Kafka client was sent the API versions that applied before all nodes supported transactions.
     pub has_older_versions: bool,
     /// The group and member of the last share fetch for which ACLs kept partitions out of the session, and those partitions.
@@ -144,6 +147,7 @@ impl Connection {
             has_sent_records: false,
             records_bytes_max: FIRST_RECORDS_BYTES,
             fetch_order: FetchOrder::default(),
+            fetch_session: None,
             has_older_versions: false,
             denied_shares: None,
             admission: Admission::default(),

@@ -50,6 +50,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 pub use self::node_info::set_keyring;
+use crate::data::fetch_session::Watcher;
 pub use crate::metadata::first_user::set_first_user;
 use crate::metadata::runtime_settings::RuntimeSettings;
 pub use crate::metadata::runtime_settings::{LogControl, restore_runtime_settings};
@@ -377,9 +378,15 @@ impl ShardHost {
     /// Processes what the store has completed: appends, fetch wakeups, reads and faults.
     pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.handle_completions(now, effects);
+        let mut parked = Vec::new();
         while let Some(ticket) = self.state.store.poll_woken() {
-            let (request, _) = requests::split_ticket(ticket);
-            self.retry_local_fetch(request, effects);
+            match Watcher::of(ticket) {
+                Some(watcher) => parked.push(watcher),
+                None => self.retry_local_fetch(requests::split_ticket(ticket).0, effects),
+            }
+        }
+        if !parked.is_empty() {
+            self.wake_fetch_sessions(parked, effects);
         }
         while let Some(read) = self.state.store.poll_read() {
             match self.state.cluster.as_mut().filter(|cluster| cluster.replicas.waits_for(read.ticket)) {

@@ -11,6 +11,7 @@ use super::ShardHost;
 use super::mail::Mail;
 use super::peers::RequestKind;
 use crate::data::fetch_messages::FetchMail;
+use crate::data::fetch_watches::SessionChange;
 
 impl ShardHost {
     pub(crate) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
@@ -39,6 +40,7 @@ impl ShardHost {
         unsent: Vec<Bytes>,
         effects: &mut Effects<Mail>,
     ) {
+        self.change_fetch_session(id, SessionChange::Close);
         let Some(mut connection) = self.clients.connections.remove(&id) else { return };
         self.access.login_manager.seating.handle_closed(id);
         self.clients.frame_memory_budget.give_back(id);

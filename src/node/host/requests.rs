@@ -146,6 +146,8 @@ pub(crate) struct FetchGather {
     pub(crate) giving: usize,
     /// The response's size limit, though it contains at least one batch if there is one.
     pub(crate) bytes_max: usize,
+    /// For an incremental fetch, which may have to start over: the client's minimum, and when to respond at the latest.
+    pub(crate) incremental: Option<(usize, Mono)>,
 }
 
 /// The shard that gathers the results of a sub-request.

@@ -75,6 +75,13 @@ pub(super) fn handle_purged(host: &mut ShardHost, line: &str, decision: &Decisio
 /// Completes the fetches that wait for a topic which `change` has just moved to the trash.
 pub(super) fn end_waiting_fetches(host: &mut ShardHost, change: &Record, effects: &mut Effects<Mail>) {
     if let &Record::Storage(StorageChange::Trash { id, .. }) = change {
+        let mut incremental = Vec::new();
+        for connection in host.clients.connections.values_mut() {
+            if connection.fetch_session.as_mut().is_some_and(|session| session.handle_deleted(id)) {
+                incremental.extend(connection.fetch());
+            }
+        }
+        incremental.into_iter().for_each(|fetch| host.expedite_fetch(fetch, effects));
         host.requests.fetches_of(id).into_iter().for_each(|fetch| host.finish_local_fetch(fetch, effects));
     }
 }

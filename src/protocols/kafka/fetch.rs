@@ -20,6 +20,7 @@ use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 use super::brokers::Broker;
 use super::brokers::refuse_led_elsewhere_unless;
 use super::errors::code_of;
+use super::fetch_session;
 use super::follower_fetch::ServingReplica;
 use super::follower_fetch::choose_replicas;
 use super::follower_fetch::serves_rack;
@@ -31,7 +32,7 @@ use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Closing, IncomingRequest};
 
 /// From this version on topics are named by id.
-const VERSION_WITH_IDS: i16 = 13;
+pub(super) const VERSION_WITH_IDS: i16 = 13;
 
 /// Converts Kafka's numeric isolation level.
 pub(super) const fn isolation(level: i8) -> Isolation {
@@ -47,19 +48,6 @@ pub(super) fn kafka_fetch(
         return Ok(Flow::Wait);
     }
     let request: KafkaRequest<'_> = context.decode()?;
-    if request.session_id != 0 {
-        // Fetch sessions (KIP-227) are not supported. After this error a client sends all its partitions in each request.
-        let error_code = KafkaError::FetchSessionIdNotFound;
-        return Ok(respond(&mut host.clients, context, &FetchResponse { error_code, ..Default::default() }));
-    }
-    let Some(quota_bytes) = host.admit_fetch(context.now.mono, context.from.connection) else {
-        let throttle_time_ms = host.throttle_time_ms(context.from.connection);
-        return Ok(respond(
-            &mut host.clients,
-            context,
-            &FetchResponse { throttle_time_ms, ..Default::default() },
-        ));
-    };
     let of = |topic: &FetchTopic<'_>| {
         let partitions = topic.partitions.iter().map(|part| part.partition).collect();
         if context.header.version >= VERSION_WITH_IDS {
@@ -85,8 +73,31 @@ pub(super) fn kafka_fetch(
     });
     let mut parts: Vec<FetchPart> = topics.accepted(parts);
     topics.servers = choose_replicas(&host.state, context.from, request.rack_id, &mut parts);
-    if parts.is_empty() {
-        return Ok(respond(&mut host.clients, context, &topics.fetched(&[], false)));
+    let session = match fetch_session::apply(host, context, &request, (&topics, &parts)) {
+        Ok(session) => session,
+        Err(error_code) => {
+            return Ok(respond(
+                &mut host.clients,
+                context,
+                &FetchResponse { error_code, ..Default::default() },
+            ));
+        }
+    };
+    let (session_id, is_incremental) = (session.id, session.is_incremental);
+    let Some(quota_bytes) = host.admit_fetch(context.now.mono, context.from.connection) else {
+        let throttle_time_ms = host.throttle_time_ms(context.from.connection);
+        return Ok(respond(
+            &mut host.clients,
+            context,
+            &FetchResponse { throttle_time_ms, session_id, ..Default::default() },
+        ));
+    };
+    if parts.is_empty() && !is_incremental {
+        return Ok(respond(
+            &mut host.clients,
+            context,
+            &FetchResponse { session_id, ..topics.fetched(&[], false) },
+        ));
     }
     // Errors and redirects to another broker are returned immediately.
     let is_redirected = topics.servers.iter().any(|server| matches!(server, ServingReplica::Other(_)));
@@ -96,9 +107,10 @@ pub(super) fn kafka_fetch(
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(quota_bytes),
         parts,
+        is_incremental,
     };
     let committed_only = isolation(request.isolation_level) == Isolation::Stable;
-    let response_context = context.keep(SavedRequest::Fetch { topics, committed_only });
+    let response_context = context.keep(SavedRequest::Fetch { topics, committed_only, session });
     Ok(host.fetch(context.now.mono, context.from, response_context, wanted, effects))
 }
 

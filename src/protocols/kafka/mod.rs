@@ -40,6 +40,9 @@ mod errors;
 mod fairness_tests;
 mod fence;
 mod fetch;
+mod fetch_session;
+#[cfg(test)]
+mod fetch_session_tests;
 mod find_coordinator;
 mod follower_fetch;
 mod groups;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ringmain_coordinators::groups::{self, GroupError, GroupSummary, Leaving};
 use ringmain_metadata::controller::{Decision, Refusal};
+use ringmain_node::data::fetch_session::FetchSession;
 use ringmain_node::data::list_offsets::Listed;
 use ringmain_node::data::partition_tasks::TaskResult;
 use ringmain_node::data::{FetchedPart, ProducedPart};
@@ -17,6 +18,7 @@ use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::Response;
 use ringmain_wire::kafka::create_partitions::CreatePartitionsResponse;
 use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
+use ringmain_wire::kafka::fetch::FetchResponse;
 use ringmain_wire::native::frame::NativeHeader;
 
 use super::ClientAuthorizer;
@@ -28,6 +30,7 @@ use super::create_topics::Creating;
 use super::delete_topics::Deleting;
 use super::describe_log_dirs::respond_with_sizes;
 use super::describe_quorum::quorum;
+use super::fetch_session::{SessionUse, reported_topics};
 use super::groups::Named;
 use super::list_groups::Filter;
 use super::long_lists::complete_with_list;
@@ -55,6 +58,7 @@ pub(super) enum SavedRequest {
         topics: Topics,
         /// The client needs the list of aborted transactions.
         committed_only: bool,
+        session: SessionUse,
     },
     ListOffsets(Topics),
     EpochEnds(Topics),
@@ -148,12 +152,18 @@ impl ResponseContext {
         self.encode(&topics.produced(parts, throttle_time_ms))
     }
 
-    pub(crate) fn fetched(self, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
-        let SavedRequest::Fetch { topics, committed_only } = &self.saved else {
+    pub(crate) fn fetched(
+        self,
+        parts: Vec<(FetchedPart, Vec<Segment>)>,
+        current: Option<&FetchSession>,
+    ) -> Vec<Segment> {
+        let SavedRequest::Fetch { topics, committed_only, session } = &self.saved else {
             unreachable!("partitions are read for a fetch")
         };
         let (parts, records): (Vec<FetchedPart>, Vec<Vec<Segment>>) = parts.into_iter().unzip();
-        let response = topics.fetched(&parts, *committed_only);
+        let reported = current.filter(|_| session.is_incremental).map(reported_topics);
+        let response = reported.as_ref().unwrap_or(topics).fetched(&parts, *committed_only);
+        let response = FetchResponse { session_id: session.id, ..response };
         let piece = |bytes| Segment { bytes, owner: None, times: None };
         response.encode(self.correlation_id, self.version).weave(records, piece)
     }
@@ -199,7 +209,10 @@ impl ResponseEncoder for ResponseContext {
                 let bytes = self.produced(parts, host.throttle_time_ms(key.connection));
                 return host.clients.respond_timed(key, bytes, Some(times));
             }
-            Response::Fetched(parts) => return send_fetch_response(host, key, self.fetched(parts)),
+            Response::Fetched(parts) => {
+                let segments = self.fetched(parts, host.clients.fetch_session(key.connection));
+                return send_fetch_response(host, key, segments);
+            }
             Response::Decisions(decisions) => {
                 return respond_with_kafka_decisions(host, key, *self, decisions);
             }

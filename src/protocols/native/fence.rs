@@ -48,6 +48,7 @@ pub(super) fn fence_native(
         | Api::Produce
         | Api::ProduceToLeader
         | Api::Fetch
+        | Api::IncrementalFetch
         | Api::ListOffsets => {
             return false;
         }

@@ -135,7 +135,7 @@ fn handle_native_frame(
     {
         return Flow::Next;
     }
-    let has_records = takes_batches || api == Some(Api::Fetch);
+    let has_records = takes_batches || matches!(api, Some(Api::Fetch | Api::IncrementalFetch));
     if !has_records && !host.clients.turns.admit_request(from.connection, frame.body.len()) {
         return Flow::Wait;
     }

@@ -13,6 +13,7 @@ use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, Topic
 use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::errors::NOT_PERMITTED;
+use ringmain_wire::native::fetch_session::{IncrementalFetchRequest, IncrementalFetchResponse};
 use ringmain_wire::native::frame::{Body, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, CommittedOffsetsRequest, DeleteGroupRequest, DeleteOffsetsRequest,
@@ -97,6 +98,7 @@ fn is_refused(node: &mut TestNode, request: &[u8]) -> bool {
     let part = match Api::from_number(response.header.api).unwrap() {
         Api::Produce | Api::ProduceToLeader => body::<ProduceResponse>(&response).parts[0].error,
         Api::Fetch => body::<FetchResponse>(&response).parts[0].error,
+        Api::IncrementalFetch => body::<IncrementalFetchResponse>(&response).parts[0].1.error,
         Api::ListOffsets => body::<ListOffsetsResponse>(&response).parts[0].error,
         Api::Metadata => body::<MetadataResponse>(&response).topics[0].error,
         Api::Leaders => body::<LeadersResponse>(&response).topics[0].error,
@@ -175,6 +177,16 @@ fn about_topics() -> Vec<Case> {
         (Api::Produce, request(Api::Produce, &produce, &batch), Write, topic),
         (Api::ProduceToLeader, request(Api::ProduceToLeader, &produce, &batch), Write, topic),
         (Api::Fetch, request(Api::Fetch, &fetch, &[]), Read, topic),
+        (
+            Api::IncrementalFetch,
+            request(
+                Api::IncrementalFetch,
+                &IncrementalFetchRequest { is_first: true, fetch, removed: Vec::new() },
+                &[],
+            ),
+            Read,
+            topic,
+        ),
         (
             Api::ListOffsets,
             request(Api::ListOffsets, &ListOffsetsRequest { parts: vec![part] }, &[]),

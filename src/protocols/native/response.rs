@@ -34,7 +34,8 @@ impl ResponseEncoder for Encoder {
                 host.clients.respond_timed(key, super::produce::encode_response(header, parts), Some(times));
             }
             Response::Fetched(parts) => {
-                send_fetch_response(host, key, super::fetch::encode_response(header, parts));
+                let session = host.clients.fetch_session(key.connection);
+                send_fetch_response(host, key, super::fetch::encode_response(header, parts, session));
             }
             Response::QueueFetch(response, batches) => {
                 send_fetch_response(host, key, super::queues::encode_fetched(header, &response, batches));

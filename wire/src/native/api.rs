@@ -160,6 +160,8 @@ apis! {
     64 AlterBackups "alter_backups";
     /// Creates a mirror with options that `AlterStorage` lacks.
     65 CreateMirror "create_mirror";
+    /// Reads batches of the partitions that the connection remembers.
+    66 IncrementalFetch "incremental_fetch";
 }
 
 impl Api {

@@ -9,6 +9,7 @@ pub mod backups;
 pub mod cluster;
 pub mod drain;
 pub mod errors;
+pub mod fetch_session;
 pub mod frame;
 pub mod groups;
 pub mod hot;

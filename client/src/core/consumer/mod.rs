@@ -5,6 +5,7 @@ mod due;
 mod range;
 mod record;
 mod responses;
+mod session;
 mod truncation;
 
 use core::ops::Range;
@@ -23,6 +24,7 @@ pub use self::record::{Fetched, Position, Record};
 
 use self::due::FetchSchedule;
 pub(super) use self::record::read_batch;
+pub(super) use self::session::FetchSession;
 use self::truncation::Search;
 use super::Topic;
 use super::backoff::Jitter;

@@ -293,6 +293,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::DescribeBackups
         | Api::AlterBackups
         | Api::CreateMirror
+        | Api::IncrementalFetch
         | Api::ListDeletedTopics
         | Api::UndeleteTopic
         | Api::PurgeTopic

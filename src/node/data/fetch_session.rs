@@ -1,0 +1,229 @@
+//! Fetch sessions (KIP-227): a connection remembers the partitions that it reads, so a fetch costs only as much as those that have changed.
+//!
+//! A partition that the client has read to its end is *parked*: it is left out of fetches, and its owner watches it instead. When it
+//! changes, it is part of the next fetch. A fetch that is waiting at that time starts over with it.
+
+use ringmain_shard::partition::Isolation;
+use ringmain_shard::store::Ticket;
+use ringmain_wire::collections::SortedMap;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+
+use super::{FetchPart, FetchedPart};
+use crate::host::connection::Segment;
+use crate::host::requests::PARTS_MAX;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::ShardId;
+
+/// A session of at most this many partitions parks none. A fetch that waits at the owner responds without another message between shards.
+const UNPARKED_MAX: usize = 8;
+
+/// The partitions that one connection reads.
+#[derive(Debug, Default)]
+pub struct FetchSession {
+    /// The id by which a Kafka client knows the session.
+    pub id: i32,
+    /// The epoch that a Kafka client's next request must have.
+    pub epoch: i32,
+    /// The topics' names, if the client's protocol version uses them.
+    pub names: SortedMap<TopicId, String>,
+    slots: SortedMap<PartitionId, u32>,
+    /// By slot.
+    members: Vec<Option<Member>>,
+    free: Vec<u32>,
+    /// The slots that are neither parked nor free. Those of the fetch in progress come first, in its order.
+    unparked: Vec<u32>,
+    /// The number of partitions in the fetch in progress, if there is one.
+    fetching: Option<usize>,
+    reported: Vec<PartitionId>,
+    has_ended: bool,
+}
+
+#[derive(Debug)]
+struct Member {
+    part: FetchPart,
+    /// What the client was last told, unless that was an error.
+    known: Option<LogBounds>,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// It is parked at the next fetch if the client has read it to its end.
+    Active,
+    Parked,
+    /// It has changed since it was parked.
+    Changed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LogBounds {
+    log_start: Offset,
+    stable_end: Offset,
+    high_watermark: Offset,
+}
+
+impl Member {
+    /// Returns whether the client has all records that its leader had at the last response. Only a leader notices every change.
+    fn is_caught_up(&self) -> bool {
+        let FetchPart { offset, isolation, from_leader, leader_epoch, .. } = self.part;
+        let end = |known: LogBounds| match isolation {
+            Isolation::Uncommitted => known.high_watermark,
+            Isolation::Stable | Isolation::Committed => known.stable_end,
+        };
+        (from_leader || leader_epoch >= LeaderEpoch(0))
+            && self.known.is_some_and(|known| (Offset::ZERO..=offset).contains(&end(known)))
+    }
+}
+
+impl FetchSession {
+    /// Adds a partition, or changes how it is read. Ends the session if it has no room.
+    pub(super) fn set(&mut self, part: FetchPart) {
+        if let Some(&slot) = self.slots.get(&part.partition)
+            && let Some(member) = &mut self.members[slot as usize]
+        {
+            member.part = part;
+            // The new position may be out of range, or the new epoch wrong.
+            self.wake(slot);
+            return;
+        }
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.members.push(None);
+            self.members.len() as u32 - 1
+        });
+        self.has_ended |= slot as usize >= PARTS_MAX - 1;
+        self.members[slot as usize] = Some(Member { part, known: None, state: State::Active });
+        self.slots.insert(part.partition, slot);
+        self.unparked.push(slot);
+    }
+
+    /// Removes a partition, and returns its slot.
+    pub(super) fn remove(&mut self, partition: PartitionId) -> Option<u32> {
+        let slot = self.slots.remove(&partition)?;
+        self.wake(slot);
+        self.members[slot as usize] = None;
+        Some(slot)
+    }
+
+    /// Returns all partitions with their slots.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (PartitionId, u32)> {
+        self.slots.iter().map(|(&partition, &slot)| (partition, slot))
+    }
+
+    /// Handles a change of the partition in a slot. Returns whether a fetch in progress lacks it.
+    pub(super) fn wake(&mut self, slot: u32) -> bool {
+        let member = self.members.get_mut(slot as usize).and_then(Option::as_mut);
+        let Some(member) = member.filter(|member| member.state == State::Parked) else { return false };
+        member.state = State::Changed;
+        self.unparked.push(slot);
+        self.fetching.is_some()
+    }
+
+    /// Ends the session if it reads a topic, whose name may belong to another one from now on. Returns whether a fetch is affected.
+    pub(crate) fn handle_deleted(&mut self, topic: TopicId) -> bool {
+        let is_read = self.slots.keys().any(|partition| partition.topic == topic);
+        self.has_ended |= is_read;
+        is_read && self.fetching.is_some()
+    }
+
+    /// Begins a fetch, and returns its parts. `watch` has the owner watch the partition in a slot, unless that is known to have changed.
+    pub(super) fn begin_fetch(
+        &mut self,
+        may_park: bool,
+        mut watch: impl FnMut(u32, &FetchPart) -> bool,
+    ) -> Vec<FetchPart> {
+        let (may_park, mut parts) = (may_park && self.slots.len() > UNPARKED_MAX, Vec::new());
+        self.unparked.retain(|&slot| {
+            let Some(member) = &mut self.members[slot as usize] else {
+                self.free.push(slot);
+                return false;
+            };
+            if may_park && member.state == State::Active && member.is_caught_up() && watch(slot, &member.part)
+            {
+                member.state = State::Parked;
+                return false;
+            }
+            parts.push(member.part);
+            true
+        });
+        self.fetching = Some(parts.len());
+        parts
+    }
+
+    /// Returns whether partitions have changed that the fetch in progress lacks.
+    pub(super) fn has_unfetched_changes(&self) -> bool {
+        !self.has_ended && self.fetching.is_some_and(|count| count < self.unparked.len())
+    }
+
+    /// Completes the fetch in progress. Returns the results that tell the client something new, in the order of [`reported`](Self::reported).
+    pub(super) fn finish_fetch(
+        &mut self,
+        results: Vec<(FetchedPart, Vec<Segment>)>,
+    ) -> Vec<(FetchedPart, Vec<Segment>)> {
+        self.fetching = None;
+        let mut news = Vec::new();
+        for (&slot, (fetched, batches)) in self.unparked.iter().zip(results) {
+            let member =
+                self.members[slot as usize].as_mut().expect("a session does not change during a fetch");
+            let FetchedPart { error, log_start, stable_end, high_watermark, .. } = fetched;
+            let bounds = error.is_none().then_some(LogBounds { log_start, stable_end, high_watermark });
+            let known = core::mem::replace(&mut member.known, bounds);
+            member.state = State::Active;
+            // A client must not make the broker remember partitions that do not exist.
+            self.has_ended |= error == Some(Reason::UnknownTopicOrPartition);
+            if error.is_some() || known != bounds || !batches.is_empty() {
+                news.push((member.part.partition, (fetched, batches)));
+            }
+        }
+        news.sort_unstable_by_key(|&(partition, _)| partition);
+        self.reported.clear();
+        self.reported.extend(news.iter().map(|&(partition, _)| partition));
+        news.into_iter().map(|(_, result)| result).collect()
+    }
+
+    /// Returns the partitions of the last response, in ascending order.
+    pub fn reported(&self) -> &[PartitionId] {
+        &self.reported
+    }
+
+    /// Returns whether the client has to name all its partitions again.
+    pub const fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// Returns the isolation level of the session's partitions, if it has any.
+    pub fn isolation(&self) -> Option<Isolation> {
+        let (_, &slot) = self.slots.first_key_value()?;
+        Some(self.members[slot as usize].as_ref()?.part.isolation)
+    }
+}
+
+/// Identifies a parked partition to its owner. One that outlives its session causes at most a needless read in a later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Watcher {
+    pub(super) shard: ShardId,
+    /// The slot of the connection's id.
+    pub(super) connection: u32,
+    pub(super) slot: u32,
+}
+
+/// Distinguishes these tickets from those of requests.
+const WATCHER_BIT: u64 = 1 << 63;
+const SLOT_BITS: u32 = PARTS_MAX.ilog2();
+const CONNECTION_BITS: u32 = 63 - u16::BITS - SLOT_BITS;
+
+impl Watcher {
+    pub(super) fn ticket(self) -> Ticket {
+        let client = u64::from(self.shard.get()) << CONNECTION_BITS | u64::from(self.connection);
+        Ticket(WATCHER_BIT | client << SLOT_BITS | u64::from(self.slot))
+    }
+
+    /// The inverse of [`ticket`](Self::ticket). Returns `None` for the ticket of a request.
+    pub(crate) fn of(Ticket(ticket): Ticket) -> Option<Self> {
+        let bits = |first: u32, count: u32| (ticket >> first & ((1 << count) - 1)) as u32;
+        (ticket & WATCHER_BIT != 0).then(|| Self {
+            shard: ShardId(bits(SLOT_BITS + CONNECTION_BITS, u16::BITS) as u16),
+            connection: bits(SLOT_BITS, CONNECTION_BITS),
+            slot: bits(0, SLOT_BITS),
+        })
+    }
+}
