@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod collections;
 pub mod consumer_protocol;
+pub mod crc;
 pub mod ids;
 pub mod kafka;
 pub mod native;

@@ -238,7 +238,7 @@ impl GroupBuffer {
         for head in &heads {
             self.chunk.extend_from_slice(&head.encode());
         }
-        let directory_crc = crc32c::crc32c(&self.chunk[directory_position..]);
+        let directory_crc = ringmain_wire::crc::checksum(&self.chunk[directory_position..]);
         self.chunk.resize(round_up(self.chunk.len()), 0);
         let bytes = self.chunk.split();
         assert!(is_aligned(&bytes) && is_whole_blocks(bytes.len() as u64), "a group outgrew its chunk");

@@ -72,7 +72,7 @@ impl GroupHeader {
         put(bytes, 48, &self.directory_position.to_le_bytes());
         put(bytes, 52, &self.directory_crc.to_le_bytes());
         put(bytes, 56, &self.entries.to_le_bytes());
-        let crc = crc32c::crc32c(&bytes[..CRC_FIELD_OFFSET]);
+        let crc = ringmain_wire::crc::checksum(&bytes[..CRC_FIELD_OFFSET]);
         put(bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
         crc
     }

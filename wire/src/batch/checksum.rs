@@ -11,7 +11,7 @@ const JOIN_BYTES_MIN: usize = 8 << 10;
 /// Panics if `batch` is shorter than a header.
 pub fn whole_crc(batch: &[u8]) -> u32 {
     if batch.len() < JOIN_BYTES_MIN {
-        return crc32c::crc32c(batch);
+        return crate::crc::checksum(batch);
     }
     let own = u32::from_be_bytes(batch[CRC].try_into().expect("the field has four bytes"));
     let crc = join(crc32c::crc32c(&batch[..CHECKED_FROM]), own, batch.len() - CHECKED_FROM);

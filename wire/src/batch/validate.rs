@@ -44,7 +44,7 @@ pub fn check_produced(bytes: &[u8], limits: ProduceLimits) -> Result<BatchHeader
 }
 
 fn check_crc(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
-    let computed = crc32c::crc32c(&bytes[CHECKED_FROM..]);
+    let computed = crate::crc::checksum(&bytes[CHECKED_FROM..]);
     if computed == header.crc { Ok(()) } else { Err(BatchError::Crc { stored: header.crc, computed }) }
 }
 

@@ -1,10 +1,15 @@
 //! An ordered map.
 
+mod entry;
+
 use core::borrow::Borrow;
 use core::ops::{Bound, Index, RangeBounds};
+use core::sync::atomic::{AtomicUsize, Ordering};
 use core::{fmt, mem};
 
 use super::iter::{Chunks, IntoIter, Iter, IterMut, Keys, Values};
+
+pub use self::entry::{Entry, OccupiedEntry, VacantEntry};
 
 /// The size of a full chunk, unless that would be fewer entries than [`CHUNK_ENTRIES_MIN`].
 const CHUNK_BYTES: usize = 4_096;
@@ -20,6 +25,30 @@ pub struct SortedMap<K, V> {
     /// It is apart, so that a small map has one allocation, which it keeps. It may be empty.
     last: Vec<(K, V)>,
     len: usize,
+    hint: Hint,
+}
+
+/// Where the last lookup in a large map has ended. One request looks the same key up many times, which so takes one search.
+#[derive(Default)]
+struct Hint(AtomicUsize);
+
+impl Hint {
+    const INDEX_BITS: u32 = 16;
+
+    fn get(&self) -> Position {
+        let hint = self.0.load(Ordering::Relaxed);
+        Position { chunk: hint >> Self::INDEX_BITS, index: hint & ((1 << Self::INDEX_BITS) - 1) }
+    }
+
+    fn set(&self, Position { chunk, index }: Position) {
+        self.0.store(chunk << Self::INDEX_BITS | index, Ordering::Relaxed);
+    }
+}
+
+impl Clone for Hint {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 /// Where an entry is or belongs. The chunk after the earlier ones is the last.
@@ -37,7 +66,7 @@ impl<K, V> SortedMap<K, V> {
 
     /// Creates an empty map, without allocating.
     pub const fn new() -> Self {
-        Self { earlier: Vec::new(), last: Vec::new(), len: 0 }
+        Self { earlier: Vec::new(), last: Vec::new(), len: 0, hint: Hint(AtomicUsize::new(0)) }
     }
 
     /// Returns the number of entries.
@@ -215,10 +244,24 @@ impl<K, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         if self.len > SCANNED_ENTRIES_MAX || !self.earlier.is_empty() {
-            return self.find(key).ok();
+            return self.position_in_large(key);
         }
         let index = self.last.iter().position(|(other, _)| other.borrow() == key)?;
         Some(Position { chunk: 0, index })
+    }
+
+    #[inline(never)]
+    fn position_in_large<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Position>
+    where
+        K: Borrow<Q>,
+    {
+        let hint = self.hint.get();
+        let hinted =
+            (hint.chunk <= self.earlier.len()).then(|| self.chunk(hint.chunk).get(hint.index)).flatten();
+        if hinted.is_some_and(|(other, _)| other.borrow() == key) {
+            return Some(hint);
+        }
+        self.find(key).ok().inspect(|&position| self.hint.set(position))
     }
 
     /// Returns the positions of the first entry in the range and of the one after the last.
@@ -336,7 +379,7 @@ impl<K, V> SortedMap<K, V> {
         let len = earlier.iter().map(Vec::len).sum::<usize>() + last.len();
         self.len -= len;
         self.shrink(chunk);
-        Self { earlier, last, len }
+        Self { earlier, last, len, hint: Hint::default() }
     }
 }
 
@@ -394,119 +437,6 @@ impl<K: Ord, V> SortedMap<K, V> {
             next.index += 1;
         }
         None
-    }
-}
-
-/// A key of a map, with or without a value.
-#[derive(Debug)]
-pub enum Entry<'a, K, V> {
-    /// The key has no value.
-    Vacant(VacantEntry<'a, K, V>),
-    /// The key has a value.
-    Occupied(OccupiedEntry<'a, K, V>),
-}
-
-/// A key that has no value.
-#[derive(Debug)]
-pub struct VacantEntry<'a, K, V> {
-    map: &'a mut SortedMap<K, V>,
-    position: Position,
-    key: K,
-}
-
-/// An entry of a map.
-#[derive(Debug)]
-pub struct OccupiedEntry<'a, K, V> {
-    map: &'a mut SortedMap<K, V>,
-    position: Position,
-}
-
-impl<'a, K, V> Entry<'a, K, V> {
-    /// Returns the value, after inserting the result of `default` if there is none.
-    pub fn or_insert_with(self, default: impl FnOnce() -> V) -> &'a mut V {
-        self.or_insert_with_key(|_| default())
-    }
-
-    /// Returns the value, after inserting what `default` makes of the key if there is none.
-    pub fn or_insert_with_key(self, default: impl FnOnce(&K) -> V) -> &'a mut V {
-        match self {
-            Self::Vacant(entry) => {
-                let value = default(&entry.key);
-                entry.insert(value)
-            }
-            Self::Occupied(entry) => entry.into_mut(),
-        }
-    }
-
-    /// Returns the value, after inserting `default` if there is none.
-    pub fn or_insert(self, default: V) -> &'a mut V {
-        self.or_insert_with(|| default)
-    }
-
-    /// Returns the value, after inserting the default if there is none.
-    pub fn or_default(self) -> &'a mut V
-    where
-        V: Default,
-    {
-        self.or_insert_with(V::default)
-    }
-
-    /// Changes the value, if there is one.
-    pub fn and_modify(mut self, modify: impl FnOnce(&mut V)) -> Self {
-        if let Self::Occupied(entry) = &mut self {
-            modify(entry.get_mut());
-        }
-        self
-    }
-}
-
-impl<'a, K, V> VacantEntry<'a, K, V> {
-    /// Returns the key.
-    pub const fn key(&self) -> &K {
-        &self.key
-    }
-
-    /// Gives the key a value.
-    pub fn insert(self, value: V) -> &'a mut V {
-        let position = self.map.insert_at(self.position, (self.key, value));
-        &mut self.map.at(position).1
-    }
-}
-
-impl<'a, K, V> OccupiedEntry<'a, K, V> {
-    /// Returns the key.
-    pub fn key(&self) -> &K {
-        &self.map.chunk(self.position.chunk)[self.position.index].0
-    }
-
-    /// Returns the value.
-    pub fn get(&self) -> &V {
-        &self.map.chunk(self.position.chunk)[self.position.index].1
-    }
-
-    /// Returns the value, mutably.
-    pub fn get_mut(&mut self) -> &mut V {
-        &mut self.map.at(self.position).1
-    }
-
-    /// Returns the value for as long as the map is borrowed.
-    pub fn into_mut(self) -> &'a mut V {
-        &mut self.map.at(self.position).1
-    }
-
-    /// Replaces the value, and returns the previous one.
-    pub fn insert(&mut self, value: V) -> V {
-        mem::replace(self.get_mut(), value)
-    }
-
-    /// Removes the entry.
-    pub fn remove_entry(self) -> (K, V) {
-        self.map.remove_at(self.position)
-    }
-
-    /// Removes the entry, and returns its value.
-    pub fn remove(self) -> V {
-        self.remove_entry().1
     }
 }
 

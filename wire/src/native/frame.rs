@@ -302,7 +302,7 @@ impl std::error::Error for FrameError {}
 const FRAME_CAPACITY: usize = 256;
 
 fn checksum(header: &[u8], body: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(header), body)
+    crate::crc::append(crate::crc::checksum(header), body)
 }
 
 fn u16_at(bytes: &[u8], at: usize) -> u16 {

@@ -1,0 +1,54 @@
+//! CRC-32C, with less overhead for the short inputs of frames and small batches than the `crc32c` crate has.
+
+/// Returns the checksum of `bytes`.
+#[inline]
+pub fn checksum(bytes: &[u8]) -> u32 {
+    append(0, bytes)
+}
+
+/// Returns the checksum of some bytes whose checksum is `crc`, followed by `bytes`.
+#[cfg_attr(
+    target_arch = "x86_64",
+    expect(unsafe_code, reason = "a function that needs a feature of the CPU")
+)]
+pub fn append(crc: u32, bytes: &[u8]) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if bytes.len() <= serial::BYTES_MAX && is_x86_feature_detected!("sse4.2") {
+        // SAFETY: the CPU has the feature.
+        return unsafe { serial::append(crc, bytes) };
+    }
+    crc32c::crc32c_append(crc, bytes)
+}
+
+#[cfg(target_arch = "x86_64")]
+mod serial {
+    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u64};
+
+    /// Beyond this size, the crate's three interleaved checksums are faster.
+    pub(super) const BYTES_MAX: usize = 2048;
+
+    #[target_feature(enable = "sse4.2")]
+    pub(super) fn append(crc: u32, bytes: &[u8]) -> u32 {
+        let (words, rest) = bytes.as_chunks();
+        let mut crc = u64::from(!crc);
+        for &word in words {
+            crc = _mm_crc32_u64(crc, u64::from_le_bytes(word));
+        }
+        let mut crc = crc as u32;
+        for &byte in rest {
+            crc = _mm_crc32_u8(crc, byte);
+        }
+        !crc
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_length_and_alignment_has_the_crates_checksum() {
+        let bytes: Vec<u8> = (0..2_100_u32).map(|index| (index * 31 + index / 7) as u8).collect();
+        for (start, end) in (0..8).flat_map(|start| (start..bytes.len()).map(move |end| (start, end))) {
+            assert_eq!(super::append(7, &bytes[start..end]), crc32c::crc32c_append(7, &bytes[start..end]));
+        }
+    }
+}
