@@ -33,3 +33,11 @@ pub struct Now {
     /// For record timestamps and retention, never for safety.
     pub wall: TimestampMs,
 }
+
+/// Returns the earliest of some deadlines. This is unrolled, unlike a flattened iterator.
+#[inline(always)]
+pub fn earliest<const N: usize>(deadlines: [Option<Mono>; N]) -> Option<Mono> {
+    let earliest =
+        deadlines.iter().fold(u64::MAX, |earliest, it| it.map_or(earliest, |it| it.0.min(earliest)));
+    (earliest < u64::MAX).then_some(Mono(earliest))
+}

@@ -3,6 +3,7 @@
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::Refusal;
 use ringmain_peer::{Kind, Peer, encode};
+use ringmain_scheduling::control_plane::Input;
 use ringmain_service::port::{
     AdminRequest, AdminResponse, CatalogUpdate, Event, LocalRecords, Request, Role, Sender,
 };
@@ -98,6 +99,7 @@ pub(crate) fn handle_change(state: &mut ShardState, change: &Record) {
 /// Carries out the services' requests. A stopping shard drops them, and fails the requests that wait for a service.
 pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     while let Some(request) = host.state.service_port().and_then(ShardPort::poll_request) {
+        host.clients.turns.control.note(Input::Control);
         if host.life.is_serving() {
             handle_request(host, now, request, effects);
         }

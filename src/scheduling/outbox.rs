@@ -41,6 +41,11 @@ impl<Line> Outbox<Line> {
         Self { others: others.collect(), is_dirty: false }
     }
 
+    /// Returns whether anything has happened since [`poll_envelopes`](Self::poll_envelopes).
+    pub const fn is_dirty(&self) -> bool {
+        self.is_dirty
+    }
+
     /// Whether all queued messages have been sent.
     pub fn is_empty(&self) -> bool {
         self.others.iter().all(|other| other.lines.is_empty())

@@ -7,6 +7,7 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
 use crate::allowance::Allowance;
+use crate::control_plane::ControlSchedule;
 
 /// The target maximum duration of an iteration that does deferrable work.
 const ITERATION_TIME_MAX: Duration = Duration::from_millis(2);
@@ -44,13 +45,24 @@ pub struct Iterations {
     left: Allowance,
     /// Connections whose next request waits for the next iteration.
     postponed: Vec<ConnectionId>,
+    /// Which iterations run the control plane.
+    pub control: ControlSchedule,
 }
 
 impl Default for Iterations {
     fn default() -> Self {
         let (longest, previous_longest, since) = (Duration::ZERO, Duration::ZERO, Mono(0));
         let (left, postponed) = (Allowance::new(STEPS), Vec::new());
-        Self { longest, previous_longest, since, long_iterations: 0, steps: STEPS, left, postponed }
+        Self {
+            longest,
+            previous_longest,
+            since,
+            long_iterations: 0,
+            steps: STEPS,
+            left,
+            postponed,
+            control: ControlSchedule::default(),
+        }
     }
 }
 

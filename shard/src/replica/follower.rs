@@ -331,6 +331,14 @@ impl Follower {
         self.tried_again.replace(next) != Some(next)
     }
 
+    /// Returns whether its next acknowledgement leaves nothing to send to it.
+    pub(super) fn has_been_sent_all(&self) -> bool {
+        self.was_sent_all
+            && self.said.is_some()
+            && self.lags.is_none()
+            && !self.confirmations.is_outstanding()
+    }
+
     /// Returns the offset below which the leader's log may lack tombstones that this follower has not seen.
     ///
     /// The entries that it has accepted are durable, including their tombstones. Later tombstones are not removed until it has them.

@@ -156,12 +156,16 @@ impl Replicas {
             AppendResult::Durable(_) if !follower.is_current_round(round) => return,
             AppendResult::Durable(position) => {
                 let end = store.partition(id).map_or(Offset::ZERO, Partition::end);
+                let is_waiting = !follower.has_been_sent_all();
                 follower.handle_durable(now, epoch, position, end);
                 if round == follower.round && position.epoch == epoch {
                     follower.said.get_or_insert_default().handle_matched(now, position.offset, end);
                 }
                 self.commit(id, store);
                 self.advance_transfer(now, id, store);
+                if !is_waiting {
+                    return;
+                }
             }
             AppendResult::Lacks(position) if round == follower.round => {
                 if let Some(partition) = store.partition(id) {

@@ -76,6 +76,7 @@ use ringmain_wire::peer::Peer;
 use crate::effect::Effects;
 use crate::store::Store;
 use crate::time::Mono;
+use crate::time::earliest;
 
 pub use catching_up::CATCH_UP_RATE_DEFAULT;
 
@@ -469,7 +470,8 @@ impl Replicas {
         let look = (!self.local_replicas.is_empty()).then_some(self.checked_at + HEARTBEAT_EVERY);
         // Replicas waiting for an election slot proceed when an election ends, or at the next periodic check.
         let timer = self.timers.first().filter(|_| !self.elections.is_full()).map(|&(due, _)| due);
-        look.into_iter().chain(timer).chain(self.catching_up.deadline()).min()
+        let has_news = !(self.changes.is_empty() && self.refilled.is_empty() && self.silent.is_empty());
+        earliest([has_news.then_some(Mono(0)), look, timer, self.catching_up.deadline()])
     }
 
     /// Returns the next message to send.

@@ -7,7 +7,6 @@ use bytes::BytesMut;
 use ringmain_wire::ids::ShardId;
 use socket2::SockRef;
 
-use super::clock;
 use super::connections::{ConnectionClass, Phase, Receive};
 use super::engine::{Completion, Engine};
 use super::event_loop::EventLoop;
@@ -106,9 +105,8 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         self.engine.start(Operation::File { token, call });
     }
 
-    /// Delivers an event to the host. The clock is read for every event, so that logic can tell how long the previous one took.
+    /// Delivers an event to the host.
     pub(super) fn event(&mut self, event: Event<'_, H::Mail>) {
-        self.now.mono = clock::monotonic();
         self.host.handle(self.now, event, &mut self.effects);
     }
 
@@ -165,7 +163,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
                 }
                 Ok(length) => {
                     let buffer = buffer.expect("bytes come in a buffer");
-                    self.now.mono = clock::monotonic();
+
                     let data = Received::Lent(self.engine.lent(buffer, length));
                     let event = Event::Received { connection: id, data };
                     self.host.handle(self.now, event, &mut self.effects);

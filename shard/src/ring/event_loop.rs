@@ -22,6 +22,7 @@ use crate::effect::{Effects, StopReason};
 use crate::event::Event;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
+use crate::time::earliest;
 use crate::time::{Mono, Now};
 
 /// The maximum number of completions handled before the host may finish an iteration.
@@ -125,7 +126,6 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             self.submit_urgent_work()?;
             self.last_event_at = self.now.mono;
         }
-        self.now.mono = clock::monotonic();
         self.host.finish_turn(self.now, &mut self.effects);
         self.start_effects();
         self.start_starved();
@@ -141,15 +141,17 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Submits latency-critical work before the host handles the slower rest of the iteration. Most sends complete immediately, and more
     /// may have arrived in the meantime. Those completions are handled in the same iteration.
     fn submit_urgent_work(&mut self) -> Result<(), RingError> {
+        self.now.mono = clock::monotonic();
         for _ in 0..URGENT_SUBMITS_MAX {
-            self.now.mono = clock::monotonic();
             self.host.poll_awaited(self.now, &mut self.effects);
             self.start_effects();
             self.send_wakes();
             let was_submitted = self.stopping.is_none() && self.engine.submit_awaited()?;
-            if !was_submitted || self.deliver_completions() == 0 {
+            if !was_submitted || !self.engine.has_completions() {
                 break;
             }
+            self.now.mono = clock::monotonic();
+            self.deliver_completions();
         }
         Ok(())
     }
@@ -169,8 +171,11 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     fn deliver_completions(&mut self) -> usize {
         let end = self.now.mono + COMPLETIONS_TIME_MAX;
         for handled in 0..COMPLETIONS_PER_ITERATION_MAX {
-            if handled > 0 && self.engine.has_completions() && clock::monotonic() > end {
-                return handled;
+            if handled > 0 && self.engine.has_completions() {
+                self.now.mono = clock::monotonic();
+                if self.now.mono > end {
+                    return handled;
+                }
             }
             let Some(completion) = self.engine.completion() else { return handled };
             self.complete(completion);
@@ -181,6 +186,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     fn deliver_mail(&mut self) -> usize {
         for handled in 0..MAIL_PER_ITERATION_MAX {
             let Some((from, mail)) = self.mailbox.receive() else { return handled };
+            self.now.mono = clock::monotonic();
             self.event(Event::Mail { from, mail });
         }
         MAIL_PER_ITERATION_MAX
@@ -215,9 +221,9 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
                 return Ok(());
             }
         }
-        let deadline = self.deadline();
+        let (deadline, now) = (self.deadline(), clock::monotonic());
         if let Some(since) = self.working_since.take() {
-            self.host.handle_work(clock::monotonic().since(since));
+            self.host.handle_work(now.since(since));
         }
         if self.spin > Duration::ZERO && self.spin_until(deadline)? {
             return Ok(());
@@ -226,7 +232,8 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         let outcome = if self.mailbox.has_mail() {
             self.engine.submit()
         } else {
-            let timeout = deadline.map(|deadline| deadline.since(clock::monotonic()));
+            let now = if self.spin > Duration::ZERO { clock::monotonic() } else { now };
+            let timeout = deadline.map(|deadline| deadline.since(now));
             self.engine.submit_and_wait(timeout)
         };
         self.mailbox.stay_awake();
@@ -240,13 +247,12 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
 
     /// Returns when an iteration is due even without events.
     fn deadline(&mut self) -> Option<Mono> {
-        let deadlines = [
+        earliest([
             self.host.deadline(),
             self.listeners.deadline(),
             self.connections.deadline(),
             self.dials.deadline(),
-        ];
-        deadlines.into_iter().flatten().min()
+        ])
     }
 
     /// Polls without sleeping while the last event is recent. Returns whether an iteration is due.

@@ -81,6 +81,7 @@ impl Store {
         if has_new {
             self.flushing.note_group(log_position, group.bytes.len(), &self.config.settle);
         }
+        self.pauses.unchecked_bytes = self.pauses.unchecked_bytes.saturating_add(group.bytes.len() as u64);
         self.counters.groups += 1;
         self.counters.group_bytes += group.bytes.len() as u64;
         self.writing.push_back((group.sequence, group.file));
@@ -128,6 +129,13 @@ impl Store {
     /// Handles that all commit groups up to `mark` are on stable storage. Their batches become visible and are acknowledged.
     pub(super) fn handle_durable<M>(&mut self, mark: Sequence, now: Mono, effects: &mut Effects<M>) {
         while let Some(group) = self.pending.pop_durable(mark) {
+            if group
+                .entries
+                .iter()
+                .any(|entry| entry.cut || !matches!(entry.kind, PendingKind::Append { .. }))
+            {
+                self.pauses.unchecked_bytes = u64::MAX;
+            }
             for entry in group.entries.iter().filter(|entry| !entry.cut) {
                 if matches!(entry.kind, PendingKind::Append { ticket: Some(_), .. }) {
                     self.stages.write.record(now.since(group.started), 1);

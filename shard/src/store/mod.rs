@@ -44,6 +44,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::reason::Reason;
+use crate::time::earliest;
 use ringmain_wal::commit::{GroupCommit, GroupCommitConfig, Refused};
 use ringmain_wal::group::Sequence;
 use ringmain_wal::names::log_file_name;
@@ -66,6 +67,7 @@ pub use removal::RESERVE;
 pub use retention::{HeldBack, trusted_time};
 pub use sharing::SharingConfig;
 pub use stages::StoreStages;
+pub use token::is_log_write;
 pub use upkeep::{UpkeepConfig, set_scrub_rate};
 
 use aging::Arrivals;
@@ -361,15 +363,15 @@ impl Store {
             return mark;
         }
         let preparation = self.preparation.deadline().filter(|_| !self.is_conserving_space());
-        let log = [mark, preparation, self.under_way.deadline(), self.removal.deadline()];
-        let background = [self.flushing.deadline(), self.retention.deadline(), self.upkeep.deadline()];
-        let background = background.into_iter().chain([
-            self.compaction.deadline(),
-            self.reserve.deadline(),
-            self.sparse.deadline(),
-            self.should_prefault().then(Mono::default),
-        ]);
-        log.into_iter().chain(background.filter(|_| !self.closing)).flatten().min()
+        let log = earliest([mark, preparation, self.under_way.deadline(), self.removal.deadline()]);
+        let segments =
+            earliest([self.flushing.deadline(), self.retention.deadline(), self.upkeep.deadline()]);
+        let files = earliest([self.compaction.deadline(), self.reserve.deadline(), self.sparse.deadline()]);
+        if self.closing {
+            log
+        } else {
+            earliest([log, segments, files, self.should_prefault().then(Mono::default)])
+        }
     }
 
     /// Records that the broker last wrote at `time`. A wall clock that is far from it may be wrong.
@@ -471,6 +473,11 @@ impl Store {
             is_settled || is_inspected || self.compaction.works_on(id, base)
         };
         self.removal.poll(now.mono, is_busy, effects);
+        self.finish_writes(now, effects);
+    }
+
+    /// The part of [`finish_turn`](Self::finish_turn) that is enough unless the store [needs maintenance](Self::needs_maintenance).
+    pub fn finish_writes<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         self.start_groups(now, effects);
         self.sync_log(now, effects);
         self.commit.prefault_next_block();

@@ -27,11 +27,19 @@ pub(super) struct Pauses {
     backlog_time: Duration,
     /// The time of the last iteration, if the backlog was large then.
     backlog_at: Option<Mono>,
+    /// The bytes of commit groups since then. Entries other than batches count as any number.
+    pub(super) unchecked_bytes: u64,
 }
 
 impl Pauses {
+    /// Returns whether the backlog has to be measured in this iteration, or background writes depend on it.
+    pub(super) const fn are_measured(&self, unwritten_bytes: u64) -> bool {
+        self.are_long || self.backlog_at.is_some() || unwritten_bytes > LARGE_BACKLOG_BYTES
+    }
+
     /// Records the log's unwritten bytes at the end of an iteration.
     pub(super) fn note(&mut self, now: Mono, unwritten_bytes: u64) {
+        self.unchecked_bytes = 0;
         let before =
             core::mem::replace(&mut self.backlog_at, (unwritten_bytes > LARGE_BACKLOG_BYTES).then_some(now));
         self.backlog_time += before.map_or(Duration::ZERO, |before| now.since(before));

@@ -33,6 +33,11 @@ pub(super) enum StoreToken {
 
 const KIND_SHIFT: u32 = 60;
 
+/// Returns whether a token is that of a commit group's write.
+pub const fn is_log_write(token: FileToken) -> bool {
+    token.0 >> KIND_SHIFT == 0
+}
+
 impl StoreToken {
     pub(super) fn encode(self) -> FileToken {
         let (kind, value) = match self {

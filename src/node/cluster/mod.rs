@@ -53,10 +53,12 @@ mod watermarks;
 use bytes::Bytes;
 use ringmain_metadata::placement;
 use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, encode, replica_id_of};
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::replica::drain::{handle_drained, is_drained};
 use ringmain_shard::replica::{HEARTBEAT_EVERY, Replicas};
+use ringmain_shard::time::earliest;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
@@ -126,7 +128,7 @@ pub struct Cluster {
     /// On shard 0: when to next check which partitions are leaderless because of lost disks. `None` until the metadata log has a leader.
     loss_due: Option<Mono>,
     /// On shard 0: the metadata below this offset is applied.
-    applied: Offset,
+    pub(crate) applied: Offset,
     /// On shard 0: the WAL records that the metadata below this offset is committed.
     logged: Offset,
     /// An automatic change is in the metadata log and not applied yet.
@@ -134,7 +136,7 @@ pub struct Cluster {
     /// Decisions of another node's controller that wait for their metadata to arrive.
     decided: Vec<metadata::Decided>,
     now: Mono,
-    has_started: bool,
+    pub(crate) has_started: bool,
     last_heartbeat: Option<Mono>,
 }
 
@@ -184,15 +186,14 @@ impl Cluster {
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let send_heartbeat =
             self.last_heartbeat.map_or(Mono::default(), |last_heartbeat| last_heartbeat + HEARTBEAT_EVERY);
-        let deadlines = [
+        earliest([
             Some(send_heartbeat),
             self.replicas.deadline(),
             self.remote.deadline(),
             self.forwarded.deadline(),
             self.remote_read_cache.deadline(),
             self.watch.deadline(),
-        ];
-        deadlines.into_iter().flatten().min()
+        ])
     }
 
     /// Whether no response is due by `latest`, no request waits for a controller, and no cached remote records have expired.
@@ -213,6 +214,9 @@ impl ShardHost {
         cluster.replicas.handle_peer_activity(now.mono, from);
         if frame.kind.is_response() {
             cluster.echoes.handle_response(from);
+        }
+        if !matches!(frame.kind, Kind::Replication | Kind::Alive) {
+            self.clients.turns.control.note(Input::Control);
         }
         match frame.kind {
             Kind::Replication => self.handle_replication_frame(now.mono, from, frame, effects),
@@ -278,6 +282,7 @@ impl ShardHost {
 
     /// Handles a change in the state of the link to another node.
     pub(crate) fn handle_link_event(&mut self, now: Mono, event: LinkEvent, effects: &mut Effects<Mail>) {
+        self.clients.turns.control.note(Input::Control);
         if let LinkEvent::Up { peer, .. } = event {
             self.state.send_remembered_progress(peer);
             self.state.drop_queued_restarts(peer);
@@ -357,40 +362,22 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Handles progress of the log: followers report it, and leaders check what a majority has. Returns false before the replicas are
-    /// initialized.
-    pub(crate) fn poll_replica_progress(&mut self, now: Mono, effects: &mut Effects<Mail>) -> bool {
-        let Some(cluster) = &mut self.cluster else { return true };
-        if cluster.has_started {
-            cluster.now = now;
-            cluster.replicas.handle_store(now, &mut self.store, effects);
-        }
-        cluster.has_started
-    }
-
-    /// Sends what remote replicas wait for, ahead of the rest of an iteration: batches, if any were submitted to the log, and responses.
-    pub(crate) fn send_urgent_replica_messages(
-        &mut self,
-        now: Mono,
-        has_batches: bool,
-        effects: &mut Effects<Mail>,
-    ) {
-        if let Some(cluster) = self.cluster.as_mut().filter(|_| has_batches) {
-            cluster.replicas.send_to_followers(now, &mut self.store, effects);
-        }
-        self.send_replication_messages();
-    }
-
-    /// Runs the cluster work after batches were submitted to the log: sends them to followers while they are written locally.
-    pub(crate) fn feed_replicas(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    /// Acts on the log's progress: leaders commit and send what is being written, and followers report. The sends take longer than the
+    /// local disk operations, which are the effects from index `start` on, so they go ahead of those.
+    pub(crate) fn feed_replicas(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.cluster else { return };
+        cluster.now = now;
         cluster.replicas.send_to_followers(now, &mut self.store, effects);
         self.send_replication_messages();
-        self.send_heartbeat(now);
+        let disk = effects.len() - start;
+        self.links.iter_mut().for_each(|links| links.poll(now, effects));
+        if effects.len() - start > disk {
+            effects[start..].rotate_left(disk);
+        }
     }
 
     /// Sends a heartbeat, along with any condition that holds this node's replicas back.
-    fn send_heartbeat(&mut self, now: Mono) {
+    pub(crate) fn send_heartbeat(&mut self, now: Mono) {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         if cluster.last_heartbeat.is_some_and(|last_heartbeat| now < last_heartbeat + HEARTBEAT_EVERY) {
             return;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::message::{Append, AppendResult, Body, Entry, Message, Restart};
 use ringmain_shard::replica::position::Position;
@@ -66,6 +67,13 @@ impl ShardHost {
         message: Message,
         effects: &mut Effects<Mail>,
     ) {
+        let is_routine = matches!(
+            message.body,
+            Body::Append(_) | Body::Appended { response: AppendResult::Durable(_), .. }
+        );
+        if !is_routine || message.partition == PartitionId::METADATA {
+            self.clients.turns.control.note(Input::Control);
+        }
         if self.state.is_given_up() {
             return;
         }
@@ -104,7 +112,7 @@ impl ShardState {
     }
 
     /// Sends the local replicas' outgoing messages.
-    pub(super) fn send_replication_messages(&mut self) {
+    pub(crate) fn send_replication_messages(&mut self) {
         self.queue_replication_messages();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         if cluster.backlog.queues.is_empty() {

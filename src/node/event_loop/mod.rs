@@ -3,30 +3,29 @@
 //! This is the only module that calls into the client protocols. Everything else reaches them through
 //! [`ResponseEncoder`](crate::host::reply::ResponseEncoder).
 
+mod control_plane;
+mod data_path;
 mod dispatch;
 mod tasks;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::metadata::first_user;
-use ringmain_metadata::controller::{self, Controller};
-use ringmain_peer::Links;
+use ringmain_metadata::controller;
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::Host;
+use ringmain_shard::store::is_log_write;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::ShardId;
 
-use crate::cluster::Cluster;
 use crate::host::ShardHost;
 use crate::host::connection::Protocol;
 use crate::host::mail::Mail;
 use crate::host::peers::RequestKind;
 use crate::host::requester::Requester;
 use crate::host::requests::RequestSender;
-use crate::hot::poll_heat;
-use crate::metadata::trash;
 
 impl Host for ShardHost {
     type Mail = Mail;
@@ -36,6 +35,16 @@ impl Host for ShardHost {
     }
 
     fn handle(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
+        self.clients.turns.control.note(match &event {
+            Event::Sent { .. } => Input::Sent,
+            // The protocols note the frames that are not about records.
+            Event::Received { .. }
+            | Event::Mail {
+                mail: Mail::Produce { .. } | Mail::Produced { .. } | Mail::Fetches { .. }, ..
+            } => Input::Records,
+            Event::File { token, result: Ok(_) } if is_log_write(*token) => Input::Records,
+            _ => Input::Control,
+        });
         self.stages.handle_time(now.mono);
         self.state.store.handle_time(now.mono);
         if let Some(cluster) = &mut self.state.cluster {
@@ -75,7 +84,9 @@ impl Host for ShardHost {
             Event::File { token, result } => {
                 if !self.handle_old_log_removal_step(now.mono, token, &result, effects) {
                     self.state.store.handle_file(now, token, result, effects);
-                    self.handle_store(now.mono, effects);
+                    if !is_log_write(token) {
+                        self.handle_store(now.mono, effects);
+                    }
                 }
             }
             Event::Inspected { inspected } => self.state.store.handle_inspected(now, inspected),
@@ -87,71 +98,15 @@ impl Host for ShardHost {
     }
 
     fn poll_awaited(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.submit_urgent_work(now, effects);
+        data_path::poll(self, now, effects);
     }
 
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
-        self.poll_listings(now.mono);
-        poll_heat(self, now.mono);
-        tasks::run_due(self, tasks::BEFORE_REQUESTS, now.mono, effects);
-        self.resume_connections(now, effects);
-        self.resume_producers(now, effects);
-        crate::services::poll(self, now, effects);
-        while let Some(request) = self.requests.pop_due(now.mono) {
-            self.finish_local_fetch(request, effects);
+        if !data_path::finish_alone(self, now, effects) {
+            control_plane::run(self, now, effects);
         }
-        self.state.store.time_out_stalled_requests(now.mono);
-        self.handle_store(now.mono, effects);
-        // Repeat until no more memory is borrowed or returned: after that, only an event can wake a waiting fetch.
-        while self.poll_memory_waiters(effects) {
-            self.handle_store(now.mono, effects);
-        }
-        self.poll_handing_over(now.mono, effects);
-        if !self.life.is_serving() {
-            // A shard that is stopping does not wait for timers.
-            tasks::wake_remaining(&self.state.timers);
-        }
-        self.poll_transactions(now, effects);
-        self.poll_groups(now, effects);
-        if crate::queues::poll(self, now, effects) {
-            // Coordinators append the state that share partitions have sent them.
-            self.poll_groups(now, effects);
-        }
-        tasks::run_due(self, tasks::BEFORE_WRITE, now.mono, effects);
-        // Runs before the store, so that closing the log submits its last commit group in this same iteration.
-        self.poll_lifecycle(now.mono, effects);
-        while let Some(id) = self.data.chunked_produces.poll_ready() {
-            self.resume_connection(now, id, effects);
-        }
-        (self.clients.protocols.finish_iteration)(self, now.mono);
-        self.poll_cluster(now.mono, effects);
-        self.poll_growth(now, effects);
-        trash::poll(self, now, effects);
-        first_user::poll(self, now.mono, effects);
-        self.fail_changes_on_full_disk(now.mono, effects);
-        // The controller decides based on the applied metadata, which may have just changed.
-        self.poll_controller(now.wall, effects);
-        let before_writes = effects.len();
-        if self.state.frozen_until().is_none() {
-            self.state.store.finish_turn(now, effects);
-        }
-        // Reads for lagging replicas are issued after the log's own write.
-        self.state.feed_replicas(now.mono, effects);
-        self.state.send_ahead_of(before_writes, now.mono, effects);
-        self.check_cluster_health(now);
-        self.clients.disconnect_slow_senders(now.mono, effects);
-        tasks::run_due(self, tasks::AFTER_WRITE, now.mono, effects);
-        self.clients.poll_touched(now.mono, effects);
-        while let Some(id) = self.clients.frame_memory_budget.poll_admitted(now.mono) {
-            self.clients.poll_connection(now.mono, id, effects);
-        }
-        self.poll_links(now.mono, effects);
-        self.poll_metadata_outbox(effects);
-        self.peers.poll_outboxes(effects);
-        self.poll_quota_outbox(now.mono, effects);
         self.stages.finish_turn();
-        debug_assert_eq!(tasks::find_unscheduled(self), None, "a task has work but no timer");
     }
 
     fn handle_turn(&mut self, began: Mono, ended: Mono) {
@@ -163,26 +118,7 @@ impl Host for ShardHost {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        let deadlines = [
-            self.state.frozen_until().or_else(|| self.state.store.deadline()),
-            self.requests.deadline(),
-            self.life.deadline(),
-            self.clients.frame_memory_budget.deadline(),
-            self.data.congestion.deadline(),
-            self.data.chunked_produces.deadline(),
-            self.state.timers.deadline(),
-            self.groups.deadline(),
-            self.transactions.deadline(),
-            self.data.queues.deadline(),
-            self.throttling.report_deadline(),
-            self.state.controller.as_ref().and_then(Controller::deadline),
-            self.clients.turns.deadline(),
-            self.state.growth.deadline(),
-            trash::deadline(self),
-            self.state.links.as_ref().and_then(Links::deadline),
-            self.state.cluster.as_ref().and_then(Cluster::deadline),
-        ];
-        deadlines.into_iter().flatten().min()
+        self.clients.turns.control.deadline().or_else(|| control_plane::deadline(self))
     }
 }
 

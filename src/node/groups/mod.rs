@@ -24,6 +24,7 @@ use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, MemoryOwner};
+use ringmain_shard::time::earliest;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -140,6 +141,16 @@ impl Groups {
         }
     }
 
+    /// Returns whether a response waits for followers to confirm that this node still leads.
+    pub(crate) fn awaits_confirmation(&self) -> bool {
+        !self.unconfirmed.is_empty()
+    }
+
+    /// Returns whether there may be messages for other shards.
+    pub(crate) fn has_messages(&self) -> bool {
+        self.group_outbox.is_dirty()
+    }
+
     /// Returns when the groups next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         // Work that arrived after the groups' part of an iteration must not wait for another event.
@@ -148,8 +159,7 @@ impl Groups {
             || !self.has_delivered_all()
             || self.scheduler.has_pending_work();
         let news = has_news.then_some(Mono(0));
-        let deadlines = [news, self.deadline, self.unconfirmed.deadline()];
-        if self.is_closing { None } else { deadlines.into_iter().flatten().min() }
+        if self.is_closing { None } else { earliest([news, self.deadline, self.unconfirmed.deadline()]) }
     }
 
     /// Returns the group settings.

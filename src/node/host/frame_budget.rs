@@ -128,9 +128,18 @@ impl FrameBudget {
         self.classes_mut().into_iter().find_map(|class| class.poll_overdue(now))
     }
 
+    /// Returns whether every connection has the memory that it has asked for.
+    pub(crate) fn has_no_waiters(&self) -> bool {
+        self.classes().iter().all(|class| class.waiting.is_empty())
+    }
+
     /// Returns when the next connection may have to be closed.
     pub fn deadline(&self) -> Option<Mono> {
-        self.classes().into_iter().filter_map(SizeClass::deadline).min()
+        if self.has_no_waiters() {
+            None
+        } else {
+            self.classes().into_iter().filter_map(SizeClass::deadline).min()
+        }
     }
 
     fn class_mut(&mut self, frame_bytes: usize) -> &mut SizeClass {

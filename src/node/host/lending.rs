@@ -69,6 +69,11 @@ impl BorrowedMemory {
         self.waiting.retain(|&waiting| waiting != request);
     }
 
+    /// Returns whether a sub-fetch waits for memory.
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// Returns the next sub-fetch that can proceed, and its allowance in bytes.
     pub(crate) fn poll_admitted(&mut self) -> Option<(RequestNumber, usize)> {
         match self.allowance_of_first() {

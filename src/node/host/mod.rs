@@ -13,7 +13,7 @@ pub mod audit;
 pub mod components;
 pub(crate) mod congestion;
 pub(crate) mod connection_limiter;
-pub(crate) mod early_submit;
+
 pub mod error_codes;
 pub(crate) mod faults;
 pub(crate) mod former_logs;
@@ -58,8 +58,8 @@ pub use crate::metadata::trash::enable_trash;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
-use ringmain_metadata::health::full_disk_message;
 use ringmain_metadata::trash::Purger;
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
@@ -339,7 +339,14 @@ impl ShardHost {
     ) {
         self.trace_completed(now, ticket, &result);
         let (request, part) = requests::split_ticket(ticket);
-        match self.requests.get_mut(request) {
+        let waiting = self.requests.get_mut(request);
+        if !matches!(
+            waiting,
+            Some(Waiting::Produce(_) | Waiting::RemoteProduce(_) | Waiting::PeerProduce { .. })
+        ) {
+            self.clients.turns.control.note(Input::Control);
+        }
+        match waiting {
             Some(Waiting::Produce(_)) => self.handle_produced(now, request, part, result),
             Some(Waiting::RemoteProduce(_)) => {
                 self.handle_remote_produced(now, request, part, result, effects);
@@ -363,8 +370,8 @@ impl ShardHost {
         }
     }
 
-    /// Delivers the store's append results to the requests waiting for them.
-    fn handle_completions(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    /// Processes what the store has completed: appends, fetch wakeups, reads and faults.
+    pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.trace_progress(now);
         while let Some(Completion { ticket, result }) = self.state.store.poll_completion() {
             let result = result.map_err(|code| match code {
@@ -373,11 +380,6 @@ impl ShardHost {
             });
             self.complete(now, ticket, result, effects);
         }
-    }
-
-    /// Processes what the store has completed: appends, fetch wakeups, reads and faults.
-    pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        self.handle_completions(now, effects);
         let mut parked = Vec::new();
         while let Some(ticket) = self.state.store.poll_woken() {
             match Watcher::of(ticket) {
@@ -399,9 +401,5 @@ impl ShardHost {
                 reporter.report(&self.state.catalog);
             }
         }
-        let message = full_disk_message(self.state.cluster.is_some());
-        self.faults.log_disk_space(self.state.identity.shard, self.state.store.lacks_disk_space(), message);
-        self.faults.warn_clock_jump(self.state.identity.shard, self.state.store.held_back());
-        self.poll_old_logs(effects);
     }
 }

@@ -126,6 +126,12 @@ impl Peers {
         }
     }
 
+    /// Returns whether a connection waits for room at another shard, or has just been given some.
+    pub(crate) fn has_stalled(&self) -> bool {
+        self.is_admitting
+            || self.peers.iter().flat_map(|peer| &peer.lanes).any(|lane| !lane.stalled.is_empty())
+    }
+
     /// Returns the next waiting connection that has capacity now. Process its requests before calling this again; no other connection is
     /// admitted in between.
     pub(crate) fn admit(&mut self) -> Option<ConnectionId> {

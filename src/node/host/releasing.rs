@@ -16,12 +16,12 @@ use crate::data::fetch_watches::SessionChange;
 impl ShardHost {
     pub(crate) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        let sent = connection.handle_sent(now);
+        let (sent, has_requests) = (connection.handle_sent(now), connection.has_received());
         for times in sent.iter().filter_map(|sending| sending.times) {
             self.stages.handle_replied(now, times);
         }
         self.release(sent.into_iter().map(|sending| sending.owner).zip(segments));
-        self.clients.resumed.push(id);
+        if has_requests { &mut self.clients.resumed } else { &mut self.clients.touched }.push(id);
     }
 
     /// Handles end of input. Outstanding requests still get responses, and a waiting fetch completes immediately.

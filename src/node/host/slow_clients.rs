@@ -46,6 +46,24 @@ impl SlowClients {
 }
 
 impl Clients {
+    /// Starts the pending sends and receives of the touched connections, and of those that they have left memory to.
+    pub(crate) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if self.touched.is_empty() && self.frame_memory_budget.has_no_waiters() {
+            return;
+        }
+        let mut touched = core::mem::take(&mut self.touched);
+        touched.sort_unstable();
+        touched.dedup();
+        for id in touched.drain(..) {
+            self.poll_connection(now, id, effects);
+        }
+        // Reuse the allocation in the next iteration.
+        self.touched = touched;
+        while let Some(id) = self.frame_memory_budget.poll_admitted(now) {
+            self.poll_connection(now, id, effects);
+        }
+    }
+
     /// Starts a connection's pending send, receive or close.
     pub(crate) fn poll_connection(&mut self, now: Mono, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };

@@ -30,7 +30,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The hot partition state of one shard.
 #[derive(Debug)]
 pub(crate) struct Hot {
-    watch: Watch,
+    pub(crate) watch: Watch,
     pub(crate) windows: BulkWindows,
     pacing: Pacing,
     peers: Peers,

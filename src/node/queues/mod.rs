@@ -21,6 +21,7 @@ use ringmain_queues::{
 use ringmain_service::port::Sender;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::store::MemoryOwner;
+use ringmain_shard::time::earliest;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{ShardId, TopicId};
@@ -118,13 +119,15 @@ impl Queues {
         }
     }
 
+    /// Returns whether a response waits for followers to confirm that this node still leads.
+    pub(crate) fn awaits_confirmation(&self) -> bool {
+        !self.unconfirmed.is_empty()
+    }
+
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let tasks = (!self.tasks.is_empty()).then_some(Mono(0));
-        [tasks, self.leader.deadline(), self.fetches.deadline(), self.unconfirmed.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        earliest([tasks, self.leader.deadline(), self.fetches.deadline(), self.unconfirmed.deadline()])
     }
 
     /// Returns whether nothing waits for another shard.

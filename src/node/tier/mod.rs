@@ -7,6 +7,7 @@ use ringmain_metadata::catalog::Record;
 use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::StorageChange;
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::time::Mono;
@@ -97,6 +98,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
     let Some(tier) = host.state.tier_mut() else { return };
     tier.port.expire_freeze(if is_serving { now } else { Mono(u64::MAX) });
     while let Some(request) = host.state.tier_mut().and_then(|tier| tier.port.poll_request()) {
+        host.clients.turns.control.note(Input::Control);
         if is_serving {
             handle_request(host, now, request, effects);
         }

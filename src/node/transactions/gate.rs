@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmain_metadata::catalog::Topic;
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Admission;
 use ringmain_shard::partition::producers::NewProducerPolicy;
@@ -84,6 +85,7 @@ impl ShardHost {
         let Some((sender, header)) = sender.zip(header).filter(|_| !is_too_large(batch)) else {
             return self.produce_in_order(now, partition, (acks, order, Within::Nothing), batch, ticket);
         };
+        self.clients.turns.control.note(Input::Control);
         self.create_queued_partitions([partition]);
         let holder = Incarnation { producer: header.producer, epoch: header.producer_epoch };
         let is_first = !self.transactions.gates.held.contains_key(&(partition, holder));

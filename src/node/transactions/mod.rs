@@ -22,6 +22,7 @@ use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, MemoryOwner};
+use ringmain_shard::time::earliest;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::collections::SortedMap;
@@ -139,12 +140,22 @@ impl Transactions {
         }
     }
 
+    /// Returns whether a response waits for followers to confirm that this node still leads.
+    pub(crate) fn awaits_confirmation(&self) -> bool {
+        self.refusals.deadline().is_some()
+    }
+
+    /// Returns whether there may be messages for other shards.
+    pub(crate) fn has_messages(&self) -> bool {
+        self.shard_outbox.is_dirty()
+    }
+
     /// Returns when transactions next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         if self.slots.has_leadership_changed || !self.tasks.is_empty() {
             Some(Mono(0))
         } else {
-            self.due.into_iter().chain(self.refusals.deadline()).min()
+            earliest([self.due, self.refusals.deadline()])
         }
     }
 

@@ -101,6 +101,7 @@ use ringmain_node::host::connection::{Connection, Phase};
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::Listener;
 use ringmain_shard::time::{Mono, Now};
@@ -226,6 +227,9 @@ fn handle_kafka_frame(
     }
     let is_unauthenticated = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
     let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
+    if !matches!(header.api, Api::Produce | Api::Fetch) {
+        host.clients.turns.control.note(Input::Control);
+    }
     let is_over =
         connection.is_some_and(|connection| connection.is_session_over(now.mono, header.api == Api::Produce));
     if is_unauthenticated && !sasl::is_allowed_unauthenticated(header.api) {

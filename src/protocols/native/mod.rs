@@ -39,6 +39,7 @@ use ringmain_node::host::error_codes::code_of;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
+use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::native::errors::ErrorCode;
@@ -85,6 +86,9 @@ fn handle_native_frame(
 ) -> Flow {
     let header = frame.header;
     let api = Api::from_number(header.api);
+    if !matches!(api, Some(Api::Produce | Api::ProduceToLeader | Api::Fetch | Api::IncrementalFetch)) {
+        host.clients.turns.control.note(Input::Control);
+    }
     let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
     if connection
         .is_session_over(now.mono, matches!(api, Some(Api::Produce | Api::ProduceToLeader | Api::Login)))

@@ -47,7 +47,21 @@ impl FlushState {
     }
 }
 
+/// Files are prepared and memory is trimmed whenever this much, or a sixteenth of a log file, has been written.
+const UNCHECKED_BYTES_MAX: u64 = 256 << 10;
+
 impl Store {
+    /// Returns whether there may be more to do than writing the log, although no deadline has come.
+    pub fn needs_maintenance(&self) -> bool {
+        let is_steady =
+            self.ready && !self.closing && !self.failed && !self.abandoned && !self.is_log_stalled();
+        let is_flushing = self.flushing.window.is_some() || self.should_begin_cycle();
+        let has_grown =
+            self.pauses.unchecked_bytes >= UNCHECKED_BYTES_MAX.min(self.config.commit.file_bytes / 16);
+        let is_bulk = self.pauses.are_measured(self.commit.unwritten_bytes());
+        !is_steady || is_flushing || has_grown || is_bulk || self.commit.waits_for_file()
+    }
+
     /// Returns whether a flush cycle should begin.
     pub(super) fn should_begin_cycle(&self) -> bool {
         let FlushState {

@@ -1,0 +1,142 @@
+//! The end of an iteration in which more has happened than the [data path](super::data_path) handles. It polls every part of the shard.
+
+use ringmain_metadata::controller::Controller;
+use ringmain_metadata::health::full_disk_message;
+use ringmain_peer::Links;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::{Mono, Now, earliest};
+use ringmain_wire::ids::PartitionId;
+
+use super::tasks;
+use crate::cluster::Cluster;
+use crate::host::ShardHost;
+
+use crate::host::lifecycle::Lifecycle;
+use crate::host::mail::Mail;
+use crate::hot::poll_heat;
+use crate::metadata::{first_user, trash};
+
+/// Runs all stages of an iteration in order, including those of the data path.
+pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+    host.poll_listings(now.mono);
+    poll_heat(host, now.mono);
+    tasks::run_due(host, tasks::BEFORE_REQUESTS, now.mono, effects);
+    host.resume_connections(now, effects);
+    host.resume_producers(now, effects);
+    crate::services::poll(host, now, effects);
+    while let Some(request) = host.requests.pop_due(now.mono) {
+        host.finish_local_fetch(request, effects);
+    }
+    host.state.store.time_out_stalled_requests(now.mono);
+    host.handle_store(now.mono, effects);
+    // Repeat until no more memory is borrowed or returned: after that, only an event can wake a waiting fetch.
+    while host.poll_memory_waiters(effects) {
+        host.handle_store(now.mono, effects);
+    }
+    let (shard, store) = (host.state.identity.shard, &host.state.store);
+    host.faults.log_disk_space(
+        shard,
+        store.lacks_disk_space(),
+        full_disk_message(host.state.cluster.is_some()),
+    );
+    host.faults.warn_clock_jump(shard, store.held_back());
+    host.poll_old_logs(effects);
+    host.poll_handing_over(now.mono, effects);
+    if !host.life.is_serving() {
+        // A shard that is stopping does not wait for timers.
+        tasks::wake_remaining(&host.state.timers);
+    }
+    host.poll_transactions(now, effects);
+    host.poll_groups(now, effects);
+    if crate::queues::poll(host, now, effects) {
+        // Coordinators append the state that share partitions have sent them.
+        host.poll_groups(now, effects);
+    }
+    tasks::run_due(host, tasks::BEFORE_WRITE, now.mono, effects);
+    // Runs before the store, so that closing the log submits its last commit group in this same iteration.
+    host.poll_lifecycle(now.mono, effects);
+    while let Some(id) = host.data.chunked_produces.poll_ready() {
+        host.resume_connection(now, id, effects);
+    }
+    (host.clients.protocols.finish_iteration)(host, now.mono);
+    host.poll_cluster(now.mono, effects);
+    host.poll_growth(now, effects);
+    trash::poll(host, now, effects);
+    first_user::poll(host, now.mono, effects);
+    host.fail_changes_on_full_disk(now.mono, effects);
+    // The controller decides based on the applied metadata, which may have just changed.
+    host.poll_controller(now.wall, effects);
+    let before_writes = effects.len();
+    if host.state.frozen_until().is_none() {
+        host.state.store.finish_turn(now, effects);
+    }
+    // Reads for lagging replicas are issued after the log's own write.
+    host.state.feed_replicas(before_writes, now.mono, effects);
+    host.state.send_heartbeat(now.mono);
+    host.check_cluster_health(now);
+    host.clients.disconnect_slow_senders(now.mono, effects);
+    tasks::run_due(host, tasks::AFTER_WRITE, now.mono, effects);
+    host.clients.poll_touched(now.mono, effects);
+    host.poll_links(now.mono, effects);
+    host.poll_metadata_outbox(effects);
+    host.peers.poll_outboxes(effects);
+    host.poll_quota_outbox(now.mono, effects);
+    host.clients.turns.control.handle_run(has_leftovers(host));
+    debug_assert_eq!(tasks::find_unscheduled(host), None, "a task has work but no timer");
+}
+
+/// Returns when the first part of the shard has work, if no event comes before.
+pub(super) fn deadline(host: &ShardHost) -> Option<Mono> {
+    earliest([
+        host.state.frozen_until().or_else(|| host.state.store.deadline()),
+        host.requests.deadline(),
+        host.life.deadline(),
+        host.clients.frame_memory_budget.deadline(),
+        host.data.congestion.deadline(),
+        host.data.chunked_produces.deadline(),
+        host.state.timers.deadline(),
+        host.groups.deadline(),
+        host.transactions.deadline(),
+        host.data.queues.deadline(),
+        host.throttling.report_deadline(),
+        host.state.controller.as_ref().and_then(Controller::deadline),
+        host.clients.turns.deadline(),
+        host.state.growth.deadline(),
+        trash::deadline(host),
+        host.state.links.as_ref().and_then(Links::deadline),
+        host.state.cluster.as_ref().and_then(Cluster::deadline),
+    ])
+}
+
+/// Returns whether a part of the shard waits for something that has no deadline, and that records or their responses may bring about.
+pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
+    let ShardHost { state, clients, data, .. } = host;
+    let is_waiting = host.life != Lifecycle::Serving
+        || state.store.needs_maintenance()
+        || state.frozen_until().is_some()
+        || host.hot.watch.is_due(now)
+        // Requests that wait for capacity.
+        || !clients.resumed.is_empty()
+        || host.peers.has_stalled()
+        || data.congestion.deadline().is_some()
+        || data.lending.has_waiting()
+        || !data.chunked_produces.requests.is_empty()
+        // Responses that wait for followers to confirm their leader.
+        || host.groups.awaits_confirmation()
+        || host.transactions.awaits_confirmation()
+        || data.queues.awaits_confirmation();
+    debug_assert!(
+        is_waiting || !has_leftovers(host) && tasks::find_unscheduled(host).is_none(),
+        "the data path has given the control plane work without making it run"
+    );
+    is_waiting
+}
+
+/// Returns whether metadata waits to be applied, or messages to be sent. Records alone never bring that about.
+fn has_leftovers(host: &ShardHost) -> bool {
+    let metadata = host.state.cluster.as_ref().zip(host.state.store.partition(PartitionId::METADATA));
+    metadata.is_some_and(|(cluster, log)| cluster.applied < log.end())
+        || host.peers.metadata_outbox.is_dirty()
+        || host.groups.has_messages()
+        || host.transactions.has_messages()
+}

@@ -1,0 +1,51 @@
+//! What every record passes through after its event: the log, the other replicas, and the responses to producers and consumers.
+
+use ringmain_scheduling::control_plane::Input;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Now;
+
+use super::control_plane;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+
+/// Starts the writes and sends that the events so far have made possible.
+pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+    let ShardHost { state, stages, clients, .. } = host;
+    stages.handle_time(now.mono);
+    if state.cluster.as_ref().is_some_and(|cluster| !cluster.has_started) {
+        return clients.turns.control.note(Input::Control);
+    }
+    if clients.turns.control.take_unpolled() {
+        let before_writes = effects.len();
+        if state.frozen_until().is_none() {
+            state.store.start_groups_early(now, effects);
+        }
+        state.feed_replicas(before_writes, now.mono, effects);
+        host.handle_store(now.mono, effects);
+    } else {
+        // A completed send has made room for more.
+        state.send_replication_messages();
+    }
+    host.clients.poll_touched(now.mono, effects);
+    host.poll_links(now.mono, effects);
+    host.peers.poll_outboxes(effects);
+    // Requests handled from here on arrived after the iteration began.
+    host.stages.finish_turn();
+}
+
+/// Ends an iteration without the [control plane](control_plane), if that has nothing to do. Returns whether it has.
+pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) -> bool {
+    if !host.clients.turns.control.may_skip() {
+        return false;
+    }
+    poll(host, now, effects);
+    // Their requests come with no event.
+    crate::services::poll(host, now, effects);
+    if !host.clients.turns.control.may_skip() || control_plane::is_waiting(host, now.mono) {
+        return false;
+    }
+    let before = effects.len();
+    host.state.store.finish_writes(now, effects);
+    let deadline = control_plane::deadline(host);
+    effects.len() == before && host.clients.turns.control.try_skip(now.mono, deadline)
+}

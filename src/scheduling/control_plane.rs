@@ -1,0 +1,115 @@
+//! Decides in which iterations a shard runs its control plane: all but the work of producing, replicating and fetching records.
+
+use core::time::Duration;
+
+use ringmain_shard::time::Mono;
+
+/// The control plane runs at the latest this long after an iteration without it, for the checks that have no deadline of their own.
+const SKIP_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// What an iteration has handled. Each includes the ones before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Input {
+    /// Nothing, so a timer or another thread has woken the shard.
+    #[default]
+    Nothing,
+    /// Completed sends.
+    Sent,
+    /// Produce and fetch requests, appends between replicas, and completed writes of the log.
+    Records,
+    /// Anything else.
+    Control,
+}
+
+/// When a shard's control plane has to run.
+#[derive(Debug, Default)]
+pub struct ControlSchedule {
+    input: Input,
+    /// The input that the data path has not acted on yet.
+    unpolled: Input,
+    /// The last run has left work that records may advance.
+    is_busy: bool,
+    due: Option<Mono>,
+    /// The shard's deadline, while nothing has happened since an iteration without the control plane.
+    deadline: Option<Mono>,
+}
+
+impl ControlSchedule {
+    /// Records what is being handled.
+    #[inline]
+    pub fn note(&mut self, input: Input) {
+        (self.input, self.unpolled, self.deadline) = (self.input.max(input), self.unpolled.max(input), None);
+    }
+
+    /// Returns whether more than sends have been handled since the last call.
+    #[inline]
+    pub fn take_unpolled(&mut self) -> bool {
+        core::mem::take(&mut self.unpolled) > Input::Sent
+    }
+
+    /// Returns whether the data path alone has had input in this iteration.
+    #[inline]
+    pub const fn may_skip(&self) -> bool {
+        matches!(self.input, Input::Sent | Input::Records) && !self.is_busy
+    }
+
+    /// Ends an iteration without the control plane, unless that is due or the shard's `deadline` has come. Returns whether it has.
+    #[inline]
+    pub fn try_skip(&mut self, now: Mono, deadline: Option<Mono>) -> bool {
+        let due = *self.due.get_or_insert_with(|| now + SKIP_TIME_MAX);
+        let deadline = deadline.map_or(due, |deadline| deadline.min(due));
+        if !self.may_skip() || deadline <= now {
+            return false;
+        }
+        (self.input, self.deadline) = (Input::Nothing, Some(deadline));
+        true
+    }
+
+    /// Ends an iteration in which the control plane has run.
+    pub fn handle_run(&mut self, is_busy: bool) {
+        *self = Self { is_busy, ..Self::default() };
+    }
+
+    /// Returns the shard's deadline, if it is known.
+    #[inline]
+    pub const fn deadline(&self) -> Option<Mono> {
+        self.deadline
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn skips(schedule: &mut ControlSchedule, inputs: &[Input], now: Mono, deadline: Option<Mono>) -> bool {
+        inputs.iter().for_each(|&input| schedule.note(input));
+        schedule.try_skip(now, deadline)
+    }
+
+    #[test]
+    fn only_an_iteration_of_records_alone_is_skipped() {
+        let is_skipped = |inputs: &[Input]| skips(&mut ControlSchedule::default(), inputs, Mono(1), None);
+        assert!(is_skipped(&[Input::Sent]) && is_skipped(&[Input::Records, Input::Sent]));
+        assert!(!is_skipped(&[]) && !is_skipped(&[Input::Control, Input::Records]));
+    }
+
+    #[test]
+    fn steady_records_do_not_starve_the_control_plane() {
+        let (mut schedule, latest) = (ControlSchedule::default(), Mono(1) + SKIP_TIME_MAX);
+        assert!(skips(&mut schedule, &[Input::Records], Mono(1), None));
+        assert!(skips(&mut schedule, &[Input::Records], Mono(latest.0 - 1), Some(Mono(u64::MAX))));
+        assert_eq!(schedule.deadline(), Some(latest));
+        assert!(!skips(&mut schedule, &[Input::Records], latest, None));
+        schedule.handle_run(false);
+        assert_eq!(schedule.deadline(), None);
+        assert!(skips(&mut schedule, &[Input::Records], latest, None));
+    }
+
+    #[test]
+    fn a_deadline_or_unfinished_work_makes_it_run() {
+        let mut schedule = ControlSchedule::default();
+        assert!(!skips(&mut schedule, &[Input::Records], Mono(5), Some(Mono(5))));
+        schedule.handle_run(true);
+        assert!(!skips(&mut schedule, &[Input::Records], Mono(6), None));
+    }
+}
