@@ -470,7 +470,7 @@ impl Replicas {
         let look = (!self.local_replicas.is_empty()).then_some(self.checked_at + HEARTBEAT_EVERY);
         // Replicas waiting for an election slot proceed when an election ends, or at the next periodic check.
         let timer = self.timers.first().filter(|_| !self.elections.is_full()).map(|&(due, _)| due);
-        let has_news = !(self.changes.is_empty() && self.refilled.is_empty() && self.silent.is_empty());
+        let has_news = self.due.len() + self.changes.len() + self.refilled.len() + self.silent.len() > 0;
         earliest([has_news.then_some(Mono(0)), look, timer, self.catching_up.deadline()])
     }
 

@@ -9,6 +9,7 @@ use core::time::Duration;
 use ringmain_access::permissions::Operation;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::ShardId;
@@ -19,9 +20,9 @@ use super::fetch_session::{FetchSession, Watcher};
 use super::fetch_watches::SessionChange;
 use super::gathering::{FetchProgress, ProgressReporter};
 use super::permissions::refuse_records;
-use super::{FetchPart, FetchRequest, FetchedPart, PartError};
+use super::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
-use crate::host::components::Clients;
+use crate::host::components::{Clients, ShardState};
 use crate::host::connection::{Connection, Phase, Segment};
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
@@ -79,15 +80,23 @@ impl ShardHost {
         connection.fetch_order.begin(&request.parts);
         let mut sub_fetches: SortedMap<ShardId, Vec<(u32, FetchPart)>> = SortedMap::new();
         let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
-        // The Kafka layer authorizes only the partitions that a request names.
-        let api = reply.context.native_api().or(request.is_incremental.then_some(Api::Fetch));
+        // The Kafka layer checks rights and leadership only for the partitions that a request names.
+        let is_unchecked = request.is_incremental && reply.context.native.is_none();
+        let api = reply.context.native_api().or(is_unchecked.then_some(Api::Fetch));
+        let is_led_elsewhere = |state: &ShardState, id| {
+            state.cluster.is_some()
+                && (state.knowledge().is_stale() || state.known_leader(id).0 != Some(state.identity.node))
+        };
         let mut has_refused = false;
         for position in self.clients.connections[&from.connection].fetch_order.indexes() {
             let part = request.parts[position as usize];
             let refused = api.and_then(|api| {
                 refuse_records(self.authorizer(), from, &api, Operation::Read, part.partition)
             });
-            if let Some(PartError { reason, .. }) = refused {
+            let misdirected = || {
+                (is_unchecked && is_led_elsewhere(&self.state, part.partition)).then_some(Reason::NotLeader)
+            };
+            if let Some(reason) = refused.map(|error| error.reason).or_else(misdirected) {
                 parts[position as usize].0 = FetchedPart::failed(reason);
                 has_refused = true;
             } else {

@@ -114,7 +114,7 @@ pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
     let is_waiting = host.life != Lifecycle::Serving
         || state.store.needs_maintenance()
         || state.frozen_until().is_some()
-        || host.hot.watch.is_due(now)
+        || host.hot.watch.is_due(now) || host.hot.windows.is_active()
         // Requests that wait for capacity.
         || !clients.resumed.is_empty()
         || host.peers.has_stalled()

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{
-    ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, GroupConfig, Offset, PartitionIndex,
-    PartitionLag, ProduceRecord, ProducerConfig, Start, TimestampMs,
+    ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, Fetched, GroupConfig, Offset,
+    PartitionIndex, PartitionLag, ProduceRecord, ProducerConfig, Start, TimestampMs,
 };
 use ringmain_server::serve::{Beside, ServeOptions};
 use ringmain_testing::TestBroker;
@@ -143,4 +143,34 @@ fn lag_is_current_even_when_nothing_is_fetched() {
 
     client.delete_topic("orders").unwrap();
     assert!(records(consumer.lag().unwrap()).iter().all(Option::is_none));
+}
+
+#[test]
+fn a_consumer_of_many_idle_partitions_gets_each_record_through_seeks_and_pauses() {
+    let broker = TestBroker::builder().topic("orders", 60).start().unwrap();
+    let client = broker.blocking_client().unwrap();
+    let (producer, consumer) =
+        (client.producer(ProducerConfig::default()), client.consumer(ConsumerConfig::default()));
+    consumer.assign_topic("orders", Start::Beginning).unwrap();
+    let send =
+        |index| producer.send("orders", &ProduceRecord::new("a").partition(index)).unwrap().wait().unwrap();
+    let next = || match wait(|| consumer.try_next(), Option::is_some).unwrap().unwrap() {
+        Fetched::Records { records, .. } => {
+            Vec::from_iter(records.iter().map(|it| (it.partition, it.offset.get())))
+        }
+        other => panic!("{other:?}"),
+    };
+    for (round, index) in (0..2).flat_map(|round| (0..60).map(move |index| (round, PartitionIndex(index)))) {
+        send(index);
+        assert_eq!(next(), [(index, round)]);
+    }
+    consumer.seek("orders", PartitionIndex(7), offset(1)).unwrap();
+    assert_eq!(next(), [(PartitionIndex(7), 1)]);
+    consumer.pause("orders", FIRST);
+    for index in [FIRST, PartitionIndex(1)] {
+        send(index);
+    }
+    assert_eq!(next(), [(PartitionIndex(1), 2)]);
+    consumer.resume("orders", FIRST);
+    assert_eq!(next(), [(FIRST, 2)]);
 }

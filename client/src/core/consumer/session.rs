@@ -86,3 +86,82 @@ impl FetchSession {
         *self = Self { partitions: SortedMap::new(), is_unsupported };
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+
+    use super::*;
+
+    fn id(index: u32) -> PartitionId {
+        PartitionId::new(TopicId([1; 16]), PartitionIndex(index))
+    }
+
+    /// Returns a fetch of partitions from offsets, and what the consumer keeps of it.
+    fn fetch(parts: &[(u32, i64)]) -> (FetchRequest, Vec<SentFetch>) {
+        let leader_epoch = LeaderEpoch(1);
+        let sent = parts.iter().map(|&(index, offset)| SentFetch {
+            partition: id(index),
+            offset: Offset(offset),
+            leader_epoch,
+            generation: 0,
+        });
+        let part = |SentFetch { partition, offset, .. }| FetchPart {
+            topic: partition.topic,
+            partition: partition.index,
+            offset,
+            bytes_max: 1,
+            leader_epoch,
+        };
+        (FetchRequest { parts: sent.clone().map(part).collect(), ..FetchRequest::default() }, sent.collect())
+    }
+
+    fn result(high_watermark: i64, length: u32) -> FetchedPart {
+        FetchedPart { error: 0, high_watermark: Offset(high_watermark), log_start: Offset::ZERO, length }
+    }
+
+    fn response(has_session: bool, parts: &[(u32, i64, u32)]) -> IncrementalFetchResponse {
+        let parts = parts.iter().map(|&(index, end, length)| (id(index), result(end, length))).collect();
+        IncrementalFetchResponse { has_session, parts }
+    }
+
+    fn opened() -> FetchSession {
+        let (mut session, (request, mut sent)) = (FetchSession::default(), fetch(&[(0, 0), (1, 5), (2, 0)]));
+        assert!(session.request(request).is_first);
+        session.complete(&mut sent, response(true, &[(0, 1, 70), (1, 5, 0), (2, 0, 0)])).unwrap();
+        session
+    }
+
+    #[test]
+    fn only_changes_are_sent_and_the_other_results_are_repeated() {
+        let (mut session, (request, mut sent)) = (opened(), fetch(&[(1, 5), (0, 1), (3, 0)]));
+        let expected = IncrementalFetchRequest {
+            is_first: false,
+            fetch: fetch(&[(0, 1), (3, 0)]).0,
+            removed: vec![id(2)],
+        };
+        assert_eq!(session.request(request), expected);
+        let (full, unread) = session.complete(&mut sent, response(true, &[(3, 2, 90)])).unwrap();
+        assert_eq!(Vec::from_iter(sent.iter().map(|it| it.partition)), [3, 1, 0].map(id));
+        assert_eq!((full.parts, unread), (vec![result(2, 90), result(5, 0), result(1, 0)], Vec::new()));
+    }
+
+    #[test]
+    fn after_the_end_of_a_session_nothing_is_assumed() {
+        let (mut session, (request, mut sent)) = (opened(), fetch(&[(0, 1), (1, 5)]));
+        session.request(request.clone());
+        let (full, unread) = session.complete(&mut sent, response(false, &[(1, 6, 70)])).unwrap();
+        assert_eq!((full.parts, sent.len(), unread[0].partition), (vec![result(6, 70)], 1, id(0)));
+        assert_eq!(
+            session.request(request.clone()),
+            IncrementalFetchRequest { is_first: true, fetch: request, removed: Vec::new() }
+        );
+    }
+
+    #[test]
+    fn a_result_that_was_not_asked_for_is_a_violation() {
+        for parts in [&[(9, 1, 0)][..], &[(0, 1, 0), (0, 1, 0)]] {
+            assert!(opened().complete(&mut fetch(&[(0, 1), (1, 5)]).1, response(true, parts)).is_err());
+        }
+    }
+}
