@@ -31,6 +31,8 @@ const REPORT_AFTER: Duration = Duration::from_secs(30);
 /// How often, at most, the metadata records that a compacted topic is current.
 const RECORD_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
+const UNCONFIRMED: &str =
+    "it waits until the bucket confirms that this cluster's metadata is current; see `ringmain tier status`";
 /// How many groups that the source has dropped are remembered.
 const DROPPED_MAX: usize = 100;
 
@@ -184,6 +186,8 @@ impl Service<'_> {
                 session.report.borrow_mut().groups_error = None;
             } else if mirror.is_paused {
                 session.report.borrow_mut().problems = vec![paused(&mirror.spec.name)];
+            } else if (self.host.may_be_outdated)() {
+                session.report.borrow_mut().problems = vec![UNCONFIRMED.to_owned()];
             } else {
                 let mut copier = session.copier.lock().await;
                 // A promotion may have held the lock.

@@ -62,6 +62,8 @@ pub struct Host {
     pub connector: Rc<dyn Connector>,
     /// Lets a tier upload or delete its part of the records first.
     pub prepare_deletion: PrepareDeletion,
+    /// Returns whether the metadata may be outdated, so that a mirror in it may have been promoted since.
+    pub may_be_outdated: Box<dyn Fn() -> bool>,
     /// The access tokens for the sources.
     pub tokens: Tokens,
 }

@@ -210,7 +210,8 @@ impl<'s> Service<'s> {
         }
         // A promotion needs no source, and must be completed.
         tasks.retain(|(name, task)| {
-            mirrors.get(name).is_some_and(|mirror| !mirror.is_paused) || *task == Task::Control
+            mirrors.get(name).is_some_and(|mirror| !mirror.is_paused && !(self.host.may_be_outdated)())
+                || *task == Task::Control
         });
         tasks
     }

@@ -46,7 +46,17 @@ impl Services {
                 async move { tier.prepare_deletion(id, offset).await }.boxed_local()
             }
         });
-        let host = Host { node: Rc::clone(&node), connector, prepare_deletion, tokens: Tokens::default() };
+        let may_be_outdated = Box::new({
+            let tier = Rc::clone(&tier);
+            move || tier.may_be_outdated()
+        });
+        let host = Host {
+            node: Rc::clone(&node),
+            connector,
+            prepare_deletion,
+            may_be_outdated,
+            tokens: Tokens::default(),
+        };
         Box::pin(async move {
             let state = ringmain_mirror::State::default();
             let mirrors = ringmain_mirror::Service { host: &host, state: &state };

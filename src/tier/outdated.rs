@@ -11,6 +11,7 @@ use ringmain_wire::ids::{PartitionId, TopicId};
 
 use crate::lineage::Backups;
 use crate::object::TOPICS;
+use crate::port::Request;
 use crate::remote::{Partitions, Result};
 use crate::resume::Bucket;
 use crate::service::Service;
@@ -25,10 +26,17 @@ pub(crate) struct State {
     pub(crate) problem: RefCell<Option<String>>,
 }
 
-/// Examines the prefix once each time that the cluster turns out not to own it.
+/// Tells the shards whether the metadata may be outdated, and examines the prefix once each time that the cluster turns out not to own it.
 pub(crate) async fn run(service: &Service) -> Infallible {
-    let mut is_examined = false;
+    let (mut is_examined, mut is_unconfirmed) = (false, true);
     loop {
+        if is_unconfirmed != service.may_be_outdated() {
+            is_unconfirmed = !is_unconfirmed;
+            service
+                .node
+                .shard_ids()
+                .for_each(|shard| service.send(shard, Request::SetUnconfirmed(is_unconfirmed)));
+        }
         service.node.sleep(POLL_INTERVAL).await;
         if service.ownership.problem().is_none() {
             service.outdated.problem.take();
@@ -47,7 +55,10 @@ async fn examine(service: &Service) -> Result<()> {
     if !bucket.is_ahead() {
         return Ok(());
     }
-    if service.settings.adopts_later_records || !service.node.catalog().layout().recoveries().is_empty() {
+    if service.may_be_outdated()
+        || service.settings.adopts_later_records
+        || !service.node.catalog().layout().recoveries().is_empty()
+    {
         let topics = service.node.catalog().topics().map(|topic| topic.id).collect();
         protect_records(service, topics).await?;
     }

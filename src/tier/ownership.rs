@@ -45,6 +45,8 @@ pub(crate) struct State {
     claimed_at: Cell<Option<Mono>>,
     /// Whether any check in this run has found that the prefix is not another cluster's.
     has_passed: Cell<bool>,
+    /// Whether any check in this run has known all owners of the prefix.
+    pub(crate) is_current: Cell<bool>,
     /// The number of claims that this node has begun.
     pub(crate) claims: Cell<u64>,
     /// The number of its last successful claim, and the token.
@@ -210,6 +212,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     let latest = service.node.catalog().storage().claim.clone();
     let owners = owners(tier, cluster).await?;
     let is_known = |owner: &Owner| owner.is_known(service);
+    state.is_current.update(|is_current| is_current || owners.iter().all(is_known));
     let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
     let is_elsewhere = owners.is_empty() && !service.node.catalog().storage().starts.is_empty();
     let may_claim = role.is_controller() && role.level >= Level::STORAGE;
@@ -231,7 +234,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
             claim(service, cluster, &[]).await?;
         }
         if service.node.catalog().layout().recoveries().is_empty() {
-            "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other. If this is an older snapshot of the cluster, that gives up the later records that its partitions have not got back, and later topics and group offsets are only in the copy's last backup"
+            "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other. If this is an older snapshot of the cluster, that gives up the later records that its partitions have not got back, and later topics and group offsets are only in the copy's last backup; repeat later changes of settings, users and ACLs first"
         } else {
             "the cluster has lost its claim to the prefix in a recovery, or a copy of it uses the prefix; if no copy runs, run `ringmain tier claim`"
         }
@@ -276,6 +279,7 @@ fn set_owner(service: &Service, token: u64) {
     service.ownership.token.set(Some(token));
     service.ownership.problem.take();
     service.ownership.has_passed.set(true);
+    service.ownership.is_current.set(true);
     service.stats.not_owner.set(false);
 }
 

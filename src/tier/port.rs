@@ -26,6 +26,8 @@ pub enum Request {
     Thaw(u64, Sender<Option<Vec<Snapshot>>>),
     /// Names the unreplicated partitions that had fewer records than the bucket at the node's start, and opens the others.
     SetBehind(SortedSet<PartitionId>, Sender<()>),
+    /// Sets whether the metadata may be outdated, in which case its settings must delete no records.
+    SetUnconfirmed(bool),
     /// Asks for the partitions that the shard leads and that [await their records](crate::shard::awaits_resume).
     AwaitingResume(Sender<Vec<PartitionId>>),
     /// Reports that the bucket has no further records for a partition that the shard leads in this epoch.

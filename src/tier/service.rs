@@ -65,6 +65,7 @@ impl ServicePort {
                 progress: SortedMap::new(),
                 resumed: SortedMap::new(),
                 behind: settings.tier.is_none().then(SortedSet::new),
+                is_unconfirmed: settings.tier.is_some(),
                 frozen: None,
                 cache: Cache::new(cache_bytes),
             };
@@ -289,6 +290,12 @@ impl Service {
                 }
             })
         })
+    }
+
+    /// Returns whether the prefix may have a later history than this node's metadata. A store that is down must not stop local topics, so
+    /// the metadata then counts as current.
+    pub fn may_be_outdated(&self) -> bool {
+        !self.ownership.is_current.get() && self.tier().is_ok_and(|tier| tier.failure().is_none())
     }
 
     /// Prepares the deletion of a partition's records below `offset`. Returns whether the local ones may now be deleted.

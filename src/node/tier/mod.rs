@@ -59,11 +59,10 @@ impl ShardState {
     }
 }
 
-/// Sets the limits of all tiered partitions again.
+/// Sets the limits of all partitions again.
 pub(crate) fn reset_limits(state: &mut ShardState) {
-    let tiered = state.catalog.stored_topics().filter(|topic| topic.settings_in_force().tier.is_enabled);
-    let tiered: Vec<TopicId> = tiered.map(|topic| topic.id).collect();
-    tiered.into_iter().for_each(|topic| state.set_limits(topic));
+    let topics: Vec<TopicId> = state.catalog.stored_topics().map(|topic| topic.id).collect();
+    topics.into_iter().for_each(|topic| state.set_limits(topic));
 }
 
 /// Handles a change that the catalog has applied.
@@ -128,6 +127,10 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
         Request::SetBehind(partitions, reply) => {
             tier.port.set_behind(partitions);
             respond(reply, ());
+        }
+        Request::SetUnconfirmed(is_unconfirmed) => {
+            tier.port.is_unconfirmed = is_unconfirmed;
+            reset_limits(&mut host.state);
         }
         Request::AwaitingResume(reply) => {
             let awaiting = store

@@ -10,6 +10,7 @@ use futures_channel::mpsc::UnboundedSender;
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::storage::{ClusterRestore, Hidden};
 use ringmain_shard::partition::Partition;
+use ringmain_shard::store::Pin;
 use ringmain_shard::store::{PartitionLimits, Store};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -39,6 +40,8 @@ pub struct ShardPort {
     pub(crate) resumed: SortedMap<PartitionId, LeaderEpoch>,
     /// See [`Request::SetBehind`]. `None` until they are known.
     pub(crate) behind: Option<SortedSet<PartitionId>>,
+    /// See [`Request::SetUnconfirmed`].
+    pub is_unconfirmed: bool,
     pub(crate) frozen: Option<Frozen>,
     /// Records that were read from the tier.
     pub cache: Cache,
@@ -188,6 +191,7 @@ pub fn limits(
         let pin = pin.filter(|_| catalog.storage().starts.contains_key(&id));
         PartitionLimits { pin: Some(pin.unwrap_or_default()), ..settings.tier.local_limits(limits) }
     } else {
+        let pin = if port.is_some_and(|port| port.is_unconfirmed) { Some(Pin::default()) } else { pin };
         PartitionLimits { pin, retention_from: catalog.retention_from(topic.id), ..limits }
     }
 }

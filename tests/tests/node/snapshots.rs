@@ -138,8 +138,8 @@ fn the_backup_after_a_claim_is_repaired_where_only_disowned_objects_had_its_reco
     node.stop().unwrap();
 }
 
-#[test]
-fn a_standby_on_a_snapshot_from_before_its_promotion_keeps_the_adopted_records() {
+/// Returns a standby to a snapshot from before its promotion, after which it had the records up to `end`.
+fn return_to_before_promotion(end: i64) {
     let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
     let [tier, data, snapshot, east] =
         ["tier", "data", "snapshot", "east"].map(|name| directory.path().join(name));
@@ -154,7 +154,7 @@ fn a_standby_on_a_snapshot_from_before_its_promotion_keeps_the_adopted_records()
     copy_disk(&data, &snapshot);
     let (node, client) = start(data, quiet(&tier));
     mirror::promote(&client, true);
-    write(&client, "orders", 2..4);
+    write(&client, "orders", 2..end);
     client.back_up().unwrap();
     node.stop().unwrap();
     write(&source, "orders", 2..6);
@@ -163,7 +163,50 @@ fn a_standby_on_a_snapshot_from_before_its_promotion_keeps_the_adopted_records()
     let (node, client) = start_adopting(directory.path());
     wait(|| mirror::status(&client).unwrap().problems.concat(), |problems| problems.contains("paused"));
     mirror::promote(&client, true);
-    assert_eq!(read(&client, "orders"), [0, 1, 2, 3]);
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..end));
     node.stop().unwrap();
     primary.stop().unwrap();
+}
+
+#[test]
+fn a_mirror_that_had_been_promoted_deletes_no_adopted_records() {
+    return_to_before_promotion(4);
+}
+
+#[test]
+fn a_mirror_that_had_been_promoted_changes_no_partition_that_is_not_behind() {
+    return_to_before_promotion(2);
+}
+
+#[test]
+fn outdated_limits_delete_nothing_until_the_claim() {
+    let directory = directory();
+    let [tier, data, snapshot] = ["tier", "data", "snapshot"].map(|name| directory.path().join(name));
+    let (node, client) = start(data.clone(), quiet(&tier));
+    create(&client, "orders", "retention.ms=-1 retention.bytes=1 segment.ms=100");
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    copy_disk(&data, &snapshot);
+    let (node, client) = start(data, quiet(&tier));
+    assert!(run(Some(node.native()), "topic alter orders --set retention.bytes=-1").0);
+    write(&client, "orders", 0..40);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    // Each start flushes the records to segments, where retention finds them.
+    for end in 41..43 {
+        let (node, client) = start_adopting(directory.path());
+        write(&client, "orders", end - 1..end);
+        wait(|| problems(&client), |problems| problems.contains("repeat later changes"));
+        node.stop().unwrap();
+    }
+    let (node, client) = start_adopting(directory.path());
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..42));
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    wait(|| client.back_up(), Result::is_ok).unwrap();
+    wait(
+        || client.offset_of("orders", PartitionIndex(0), Start::Beginning).unwrap().get(),
+        |&start| start > 0,
+    );
+    node.stop().unwrap();
 }
