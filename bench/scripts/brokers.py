@@ -47,7 +47,7 @@ def brokers(options: argparse.Namespace, nodes: int, flags: str, wrapper: Sequen
             # Under valgrind, a shard that waits in io_uring blocks the thread that handles signals.
             stack.callback(processes[-1].kill if wrapper else processes[-1].terminate)
         for node in numbers:
-            health = [options.ringmain, "cluster", "health", "--wait", "60", "--broker", f"127.0.0.1:{NATIVE + node}"]
+            health = [options.ringmain, "cluster", "health", "--wait", "120", "--broker", f"127.0.0.1:{NATIVE + node}"]
             subprocess.run(health, check=True, stdout=subprocess.DEVNULL)
         yield Cluster([process.pid for process in processes])
 

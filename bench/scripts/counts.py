@@ -1,21 +1,20 @@
 #!/usr/bin/env python3
 """Counts what one replicated record costs its leader and a follower, and checks the counts against ci/ceilings.toml.
 
-Three nodes run under callgrind, and get records of 1 KiB so slowly that each is handled by itself. Needs valgrind and ss.
+Three nodes run under callgrind, and get 200 records of 1 KiB in each second of a slowed clock, so that each is handled by itself even on a
+busy machine. Needs valgrind, cc and ss.
 """
 
 import re
 import subprocess
-import tempfile
 import tomllib
 from collections import Counter
 from pathlib import Path
 
 from brokers import RPC, argument_parser, bench, brokers, proc_value, result
+from callgrind import SLOWDOWN, profiler
 
-LOAD = "run --rate 200 --replicas 3 --warm-up 0"
-# The C functions whose calls are counted. A shard calls `syscall` only to enter its ring.
-CALLS = {"malloc": "allocations", "calloc": "allocations", "realloc": "allocations", "syscall": "enters"}
+LOAD = f"run --rate {200 // SLOWDOWN} --replicas 3 --warm-up 0"
 CEILINGS = Path(__file__).parents[2] / "ci/ceilings.toml"
 
 
@@ -28,33 +27,17 @@ def kernel_counts(pid: int) -> Counter[str]:
     return Counter(wake_ups=proc_value(f"{pid}/task/{shard}/status", "voluntary_ctxt_switches"), messages=messages)
 
 
-def profile_counts(profile: Path) -> Counter[str]:
-    """The instructions and calls in a profile that callgrind wrote without name compression."""
-    text = profile.read_text()
-    counts = Counter(instructions=int(re.findall(r"^totals: (\d+)", text, re.MULTILINE)[0]))
-    for name, calls in re.findall(r"^cfn=(\w+)\ncalls=(\d+)", text, re.MULTILINE):
-        if name in CALLS:
-            counts[CALLS[name]] += int(calls)
-    return counts
-
-
-def control(flag: str, pids: list[int]) -> None:
-    subprocess.run(["callgrind_control", flag, *map(str, pids)], check=True, capture_output=True)
-
-
 def main() -> None:
     options = argument_parser(__doc__).parse_args()
-    with tempfile.TemporaryDirectory() as profiles:
-        callgrind = ["valgrind", "--quiet", "--tool=callgrind", "--compress-strings=no", f"--callgrind-out-file={profiles}/%p"]
-        with brokers(options, 3, "--shards 1", callgrind) as cluster:
-            result(bench(options, f"{LOAD} --duration 3 --target {cluster.target()}"))
-            control("--zero", cluster.pids)
-            before = [kernel_counts(pid) for pid in cluster.pids]
-            records = result(bench(options, f"{LOAD} --duration 10 --target {cluster.target()}"))["requests"]["acknowledged"]
-            nodes = [kernel_counts(pid) - earlier for pid, earlier in zip(cluster.pids, before)]
-            control("--dump", cluster.pids)
-            nodes = [counts + profile_counts(Path(f"{profiles}/{pid}.1")) for pid, counts in zip(cluster.pids, nodes)]
-    leader, follower, _ = sorted(nodes, key=lambda counts: -counts["instructions"])
+    with profiler() as callgrind, brokers(options, 3, "--shards 1", callgrind.wrapper) as cluster:
+        result(bench(options, f"{LOAD} --duration 2 --target {cluster.target()}"))
+        callgrind.start(cluster.pids)
+        before = [kernel_counts(pid) for pid in cluster.pids]
+        records = result(bench(options, f"{LOAD} --duration 50 --target {cluster.target()}"))["requests"]["acknowledged"]
+        nodes = [kernel_counts(pid) - earlier for pid, earlier in zip(cluster.pids, before)]
+        nodes = [kernel + profile for kernel, profile in zip(nodes, callgrind.stop(cluster.pids))]
+    # The node in the middle is usually the controller, which also creates and deletes the topic.
+    leader, _, follower = sorted(nodes, key=lambda counts: -counts["instructions"])
     measured = {"leader": leader, "follower": follower}
     is_exceeded = False
     for role, ceilings in tomllib.loads(CEILINGS.read_text())["replicated"].items():
