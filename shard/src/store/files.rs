@@ -383,9 +383,9 @@ impl Store {
         self.preparation.handle_time(now, effects);
         self.commit.allow_exceeding_limit(self.flushing.may_exceed_log());
         self.commit.set_extra_bytes(self.flushing.stranded.log_bytes);
-        if !self.awaits_spare()
-            && let Some(file) = self.commit.poll_prepare()
-        {
+        // A new file would be zero-filled and the coming spare removed, and discarding that much stalls all IO on the disk.
+        let awaits_spare = self.preparation.spares() == 0 && !self.closing && self.removal.is_making_spare();
+        if !awaits_spare && let Some(file) = self.commit.poll_prepare() {
             let path = self.path(file.number);
             self.preparation.start(file, path, effects);
         }

@@ -453,7 +453,11 @@ impl Store {
             return;
         }
         if self.abandoned {
-            return self.finish_abandoned(now, effects);
+            // Write nothing more, but sync what was written.
+            if !self.leaves_log_unfinished() {
+                self.sync_log(now, effects);
+            }
+            return;
         }
         self.pauses.note(now.mono, self.commit.unwritten_bytes());
         self.under_way.retry(now.mono, effects);

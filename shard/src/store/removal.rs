@@ -266,7 +266,7 @@ impl Removal {
     }
 
     /// Returns whether the current or next step produces a spare log file.
-    fn is_making_spare(&self) -> bool {
+    pub(super) fn is_making_spare(&self) -> bool {
         let mut next = self.under_way.iter().map(|(_, operation)| operation).chain(self.next());
         let is_renamed = next.any(|operation| matches!(operation, FileOperation::Rename { .. }));
         self.retry_at.is_none() && (!self.becoming_spare.is_empty() || is_renamed)
@@ -427,12 +427,6 @@ impl Store {
         let spares = (self.preparation.spares() + 1).saturating_sub(self.sharing.recently_linked(now));
         let bytes = self.commit.live_bytes() + spares as u64 * self.config.commit.file_bytes;
         bytes <= self.config.commit.log_bytes_max && !self.closing
-    }
-
-    /// Returns whether a spare for the next log file will be ready shortly. Otherwise a new file would be zero-filled and the spare
-    /// removed, and discarding that much stalls all IO on the disk.
-    pub(super) fn awaits_spare(&self) -> bool {
-        self.preparation.spares() == 0 && !self.closing && self.removal.is_making_spare()
     }
 
     /// Removes the spares if the disk is full, to free space for flushing, or if they went unused, to free it for other shards too.

@@ -12,7 +12,7 @@ use ringmain_wal::group::Sequence;
 use ringmain_wire::ids::PartitionId;
 
 use crate::effect::{Effect, Effects, FileOperation};
-use crate::time::{Mono, Now};
+use crate::time::Mono;
 
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store, resident};
@@ -133,13 +133,6 @@ impl Store {
                 tickets.extend(resident(&mut self.partition_entries, slot).uncommitted.take_tickets());
             }
             self.fail(tickets, Reason::TimedOut);
-        }
-    }
-
-    /// Ends an iteration of an abandoned store: writes nothing more, and syncs what was written.
-    pub(super) fn finish_abandoned<M>(&mut self, now: Now, effects: &mut Effects<M>) {
-        if !self.leaves_log_unfinished() {
-            self.sync_log(now, effects);
         }
     }
 

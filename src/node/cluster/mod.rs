@@ -224,7 +224,7 @@ impl ShardHost {
             Kind::Produce => self.handle_forwarded_produce(now, from, frame, effects),
             Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),
             Kind::Decide | Kind::DecideUser | Kind::DecideAcls | Kind::DecideQuota | Kind::DecideLayout => {
-                self.handle_decide(from, frame)
+                self.handle_decide(from, frame);
             }
             Kind::Decided => self.handle_remote_decision(frame, effects),
             Kind::Find => self.handle_forwarded_lookup(from, frame, effects),

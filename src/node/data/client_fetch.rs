@@ -128,11 +128,10 @@ impl ShardHost {
         connection.set_fetch(Some(number));
         if shards == 0 {
             let waits = request.is_incremental && bytes_min > 0 && deadline > now && self.life.is_serving();
-            return if waits {
-                self.requests.set_deadline(deadline, number)
-            } else {
-                self.finish_gathered_fetch(number, effects)
-            };
+            if waits {
+                return self.requests.set_deadline(deadline, number);
+            }
+            return self.finish_gathered_fetch(number, effects);
         }
         // Divide the limit among as many shards as had records last time. If more have records now, the excess is dropped.
         let giving = connection.fetch_order.shards_with_records.map_or(shards, |giving| giving.min(shards));

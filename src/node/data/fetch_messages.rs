@@ -111,10 +111,10 @@ impl ShardHost {
                 FetchMail::Cancel { request } => self.cancel_local_fetch(from, request, effects),
                 FetchMail::Response { request, parts } => self.handle_fetched(from, request, parts, effects),
                 FetchMail::Watch { watcher, part } => {
-                    changed.extend((!self.state.watch_parked(watcher, &part)).then_some(watcher))
+                    changed.extend((!self.state.watch_parked(watcher, &part)).then_some(watcher));
                 }
                 FetchMail::Unwatch { watcher, partition } => {
-                    self.state.store.unwatch(partition, watcher.ticket())
+                    self.state.store.unwatch(partition, watcher.ticket());
                 }
                 FetchMail::Changed { watcher } => changed.push(watcher),
                 FetchMail::Release { segments } => {

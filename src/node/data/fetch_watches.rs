@@ -41,7 +41,7 @@ impl ShardHost {
             match self.state.owner(partition) {
                 owner if owner == shard => self.state.store.unwatch(partition, watcher.ticket()),
                 owner if self.life.is_serving() => {
-                    self.peers.fetch_outbox.push(owner, FetchMail::Unwatch { watcher, partition })
+                    self.peers.fetch_outbox.push(owner, FetchMail::Unwatch { watcher, partition });
                 }
                 _ => {}
             }
