@@ -14,7 +14,6 @@ mod gathering;
 pub mod host;
 pub mod inspection;
 pub mod latencies;
-pub mod mailbox;
 pub mod partition;
 pub mod reason;
 pub mod recovery;
@@ -23,3 +22,5 @@ pub mod ring;
 pub mod store;
 pub mod time;
 pub mod tls;
+
+pub use ringmain_mailbox as mailbox;

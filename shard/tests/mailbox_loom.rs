@@ -15,7 +15,7 @@ mod atomics {
     pub(super) use loom::sync::atomic::{AtomicBool, Ordering, fence};
 }
 #[expect(unreachable_pub, reason = "public in the library, not in a test")]
-#[path = "../src/mailbox/sleep.rs"]
+#[path = "../mailbox/src/sleep.rs"]
 mod sleep;
 
 /// The sleep and wake protocol, abstracted so that broken variants can be tested beside the real one.

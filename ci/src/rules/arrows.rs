@@ -12,7 +12,8 @@ pub(super) const RULE: Rule =
 const ALLOWED: &[(&str, &[&str])] = &[
     ("wire/", &[]),
     ("wal/", &["wire"]),
-    ("shard/", &["wal", "wire"]),
+    ("shard/mailbox/", &["wire"]),
+    ("shard/", &["mailbox", "wal", "wire"]),
     ("client/", &["wire"]),
     ("src/access/", &["shard", "wire"]),
     ("src/http/", &[]),

@@ -8,7 +8,7 @@ mod pending_senders;
 mod queue;
 mod sleep;
 
-/// The atomics that [`SleepFlag`] uses. `tests/mailbox_loom.rs` compiles its file again with loom's atomics instead.
+/// The atomics that [`SleepFlag`] uses. `shard/tests/mailbox_loom.rs` compiles its file again with loom's atomics instead.
 mod atomics {
     pub(super) use core::sync::atomic::{AtomicBool, Ordering, fence};
 }
