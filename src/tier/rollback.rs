@@ -181,7 +181,8 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
         };
         let initial_end = initial_ends.borrow().get(&id).copied().flatten();
         // Otherwise the bucket's records may have been uploaded since the start.
-        let is_older = entry.end > end || status.is_some_and(|status| entry.epoch < status.epoch);
+        let is_older =
+            bucket.is_ahead() || entry.end > end || status.is_some_and(|status| entry.epoch < status.epoch);
         if let Some(start) = initial_end.filter(|&start| is_older && start < end.min(entry.end)) {
             report_reused(service, id, start..if is_behind { end.min(entry.end) } else { entry.end }).await?;
         }

@@ -44,7 +44,7 @@ pub(super) fn copy_disk(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
 }
 
-fn move_prefix(from: &Path, to: &Path) {
+pub(super) fn move_prefix(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for name in ["topics", "cuts", "owners"] {
         fs::rename(from.join(name), to.join(name)).unwrap();

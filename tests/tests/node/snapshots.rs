@@ -11,7 +11,7 @@ use ringmain_tier::settings::Settings;
 use super::backups::{objects, problems, quiet, three_backups};
 use super::cluster::wait;
 use super::restores::run;
-use super::resumes::{self, copy_disk, empty_disk, recover};
+use super::resumes::{self, copy_disk, empty_disk, move_prefix, recover};
 use super::tier::{create, delete_records, read, start, write};
 use super::{client_of, directory, mirror};
 
@@ -208,5 +208,32 @@ fn outdated_limits_delete_nothing_until_the_claim() {
         || client.offset_of("orders", PartitionIndex(0), Start::Beginning).unwrap().get(),
         |&start| start > 0,
     );
+    node.stop().unwrap();
+}
+
+#[test]
+fn records_that_overtake_the_later_history_before_a_comparison_leave_a_gap() {
+    let directory = directory();
+    let [tier, data, snapshot, aside] =
+        ["tier", "data", "snapshot", "aside"].map(|name| directory.path().join(name));
+    let (node, client) = start(data.clone(), quiet(&tier));
+    create(&client, "orders", "retention.ms=-1");
+    write(&client, "orders", 0..2);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    copy_disk(&data, &snapshot);
+    let (node, client) = start(data, quiet(&tier));
+    write(&client, "orders", 2..4);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    // A file in place of the prefix makes every request fail.
+    move_prefix(&tier, &aside);
+    fs::write(tier.join("owners"), "").unwrap();
+    let (node, client) = start(snapshot, quiet(&tier));
+    write(&client, "orders", 2..7);
+    fs::remove_file(tier.join("owners")).unwrap();
+    move_prefix(&aside, &tier);
+    wait(|| client.list_gaps(Some("orders")).unwrap().len(), |&count| count == 1);
     node.stop().unwrap();
 }
