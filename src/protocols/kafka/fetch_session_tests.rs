@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use ringmain_access::permissions::{AlterAcls, Operation, Resource};
 use ringmain_metadata::record::Record;
-use ringmain_shard::event::ConnectionId;
+use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic};
@@ -35,7 +35,7 @@ impl Consumer {
     fn caught_up(mut client: Client, version: i16) -> Self {
         client.create("orders", PARTITIONS);
         let topic = client.node.shard(0).catalog().by_name("orders").unwrap().id;
-        let connection = client.connection(0);
+        let connection = client.node.connect(0, Listener::Kafka);
         let mut consumer = Self { client, connection, version, topic, id: 0, epoch: 0, min_bytes: 1 };
         for named in [Vec::from_iter((0..PARTITIONS).map(|partition| (partition, 0))), Vec::new()] {
             consumer.send(&named, &[]);
