@@ -183,7 +183,7 @@ fn outdated_limits_delete_nothing_until_the_claim() {
     let directory = directory();
     let [tier, data, snapshot] = ["tier", "data", "snapshot"].map(|name| directory.path().join(name));
     let (node, client) = start(data.clone(), quiet(&tier));
-    create(&client, "orders", "retention.ms=-1 retention.bytes=1 segment.ms=100");
+    create(&client, "orders", "retention.ms=-1 retention.bytes=1 segment.bytes=1048576");
     client.back_up().unwrap();
     node.stop().unwrap();
     copy_disk(&data, &snapshot);
