@@ -6,7 +6,7 @@
 use ringmain_shard::partition::Isolation;
 use ringmain_shard::store::Ticket;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 
 use super::{FetchPart, FetchedPart};
 use crate::host::connection::Segment;
@@ -63,15 +63,14 @@ struct LogBounds {
 }
 
 impl Member {
-    /// Returns whether the client has all records that its leader had at the last response. Only a leader notices every change.
+    /// Returns whether the client has all records that the partition had at the last response.
     fn is_caught_up(&self) -> bool {
-        let FetchPart { offset, isolation, from_leader, leader_epoch, .. } = self.part;
+        let FetchPart { offset, isolation, .. } = self.part;
         let end = |known: LogBounds| match isolation {
             Isolation::Uncommitted => known.high_watermark,
             Isolation::Stable | Isolation::Committed => known.stable_end,
         };
-        (from_leader || leader_epoch >= LeaderEpoch(0))
-            && self.known.is_some_and(|known| (Offset::ZERO..=offset).contains(&end(known)))
+        self.known.is_some_and(|known| (Offset::ZERO..=offset).contains(&end(known)))
     }
 }
 
