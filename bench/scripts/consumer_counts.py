@@ -12,7 +12,7 @@ import time
 from brokers import KAFKA, NATIVE, argument_parser, brokers
 from callgrind import Profiler, profiler
 
-WARM_UP, MEASURED = 50, 100
+WARM_UP, MEASURED = 100, 100
 INTERVAL = 0.1
 BROKER = f"127.0.0.1:{NATIVE + 1}"
 
@@ -20,14 +20,14 @@ BROKER = f"127.0.0.1:{NATIVE + 1}"
 def count(options: argparse.Namespace, callgrind: Profiler, pids: list[int], partitions: int, consumer: str | None) -> float:
     """Returns the instructions per record on a new topic."""
     topic = f"counted-{time.monotonic_ns()}"
-    command = [options.ringmain, "--broker", BROKER, "topic"]
-    subprocess.run([*command, "create", topic, "--partitions", str(partitions)], check=True, stdout=subprocess.DEVNULL)
+    command = [options.ringmain, "topic"]
+    subprocess.run([*command, "create", topic, "--partitions", str(partitions), "--broker", BROKER], check=True, capture_output=True)
     # The consumer waits for one more record, so that its end is not counted.
     variables = {"RINGMAIN": options.ringmain, "NATIVE": BROKER, "KAFKA": f"127.0.0.1:{KAFKA + 1}", "TOPIC": topic}
     variables["COUNT"] = str(WARM_UP + MEASURED + 1)
     with (
         subprocess.Popen(consumer or "true", shell=True, env=os.environ | variables, stdout=subprocess.DEVNULL) as reader,
-        subprocess.Popen([*command, "produce", topic, "--partition", "0"], stdin=subprocess.PIPE, bufsize=0) as producer,
+        subprocess.Popen([*command, "produce", topic, "--partition", "0", "--broker", BROKER], stdin=subprocess.PIPE, bufsize=0) as producer,
     ):
 
         def send(records: int) -> None:
