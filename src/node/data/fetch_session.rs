@@ -41,7 +41,7 @@ pub struct FetchSession {
 #[derive(Debug)]
 struct Member {
     part: FetchPart,
-    /// What the client was last told, unless that was an error.
+    /// The offsets in the last response, unless that was an error.
     known: Option<LogBounds>,
     state: State,
 }
