@@ -10,6 +10,7 @@ pub mod layout;
 pub mod level;
 pub mod placement;
 
+pub mod adoption;
 pub mod audit_text;
 pub mod auth;
 pub mod codec;

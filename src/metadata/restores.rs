@@ -40,6 +40,8 @@ pub enum RestoreChange {
     RememberEncrypted(Vec<String>),
     /// Records where partitions ended when they opened without a comparison with the bucket, or with `None` that they have had one.
     SetUncompared(Vec<(PartitionId, Option<Offset>)>),
+    /// Repeats an encoded change of the [later history](crate::adoption). Only a request: it is logged as that change.
+    Adopt(Vec<u8>),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -175,7 +177,7 @@ impl Restores {
             RestoreChange::ReserveOffsets { partition, end } => {
                 self.reserved_ends.insert(partition, end);
             }
-            RestoreChange::RememberEncrypted(_) => {}
+            RestoreChange::RememberEncrypted(_) | RestoreChange::Adopt(_) => {}
             RestoreChange::SetUncompared(ref ends) => {
                 for &(id, end) in ends {
                     self.uncompared.remove(&id);
@@ -231,6 +233,17 @@ pub(crate) fn decide(
     level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let is_needed = match &mut change {
+        RestoreChange::Adopt(encoded) => {
+            return match Record::decode(encoded) {
+                Ok(change @ (Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterTopic { .. })) => {
+                    Ok((Decided::Valid, Some(change)))
+                }
+                _ => Err(Refusal {
+                    reason: Reason::InvalidRequest,
+                    message: "this change cannot be adopted".to_owned(),
+                }),
+            };
+        }
         RestoreChange::AcceptGaps(_)
         | RestoreChange::RememberEncrypted(_)
         | RestoreChange::SetUncompared(_) => true,

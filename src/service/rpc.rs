@@ -65,6 +65,8 @@ pub enum Rpc {
     Check,
     /// `Result<StorageResponse, String>`, from the controller.
     CreateMirror(Box<CreateMirrorRequest>),
+    /// `Result<(), String>`, from the controller, once it has repeated the changes of the prefix's later history.
+    AdoptChanges,
 }
 
 /// A controller's request to upload a partition up to an offset.

@@ -199,8 +199,6 @@ async fn visit(
     mut visit: impl FnMut(BatchRecord<'_>) -> Result<()>,
 ) -> Result<()> {
     let Some(entry) = backup.cut.entry(id) else { return Ok(()) };
-    let unusable =
-        |problem| Error::Damaged(format!("the backup cannot be used; choose another with --at: {problem}"));
     let mut reader = CutReader::open(remote, backup, entry, entry.start).await?;
     while let Some(piece) = reader.next().await? {
         let batches = match piece {
@@ -209,23 +207,44 @@ async fn visit(
                 return Err(unusable(describe_loss(&Catalog::default().name_of(id), &offsets, &problem)));
             }
         };
-        for (_, batch) in Batches::new(&batches).map_while(Result::ok) {
-            let records = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)
-                .map_err(|error| unusable(error.to_string()))?;
-            records
-                .records()
-                .try_for_each(|record| visit(record.map_err(|error| unusable(error.to_string()))?))?;
-        }
+        visit_records(&batches, &mut visit)?;
     }
     Ok(())
+}
+
+fn unusable(problem: impl core::fmt::Display) -> Error {
+    Error::Damaged(format!("the backup cannot be used; choose another with --at: {problem}"))
+}
+
+pub(crate) fn visit_records(
+    batches: &[u8],
+    mut visit: impl FnMut(BatchRecord<'_>) -> Result<()>,
+) -> Result<()> {
+    for (_, batch) in Batches::new(batches).map_while(Result::ok) {
+        let records = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).map_err(unusable)?;
+        records.records().try_for_each(|record| visit(record.map_err(unusable)?))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn decode(record: &BatchRecord<'_>) -> Result<Record> {
+    Record::decode(record.value.unwrap_or_default())
+        .map_err(|error| Error::Invalid(format!("the backup holds {error}")))
+}
+
+/// Calls `each` with the records of a cut's metadata log.
+pub(crate) async fn visit_metadata(
+    remote: &Remote,
+    backup: &Selected,
+    mut each: impl FnMut(Record),
+) -> Result<()> {
+    visit(remote, backup, PartitionId::METADATA, |record| decode(&record).map(&mut each)).await
 }
 
 /// Replays the metadata log of a cut. Also returns its changes to users, ACLs, quotas and mirrors.
 pub(crate) async fn read_metadata(remote: &Remote, backup: &Selected) -> Result<(Catalog, Vec<Record>)> {
     let (mut catalog, mut changes) = (Catalog::default(), Vec::new());
-    visit(remote, backup, PartitionId::METADATA, |record| {
-        let change = Record::decode(record.value.unwrap_or_default());
-        let change = change.map_err(|error| Error::Invalid(format!("the backup holds {error}")))?;
+    visit_metadata(remote, backup, |change| {
         catalog.apply(&change);
         let is_access =
             matches!(change, Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterQuota(_));
@@ -233,7 +252,6 @@ pub(crate) async fn read_metadata(remote: &Remote, backup: &Selected) -> Result<
             (is_access || matches!(change, Record::Storage(StorageChange::Mirror(_)) | Record::Mirror(_)))
                 .then_some(change),
         );
-        Ok(())
     })
     .await?;
     Ok((catalog, changes))

@@ -24,6 +24,7 @@ pub mod stats;
 pub mod verify;
 
 mod admin;
+mod adoption;
 mod backup;
 mod check;
 mod cleanup;

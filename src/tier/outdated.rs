@@ -11,14 +11,14 @@ use ringmain_wire::ids::{PartitionId, TopicId};
 
 use crate::lineage::Backups;
 use crate::object::TOPICS;
-use crate::port::Request;
+use crate::port::{MetadataAge, Request};
 use crate::remote::{Partitions, Result};
 use crate::resume::Bucket;
 use crate::service::Service;
-use crate::{cut, restore};
+use crate::{adoption, cut, restore};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const UNKNOWN: &str = "the prefix has records of these partitions, which were created after this cluster's metadata; restore their topics from a backup, or add partitions with one replica again and restart their nodes with --adopt-later-records, before `ringmain tier claim` gives them up";
+const UNKNOWN: &str = "the prefix has records of these partitions, which were created after this cluster's metadata; restore their topics from a backup, or add partitions with one replica again on nodes with --adopt-later-records, before `ringmain tier claim` gives them up";
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -26,27 +26,31 @@ pub(crate) struct State {
     pub(crate) problem: RefCell<Option<String>>,
 }
 
-/// Tells the shards whether the metadata may be outdated, and examines the prefix once each time that the cluster turns out not to own it.
+/// Keeps the shards informed whether the metadata may be outdated, and examines the prefix once each time that the cluster turns out not to
+/// own it.
 pub(crate) async fn run(service: &Service) -> Infallible {
-    let (mut is_examined, mut is_unconfirmed) = (false, true);
+    let (mut is_examined, mut sent) = (false, MetadataAge::Unconfirmed);
     loop {
-        if is_unconfirmed != service.may_be_outdated() {
-            is_unconfirmed = !is_unconfirmed;
-            service
-                .node
-                .shard_ids()
-                .for_each(|shard| service.send(shard, Request::SetUnconfirmed(is_unconfirmed)));
+        let is_disputed = service.ownership.problem().is_some();
+        let role = service.node.role().await;
+        let age = match (service.may_be_outdated(), is_disputed && role.controller.is_some()) {
+            (false, _) => MetadataAge::Current,
+            (true, false) => MetadataAge::Unconfirmed,
+            (true, true) => MetadataAge::Outdated,
+        };
+        if core::mem::replace(&mut sent, age) != age {
+            service.node.shard_ids().for_each(|shard| service.send(shard, Request::SetMetadataAge(age)));
         }
-        service.node.sleep(POLL_INTERVAL).await;
-        if service.ownership.problem().is_none() {
+        if !is_disputed {
             service.outdated.problem.take();
             is_examined = false;
-        } else if !is_examined && service.node.role().await.is_controller() {
+        } else if !is_examined && role.is_controller() {
             let examined = examine(service).await;
             is_examined = examined
                 .inspect_err(|error| tracing::debug!("the prefix is examined later: {error}"))
                 .is_ok();
         }
+        service.node.sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -55,6 +59,7 @@ async fn examine(service: &Service) -> Result<()> {
     if !bucket.is_ahead() {
         return Ok(());
     }
+    adoption::adopt_changes(service, &bucket).await?;
     if service.may_be_outdated()
         || service.settings.adopts_later_records
         || !service.node.catalog().layout().recoveries().is_empty()

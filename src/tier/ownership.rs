@@ -234,7 +234,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
             claim(service, cluster, &[]).await?;
         }
         if service.node.catalog().layout().recoveries().is_empty() {
-            "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other. If this is an older snapshot of the cluster, that gives up the later records that its partitions have not got back, and later topics and group offsets are only in the copy's last backup; repeat later changes of settings, users and ACLs first"
+            "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other. If this is an older snapshot of the cluster, that gives up the later records that its partitions have not got back, and later topics and group offsets are only in the copy's last backup; repeat later changes of settings, users and ACLs first, unless --adopt-later-records has found them in that backup"
         } else {
             "the cluster has lost its claim to the prefix in a recovery, or a copy of it uses the prefix; if no copy runs, run `ringmain tier claim`"
         }
@@ -323,13 +323,16 @@ pub(crate) async fn upload_token(service: &Service, claims_before: u64) -> Resul
     Ok(state.own.get().1)
 }
 
-/// Fails unless the prefix is the one that the cluster has used. An empty one may be mistyped, or not mounted.
-pub(crate) async fn check_is_used(service: &Service) -> Result<()> {
+/// Returns whether this cluster has used the prefix, even if its metadata is from before that. Fails if it has used a prefix that does not
+/// look like this one: an empty one may be mistyped, or not mounted.
+pub(crate) async fn has_history(service: &Service) -> Result<bool> {
     let (tier, cluster) = (service.tier()?, cluster_id(service).await?);
+    let has_claim = service.node.catalog().storage().claim.is_some();
     let is_used = owners(tier, cluster).await?.iter().any(|owner| owner.is_ours || owner.is_known(service));
-    is_used
-        .then_some(())
-        .ok_or_else(|| Error::Retry(format!("{} is not claimed by this cluster", tier.bucket.url())))
+    if has_claim && !is_used {
+        return Err(Error::Retry(format!("{} is not claimed by this cluster", tier.bucket.url())));
+    }
+    Ok(is_used)
 }
 
 async fn cluster_id(service: &Service) -> Result<[u8; 16]> {

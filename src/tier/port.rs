@@ -26,8 +26,8 @@ pub enum Request {
     Thaw(u64, Sender<Option<Vec<Snapshot>>>),
     /// Names the unreplicated partitions that had fewer records than the bucket at the node's start, and opens the others.
     SetBehind(SortedSet<PartitionId>, Sender<()>),
-    /// Sets whether the metadata may be outdated, in which case its settings must delete no records.
-    SetUnconfirmed(bool),
+    /// Reports how the metadata compares with the bucket.
+    SetMetadataAge(MetadataAge),
     /// Asks for the partitions that the shard leads and that [await their records](crate::shard::awaits_resume).
     AwaitingResume(Sender<Vec<PartitionId>>),
     /// Reports that the bucket has no further records for a partition that the shard leads in this epoch.
@@ -39,6 +39,17 @@ pub enum Request {
     Rewind(PartitionId, LeaderEpoch, Offset),
     /// The response to the [`Call`] with this number.
     Respond(u64, Result<Response, Refusal>),
+}
+
+/// Whether the prefix has a later history than the node's metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MetadataAge {
+    /// It has none, or the store is down.
+    Current,
+    /// It may have one, so the topics' settings must delete no records.
+    Unconfirmed,
+    /// It has an unknown owner, which may also have written to the partitions that are added now.
+    Outdated,
 }
 
 /// How far a partition is uploaded.

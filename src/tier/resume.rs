@@ -29,7 +29,7 @@ use crate::lineage::Backups;
 use crate::remote::{Error, Partitions, Result};
 use crate::service::Service;
 use crate::verify::CONCURRENT_PARTITIONS;
-use crate::{object, outdated, ownership, port, rewind, rollback, starts};
+use crate::{adoption, object, outdated, ownership, port, rewind, rollback, starts};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node without a tier looks whether its cluster has one.
@@ -78,7 +78,8 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 
 /// Returns the partitions that have to begin to resume, with what is known of the bucket.
 async fn scan(service: &Service) -> Result<Vec<(PartitionId, Rc<Bucket>)>> {
-    if service.node.catalog().storage().claim.is_none() {
+    let has_claim = service.node.catalog().storage().claim.is_some();
+    if !has_claim && service.tier().is_err() {
         return Ok(Vec::new());
     }
     let shards = service.node.shard_ids().map(|shard| service.call(shard, port::Request::AwaitingResume));
@@ -98,7 +99,10 @@ async fn scan(service: &Service) -> Result<Vec<(PartitionId, Rc<Bucket>)>> {
     if service.tier().is_err() {
         return open_without_tier(service, &partitions).await.map(|()| Vec::new());
     }
-    ownership::check_is_used(service).await?;
+    if !ownership::has_history(service).await? {
+        open_unchanged(service, &partitions).await;
+        return Ok(Vec::new());
+    }
     let bucket = Rc::new(Bucket::read(service, &Backups::of_cluster(service).await?).await?);
     service.resume.running.borrow_mut().extend(&partitions);
     Ok(partitions.into_iter().map(|id| (id, Rc::clone(&bucket))).collect())
@@ -113,13 +117,17 @@ async fn open_without_tier(service: &Service, partitions: &[PartitionId]) -> Res
         let url = service.node.catalog().storage().claim.clone().unwrap_or_default().1;
         return Err(Error::Retry(format!("this node has no tier; start it with --tier {url}")));
     }
+    open_unchanged(service, partitions).await;
+    Ok(())
+}
+
+async fn open_unchanged(service: &Service, partitions: &[PartitionId]) {
     for status in service.node.all_statuses(partitions).await {
         service.send(
             service.node.owner(status.partition),
             port::Request::Resumed(status.partition, status.epoch),
         );
     }
-    Ok(())
 }
 
 /// Fails while partitions download records that a new claim of the prefix would give up.
@@ -140,7 +148,7 @@ pub(crate) struct Bucket {
     /// The latest cut, also with the `lost_tokens`, unless it has none or that is corrupt.
     pub(crate) latest: Option<Cut>,
     /// The tokens of the prefix's owner, if that is this cluster as it was before it lost its latest metadata.
-    lost_tokens: Vec<u64>,
+    pub(crate) lost_tokens: Vec<u64>,
 }
 
 impl Bucket {
@@ -227,13 +235,16 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         || has_lost_disk && !service.node.catalog().layout().recoveries().is_empty();
     let (mut entry, is_servable) = find(service, bucket, id).await?;
     let has_begun = service.node.catalog().restores().resuming.contains_key(&id);
-    if bucket.is_ahead() && !is_recovered && !has_begun && !service.settings.adopts_later_records {
+    let may_adopt = is_recovered || has_begun || service.settings.adopts_later_records;
+    if bucket.is_ahead() && !may_adopt && entry.end > Offset::ZERO {
+        service.call(shard, |reply| port::Request::SetBehind(SortedSet::from_iter([id]), reply)).await;
         // A claim gives these records up. Consumers may have read them, so their offsets stay unused.
         if entry.end > status.end.max(service.node.catalog().restores().reserved_end(id)) {
             service.submit_restore(RestoreChange::ReserveOffsets { partition: id, end: entry.end }).await?;
         }
         return Err(Error::Retry(AHEAD.to_owned()));
     }
+    adoption::adopt_changes(service, bucket).await?;
     let has_level = service.node.role().await.level >= Level::RESTORES;
     let (begun, is_replicated, has_start, name) = {
         let catalog = service.node.catalog();

@@ -51,8 +51,7 @@ pub(crate) async fn check(service: &Service) {
             service.node.sleep(METADATA_POLL_INTERVAL).await;
         }
     };
-    let has_claim = service.node.catalog().storage().claim.is_some();
-    if has_claim && service.node.within(METADATA_TIMEOUT, has_metadata()).await.is_none() {
+    if service.node.within(METADATA_TIMEOUT, has_metadata()).await.is_none() {
         // The partitions serve without a quorum. Those that take no records until there is one can still get theirs back.
         compare(service, STORE_TIMEOUT).await;
         has_metadata().await;
@@ -84,16 +83,14 @@ pub(crate) fn awaits_comparison(service: &Service, id: PartitionId) -> bool {
 /// Tells the shards which partitions are behind.
 async fn compare(service: &Service, timeout: Duration) {
     let behind = RefCell::default();
-    if service.node.catalog().storage().claim.is_some() {
-        let found = service.node.within(timeout, find_behind(service, &behind)).await;
-        let mut found = found.unwrap_or_else(|| Err(Error::Retry("the store is too slow".to_owned())));
-        let recorded = service.node.within(METADATA_TIMEOUT, record_ends(service, found.is_ok())).await;
-        found = found.and(recorded.unwrap_or_else(|| Err(Error::Retry("there is no quorum".to_owned()))));
-        if let (false, Err(error)) = (service.rollback.has_failed.replace(found.is_err()), found) {
-            tracing::warn!(
-                "partitions with one replica open now, and are compared with the bucket once that is possible: {error}"
-            );
-        }
+    let found = service.node.within(timeout, find_behind(service, &behind)).await;
+    let mut found = found.unwrap_or_else(|| Err(Error::Retry("the store is too slow".to_owned())));
+    let recorded = service.node.within(METADATA_TIMEOUT, record_ends(service, found.is_ok())).await;
+    found = found.and(recorded.unwrap_or_else(|| Err(Error::Retry("there is no quorum".to_owned()))));
+    if let (false, Err(error)) = (service.rollback.has_failed.replace(found.is_err()), found) {
+        tracing::warn!(
+            "partitions with one replica open now, and are compared with the bucket once that is possible: {error}"
+        );
     }
     for shard in service.node.shard_ids() {
         service.call(shard, |reply| Request::SetBehind(behind.borrow().clone(), reply)).await;
@@ -151,7 +148,9 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
     if let Some(failure) = service.tier()?.failure() {
         return Err(Error::Retry(failure));
     }
-    ownership::check_is_used(service).await?;
+    if !ownership::has_history(service).await? {
+        return Ok(());
+    }
     let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
     let statuses = service.node.all_statuses(&partitions).await;
     let statuses: SortedMap<_, _> = statuses.into_iter().map(|status| (status.partition, status)).collect();

@@ -25,14 +25,14 @@ use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::Body;
 
 use crate::bucket::Bucket;
-use crate::port::{Call, Request, Response};
+use crate::port::{Call, MetadataAge, Request, Response};
 use crate::remote::{Error, Remote, Result};
 use crate::settings::Settings;
 use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{
-    NO_TIER, admin, backup, check, cleanup, fill, freeze, leader, outdated, ownership, reader, repair,
-    restore, resume, rollback, scrub, starts, upload,
+    NO_TIER, admin, adoption, backup, check, cleanup, fill, freeze, leader, outdated, ownership, reader,
+    repair, restore, resume, rollback, scrub, starts, upload,
 };
 
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
@@ -65,7 +65,11 @@ impl ServicePort {
                 progress: SortedMap::new(),
                 resumed: SortedMap::new(),
                 behind: settings.tier.is_none().then(SortedSet::new),
-                is_unconfirmed: settings.tier.is_some(),
+                metadata_age: if settings.tier.is_some() {
+                    MetadataAge::Unconfirmed
+                } else {
+                    MetadataAge::Current
+                },
                 frozen: None,
                 cache: Cache::new(cache_bytes),
             };
@@ -95,6 +99,7 @@ pub struct Service {
     pub(crate) restore: restore::State,
     pub(crate) resume: resume::State,
     pub(crate) rollback: rollback::State,
+    pub(crate) adoption: adoption::State,
     pub(crate) check: check::State,
     pub(crate) scrub: scrub::State,
 }
@@ -123,6 +128,7 @@ impl Service {
             restore: restore::State::default(),
             resume: resume::State::default(),
             rollback: rollback::State::default(),
+            adoption: adoption::State::default(),
             check: check::State::default(),
             scrub: scrub::State::default(),
         };
@@ -281,6 +287,9 @@ impl Service {
                 Rpc::Check => {
                     self.check.handle_suspicion();
                     encode(&())
+                }
+                Rpc::AdoptChanges => {
+                    encode(&adoption::repeat_changes(self).await.map_err(|error| error.to_string()))
                 }
                 Rpc::TierEnds => encode(&leader::tier_ends(self)),
                 Rpc::Repair(request) => encode(&repair::handle_request(self, *request).await),

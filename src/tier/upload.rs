@@ -241,7 +241,7 @@ pub(crate) async fn next_readable(
 }
 
 /// Reads a few stable batches. Fails with [`Error::Damaged`] if the replica is damaged at `offset`.
-async fn read_local(service: &Service, status: Status, offset: Offset) -> Result<LocalRecords> {
+pub(crate) async fn read_local(service: &Service, status: Status, offset: Offset) -> Result<LocalRecords> {
     let Status { partition, epoch, .. } = status;
     let read = service.node.call(service.node.owner(partition), |reply| Request::Read {
         partition,

@@ -128,8 +128,8 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
             tier.port.set_behind(partitions);
             respond(reply, ());
         }
-        Request::SetUnconfirmed(is_unconfirmed) => {
-            tier.port.is_unconfirmed = is_unconfirmed;
+        Request::SetMetadataAge(age) => {
+            tier.port.metadata_age = age;
             reset_limits(&mut host.state);
         }
         Request::AwaitingResume(reply) => {

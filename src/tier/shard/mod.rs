@@ -18,7 +18,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 
 pub use self::cache::{Cache, Cached};
 use crate::cut::Snapshot;
-use crate::port::{Call, Progress, Request};
+use crate::port::{Call, MetadataAge, Progress, Request};
 use crate::stats::Stats;
 
 /// A shard resumes writing after this time even if the controller does not tell it to, which voids the cut.
@@ -40,8 +40,8 @@ pub struct ShardPort {
     pub(crate) resumed: SortedMap<PartitionId, LeaderEpoch>,
     /// See [`Request::SetBehind`]. `None` until they are known.
     pub(crate) behind: Option<SortedSet<PartitionId>>,
-    /// See [`Request::SetUnconfirmed`].
-    pub is_unconfirmed: bool,
+    /// See [`Request::SetMetadataAge`].
+    pub metadata_age: MetadataAge,
     pub(crate) frozen: Option<Frozen>,
     /// Records that were read from the tier.
     pub cache: Cache,
@@ -68,6 +68,11 @@ impl ShardPort {
     /// Returns whether the node was started with a tier, or to restore a backup.
     pub fn has_bucket(&self) -> bool {
         self.has_tier || self.restores
+    }
+
+    /// Returns whether the cluster may have records in a prefix. Its metadata may be from before the first claim.
+    fn is_used(&self, catalog: &Catalog) -> bool {
+        self.has_tier || catalog.storage().claim.is_some()
     }
 
     /// Returns the tier's counters, if the node has a bucket.
@@ -151,13 +156,15 @@ pub fn awaits_start(port: Option<&ShardPort>, catalog: &Catalog, id: PartitionId
 /// their offsets.
 pub fn awaits_resume(port: Option<&ShardPort>, catalog: &Catalog, partition: &Partition) -> bool {
     // A node that lacks the tier may only have been started without the flag.
-    let Some(port) = port.filter(|_| catalog.storage().claim.is_some()) else { return false };
+    let Some(port) = port.filter(|port| port.is_used(catalog)) else { return false };
     let (id, epoch, end) = (partition.id(), partition.leader_epoch(), partition.end());
     let last = || partition.epochs().at(Offset(end.get() - 1)).unwrap_or_default();
     let is_recovered = partition.is_replicated()
         && epoch.recovery_generation() > 0
         && last().recovery_generation() < epoch.recovery_generation();
-    let may_be_behind = !partition.is_replicated() && port.behind.as_ref().is_none_or(|it| it.contains(&id));
+    let may_be_added_again = port.metadata_age == MetadataAge::Outdated && end == Offset::ZERO;
+    let may_be_behind = !partition.is_replicated()
+        && (may_be_added_again || port.behind.as_ref().is_none_or(|it| it.contains(&id)));
     let follows_loss =
         (is_recovered || may_be_behind || end == Offset::ZERO && catalog.has_lost_sole_disk(id))
             && partition.is_led_here();
@@ -172,7 +179,7 @@ pub fn awaits_resume(port: Option<&ShardPort>, catalog: &Catalog, partition: &Pa
 
 /// Like [`awaits_resume`], for a partition that the shard may not have.
 pub fn is_closed(port: Option<&ShardPort>, catalog: &Catalog, store: &Store, id: PartitionId) -> bool {
-    catalog.storage().claim.is_some()
+    port.is_some_and(|port| port.is_used(catalog))
         && store.partition(id).is_some_and(|partition| awaits_resume(port, catalog, partition))
 }
 
@@ -191,7 +198,11 @@ pub fn limits(
         let pin = pin.filter(|_| catalog.storage().starts.contains_key(&id));
         PartitionLimits { pin: Some(pin.unwrap_or_default()), ..settings.tier.local_limits(limits) }
     } else {
-        let pin = if port.is_some_and(|port| port.is_unconfirmed) { Some(Pin::default()) } else { pin };
+        let pin = if port.is_some_and(|port| port.metadata_age != MetadataAge::Current) {
+            Some(Pin::default())
+        } else {
+            pin
+        };
         PartitionLimits { pin, retention_from: catalog.retention_from(topic.id), ..limits }
     }
 }

@@ -111,10 +111,8 @@ fn a_partition_that_was_added_after_the_snapshot_is_named_and_can_be_adopted() {
     });
     wait(|| problems(&client), |problems| problems.contains("orders/1: the prefix has records"));
     add(&node);
-    node.stop().unwrap();
-    let (node, client) = start_adopting(directory.path());
     let end = || client.offset_of("orders", PartitionIndex(1), Start::End).ok();
-    wait(end, |end| end.is_some_and(|end| end.get() == 1));
+    assert_eq!(wait(end, Option::is_some).unwrap().get(), 1);
     node.stop().unwrap();
 }
 
@@ -202,12 +200,54 @@ fn outdated_limits_delete_nothing_until_the_claim() {
     }
     let (node, client) = start_adopting(directory.path());
     assert_eq!(read(&client, "orders"), Vec::from_iter(0..42));
+    // The limit has been lifted as in the later history. A new one applies only after the claim.
+
+    assert!(run(Some(node.native()), "topic alter orders --set retention.bytes=1").0);
+    node.stop().unwrap();
+    let (node, client) = start_adopting(directory.path());
+    write(&client, "orders", 42..43);
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..43));
     wait(|| client.claim_tier(), Result::is_ok).unwrap();
     wait(|| client.back_up(), Result::is_ok).unwrap();
     wait(
         || client.offset_of("orders", PartitionIndex(0), Start::Beginning).unwrap().get(),
         |&start| start > 0,
     );
+    node.stop().unwrap();
+}
+
+#[test]
+fn adopted_records_come_with_the_later_acls_and_settings() {
+    let directory = directory();
+    let show = |node: &Beside| {
+        ["acl list", "topic describe orders"].map(|line| run(Some(node.native()), line).1.to_string())
+    };
+    let (node, client) = return_to_snapshot(directory.path(), "retention.bytes=777777777", |node, _| {
+        assert!(run(Some(node.native()), "acl deny --user eve --operation read --topic orders").0);
+        assert!(run(Some(node.native()), "topic alter orders --set retention.bytes=888888888").0);
+    });
+    wait(|| client.offset_of("orders", PartitionIndex(0), Start::End), Result::is_ok).unwrap();
+    let [acls, topic] = show(&node);
+    assert!(acls.contains("eve") && topic.contains("888888888"), "{acls} {topic}");
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_snapshot_from_before_the_first_claim_gets_the_later_records() {
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let [tier, data, snapshot] = ["tier", "data", "snapshot"].map(|name| directory.path().join(name));
+    let (node, client) = mirror::start(&data, &port);
+    create(&client, "orders", "retention.ms=-1");
+    write(&client, "orders", 0..2);
+    node.stop().unwrap();
+    copy_disk(&data, &snapshot);
+    let (node, client) = start(data, quiet(&tier));
+    write(&client, "orders", 2..4);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    let (node, client) = start_adopting(directory.path());
+    write(&client, "orders", 4..5);
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..5));
     node.stop().unwrap();
 }
 
