@@ -36,7 +36,7 @@ impl<'a> Branch<'a> {
                     branch.has_set_trial |= alter.trial.is_some();
                 }
                 Record::DeleteTopic { id } | Record::Storage(StorageChange::Trash { id, .. }) => {
-                    drop(branch.deleted.insert(*id))
+                    branch.deleted.insert(*id);
                 }
                 Record::AlterTopic { id, configs } => {
                     let old = branch.configs(*id);

@@ -61,14 +61,16 @@ fn describe_creation(name: &str, configs: &[ConfigEntry]) -> String {
 }
 
 fn describe_settings_change(alter: &AlterTopic) -> String {
-    let set = alter.set.iter().map(|entry| &entry.key).chain(alter.lists.iter().map(|list| &list.key));
     // This setting decides on rights, so the log must show whether a change opens or closes the topic.
-    let describe = |key: &String| match alter.set.iter().find(|entry| entry.key == *key) {
-        Some(entry) if key == ACL_INHERIT_FROM => format!("{key}={:?}", entry.value),
-        None if key == ACL_INHERIT_FROM && alter.unset.contains(key) => format!("{key} removed"),
-        _ => key.clone(),
+    let describe = |key: &String, change: &dyn Fn() -> String| {
+        if key == ACL_INHERIT_FROM { key.clone() + &change() } else { key.clone() }
     };
-    let keys: Vec<String> = set.chain(&alter.unset).map(describe).collect();
+    let set = alter.set.iter().map(|entry| describe(&entry.key, &|| format!("={:?}", entry.value)));
+    let lists = alter.lists.iter().map(|list| {
+        describe(&list.key, &|| format!("{}={:?}", if list.adds { '+' } else { '-' }, list.values))
+    });
+    let unset = alter.unset.iter().map(|key| describe(key, &|| " removed".to_owned()));
+    let keys: Vec<String> = set.chain(lists).chain(unset).collect();
     let all = if alter.replaces_all { " and all others" } else { "" };
     format!("settings of topic {:?}: {}{all}", alter.name, keys.join(", "))
 }
@@ -77,7 +79,9 @@ fn describe_user_change(alter: &AlterUser) -> String {
     let name = &alter.name;
     let is_gone = alter.is_super != Some(true) && alter.logins.iter().all(|(_, kept)| kept.is_none());
     match (alter.is_super, is_gone) {
+        (Some(false), true) => format!("user {name:?}: passwords removed, user deleted"),
         (_, true) => format!("user {name:?}: passwords removed"),
+
         (Some(true), _) => format!("user {name:?} may do everything"),
         _ => format!("user {name:?}: password set"),
     }

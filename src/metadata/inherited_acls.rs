@@ -1,6 +1,7 @@
 //! Topics that hold copies of other topics' records. ACLs go by name, so a copy lists the names of its originals in a setting, and its
 //! readers need rights on those too. As a setting, the list follows the records into backups and mirrors.
 
+use ringmain_access::permissions::Acl;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::peer::ListChange;
@@ -40,6 +41,14 @@ impl Topic {
     }
 }
 
+/// Returns what a deny ACL becomes for the earlier records of those `topics` that it matches, whose names other topics have taken.
+pub fn for_earlier_records<'a>(acl: &'a Acl, topics: &'a SortedSet<String>) -> impl Iterator<Item = Acl> {
+    let denied = topics.iter().filter(|name| !acl.is_allowed && acl.is_for_topic(name));
+    denied
+        .map(|name| Acl { name: qualified(name), is_prefix: false, ..acl.clone() })
+        .filter(|acl| acl.check().is_ok())
+}
+
 impl AlterTopic {
     /// Returns whether this names the setting with the topic's originals.
     pub fn changes_originals(&self) -> bool {
@@ -75,6 +84,15 @@ impl Catalog {
         let (name, originals) = (topic.name.clone(), Vec::from_iter(topic.originals().map(str::to_owned)));
         for copy in self.topics.values_mut().filter(|copy| copy.originals().any(|it| it == name)) {
             originals.iter().filter(|&it| *it != copy.name).for_each(|it| inherit(&mut copy.configs, it));
+        }
+    }
+
+    /// Has the copies of a topic that comes back as `name` inherit from that too, if it has denials. Otherwise they would lose readers who
+    /// have only the former name.
+    pub(crate) fn pass_on_name(&mut self, former: &str, name: &str) {
+        if self.permissions().iter().any(|acl| !acl.is_allowed && acl.is_for_topic(name)) {
+            let is_copy = |copy: &&mut Topic| copy.name != name && copy.originals().any(|it| it == former);
+            self.topics.values_mut().filter(is_copy).for_each(|copy| inherit(&mut copy.configs, name));
         }
     }
 

@@ -215,12 +215,13 @@ impl Catalog {
             StorageChange::Reveal { id, name } => {
                 let former = self.by_id(id).map(|topic| self.former_names(topic)).unwrap_or_default();
                 if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {
-                    if matches!(hidden, Hidden::Trashed(_)) && topic.name != name {
+                    let old = core::mem::replace(&mut topic.name, name.clone());
+                    if matches!(hidden, Hidden::Trashed(_)) && old != name {
                         for name in &former {
                             crate::config::originals::inherit(&mut topic.configs, name);
                         }
+                        self.pass_on_name(&old, &name);
                     }
-                    topic.name.clone_from(&name);
                     self.names.insert(name, id);
                 }
             }

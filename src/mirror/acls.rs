@@ -7,7 +7,9 @@ use ringmain_access::permissions::{
     ANY, Acl, AlterAcls, Kind, Operation, PROTECTED_OPERATIONS, USER, denials_to_keep, without_memberships,
 };
 use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::config::originals::{is_qualified, qualified};
 use ringmain_metadata::controller::Command;
+use ringmain_metadata::inherited_acls::for_earlier_records;
 use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_shard::time::Mono;
@@ -135,6 +137,8 @@ impl AclMemory {
                 _ if wanted.contains(acl) => {}
                 AclState::Present if moved.needs(acl) => kept.extend((!is_in_force()).then_some(acl)),
                 _ if is_detached(acl) && (!acl.is_allowed || is_in_force()) => {}
+                AclState::Present
+                    if !acl.is_allowed && acl.kind == Kind::Topic && is_qualified(&acl.name) => {}
                 AclState::Present if protects_unrelated(acl) => retained.push(acl),
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
@@ -164,14 +168,20 @@ impl AclMemory {
             changes.add.retain(|acl| !acl.is_allowed);
             changes.remove.retain(|acl| acl.is_allowed);
         }
+        let (reused, login) = (
+            namesakes::reused_names(catalog, attached),
+            mirrors.by_name.get(name).and_then(namesakes::login),
+        );
         changes.replace = changes
             .remove
             .iter()
-            .flat_map(|acl| moved.part_of(acl))
+            .flat_map(|acl| moved.part_of(acl).chain(for_earlier_records(acl, &reused)))
             .filter(|acl| !catalog.permissions().has(acl))
             .collect();
+        let trashed = catalog.trashed().map(|(_, topic)| &topic.name).filter(|name| reused.contains(*name));
+        changes.keep_closed(catalog, &trashed.map(|name| qualified(name)).collect(), login.clone());
         changes.keep_closed(catalog, detached, None);
-        changes.keep_closed(catalog, unrelated, mirrors.by_name.get(name).and_then(namesakes::login));
+        changes.keep_closed(catalog, unrelated, login);
         let left_out: Vec<&Acl> = source
             .difference(&wanted)
             .filter(|acl| {

@@ -120,6 +120,18 @@ pub(crate) fn protect_copies(catalog: &Catalog, mirror: &Mirror, new: &SortedSet
     catalog.topics().filter(|topic| !is_followed(topic)).filter_map(protect).collect()
 }
 
+/// Returns those of the `attached` names under which an earlier topic had records that are still here, in the trash or in copies.
+pub(crate) fn reused_names(catalog: &Catalog, attached: &SortedSet<String>) -> SortedSet<String> {
+    let inherited: SortedSet<&str> = catalog.stored_topics().flat_map(Topic::originals).collect();
+    let trashed: SortedSet<&str> = catalog.trashed().map(|(_, topic)| &*topic.name).collect();
+    let is_reused = |name: &&String| {
+        trashed.contains(name.as_str())
+            || inherited.contains(qualified(name).as_str())
+            || inherited.contains(name.as_str()) && catalog.by_name(name).is_none()
+    };
+    attached.iter().filter(is_reused).cloned().collect()
+}
+
 /// Fails if somebody could read a new topic of `mirror` only by an ACL of another source.
 pub(crate) fn check_new_topic(catalog: &Catalog, mirror: &Mirror, topic: &str) -> Result<()> {
     let applies =

@@ -10,7 +10,7 @@ use ringmain_metadata::config::originals;
 use ringmain_metadata::config::{
     self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
 };
-use ringmain_metadata::controller::{AlterTopic, Command, default_replication_factor};
+use ringmain_metadata::controller::{AlterTopic, Command, check_name, default_replication_factor};
 use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic, SOURCE_CLUSTER};
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -18,6 +18,7 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
+    DescribeConfigsResult,
 };
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
@@ -66,6 +67,8 @@ pub(crate) struct Plan {
     pub(crate) read_only: SortedSet<Rc<str>>,
     /// The mirrored topics that the source has deleted.
     pub(crate) deleted: SortedSet<Rc<str>>,
+    /// The source's topics that are copies of this cluster's, and are left out.
+    cycles: SortedSet<Rc<str>>,
     /// The topics to which each note applies.
     notes: SortedMap<String, Vec<Rc<str>>>,
 }
@@ -259,6 +262,7 @@ impl Service<'_> {
             names.insert(name);
         }
         let names: Vec<&Rc<str>> = names.iter().collect();
+        let mut replies = Vec::new();
         for page in names.chunks(TOPICS_PER_REQUEST) {
             let resources = page.iter().map(|name| DescribeConfigsResource {
                 resource_type: TOPIC_RESOURCE,
@@ -266,29 +270,35 @@ impl Service<'_> {
                 configuration_keys: None,
             });
             let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-            let reply = client.send(self.host, &metadata.origin, &request).await?;
-            for result in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
-                let Some(&name) = page.iter().find(|name| ****name == *result.resource_name) else {
-                    continue;
-                };
-                if !metadata.topics.contains_key(name) {
-                    // It may also be hidden from the mirror's user. Its partitions report either.
-                    plan.deleted.extend(
-                        (result.error_code == ErrorCode::UnknownTopicOrPartition).then(|| Rc::clone(name)),
-                    );
-                    continue;
-                }
-                // Two clusters that mirror each other, or a ring of them, would add their prefixes without end.
-                let prefix = &mirror.options.prefix;
-                let is_cycle = value_of(&result.configs, SOURCE_CLUSTER)
-                    .is_some_and(|source| source == cluster || name.contains(prefix));
-                if is_cycle
-                    && !prefix.is_empty()
-                    && self.host.catalog().by_name(&local_name(mirror, name)).is_none()
-                {
-                    plan.notes.entry(CYCLE.to_owned()).or_default().push(Rc::clone(name));
-                    continue;
-                }
+            replies.push(client.send(self.host, &metadata.origin, &request).await?);
+        }
+        let mut results = Vec::new();
+        for reply in &replies {
+            results.extend(reply.decode::<DescribeConfigsResponse<'_>>()?.results);
+        }
+        // Two clusters that mirror each other, or a ring of them, would add their prefixes without end.
+        let prefix = &mirror.options.prefix;
+        for DescribeConfigsResult { resource_name: name, configs, .. } in &results {
+            let is_cycle = value_of(configs, SOURCE_CLUSTER)
+                .is_some_and(|source| source == cluster || name.contains(prefix));
+            if is_cycle
+                && !prefix.is_empty()
+                && self.host.catalog().by_name(&local_name(mirror, name)).is_none()
+            {
+                plan.cycles.insert(Rc::from(&**name));
+            }
+        }
+        for result in &results {
+            let found = names.binary_search_by(|name| (***name).cmp(&*result.resource_name));
+            let Ok(name) = found.map(|index| names[index]) else { continue };
+            if !metadata.topics.contains_key(name) {
+                // It may also be hidden from the mirror's user. Its partitions report either.
+                plan.deleted.extend(
+                    (result.error_code == ErrorCode::UnknownTopicOrPartition).then(|| Rc::clone(name)),
+                );
+            } else if plan.cycles.contains(name) {
+                plan.notes.entry(CYCLE.to_owned()).or_default().push(Rc::clone(name));
+            } else if mirror.scratch.is_none() || check_name(&local_name(mirror, name)).is_ok() {
                 plan.read_only
                     .extend((value_of(&result.configs, READ_ONLY) == Some("true")).then(|| Rc::clone(name)));
                 let planned = check(result.error_code, "its settings")
@@ -323,7 +333,8 @@ impl Service<'_> {
                 Some(topic) => of_source(&catalog, mirror, topic).is_none(),
                 None => {
                     let name = source_name(mirror, name);
-                    is_limited && !(metadata.topics.contains_key(name) && filter.matches(name))
+                    plan.cycles.contains(name)
+                        || is_limited && !(metadata.topics.contains_key(name) && filter.matches(name))
                 }
             };
             let qualified = inherited.iter().filter(is_uncopied).map(|name| originals::qualified(name));

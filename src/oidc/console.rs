@@ -181,6 +181,7 @@ impl Provider {
                 ));
             }
             None => {
+                self.add_denials(&mut login.identity, &tokens)?;
                 let seconds = tokens["expires_in"].as_i64().unwrap_or(RENEWAL_SECONDS_DEFAULT);
                 login.identity.expires =
                     TimestampMs(now().get().saturating_add(seconds.saturating_mul(1_000)));
@@ -242,8 +243,14 @@ impl Provider {
         let client = self.console_client().map_err(LoginError::Refused)?;
         let mut identity =
             self.verifier.verify_id_token(token, &client.id, nonce, now).map_err(LoginError::Token)?;
-        self.verifier.add_denials(&mut identity, tokens["access_token"].as_str().unwrap_or_default());
+        self.add_denials(&mut identity, tokens)?;
         Ok(Some(identity))
+    }
+
+    fn add_denials(&self, identity: &mut Identity, tokens: &Value) -> Result<(), LoginError> {
+        self.verifier
+            .add_denials(identity, tokens["access_token"].as_str().unwrap_or_default())
+            .map_err(LoginError::Token)
     }
 
     fn console_client(&self) -> Result<&ConsoleClient, String> {

@@ -77,7 +77,7 @@ impl TokenRules {
             return Err(TokenError::EventToken);
         }
         // RFC 7800: only the holder of a key may use it, and no protocol here proves that.
-        if claims["cnf"].is_object() && !self.exceptions.bound_tokens {
+        if !claims["cnf"].is_null() && !self.exceptions.bound_tokens {
             return Err(TokenError::Bound);
         }
         let is_access = is_any(&["at+jwt", "bearer", "access"])

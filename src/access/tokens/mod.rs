@@ -209,14 +209,18 @@ impl TokenVerifier {
     }
 
     /// Adds the roles of the access token that came with an ID token, for denials only. Some providers put roles only there.
-    pub fn add_denials(&self, identity: &mut Identity, access_token: &str) {
-        let roles = self
-            .signed_claims(access_token)
-            .and_then(|(_, claims)| self.rules.roles(&claims))
-            .unwrap_or_default();
+    ///
+    /// # Errors
+    /// Returns why the roles in a token of the provider are unknown.
+    pub fn add_denials(&self, identity: &mut Identity, access_token: &str) -> Result<(), TokenRefusal> {
+        let Ok((_, claims)) = self.signed_claims(access_token) else { return Ok(()) };
+        let roles = self.rules.roles(&claims);
+        let roles = roles.map_err(|error| TokenRefusal { error, user: Some(Arc::clone(&identity.user)) })?;
         let further = roles.iter().filter(|role| !identity.roles.contains(role));
         let further = further.map(|role| format!("{DENY_ONLY}{}", role.trim_start_matches(DENY_ONLY)));
+        let further = further.filter(|role| !identity.roles.contains(role));
         identity.roles = identity.roles.iter().cloned().chain(further).collect();
+        Ok(())
     }
 
     /// Verifies a token whose header and claims `check_purpose` accepts, and counts the result.

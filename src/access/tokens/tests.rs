@@ -121,6 +121,20 @@ fn an_id_token_is_for_one_client_and_one_login() {
 }
 
 #[test]
+fn the_access_token_of_a_login_adds_denials_and_must_not_omit_roles() {
+    let signer = Signer::new("one");
+    let mut verifier = signer.verifier(|| {});
+    verifier.rules.roles_claim = "groups".to_owned();
+    let mut identity = verifier.verify(&signer.sign(&claims(json!({}))), NOW).unwrap();
+    let mut add =
+        |changes| verifier.add_denials(&mut identity, &signer.sign(&claims(changes))).map_err(|it| it.error);
+    assert_eq!(add(json!({ "hasgroups": true })), Err(TokenError::RolesOmitted));
+    assert_eq!(add(json!({ "groups": [{ "name": "temps" }] })), Err(TokenError::RolesFormat));
+    assert_eq!([(); 2].map(|()| add(json!({ "groups": ["temps"] }))), [Ok(()); 2]);
+    assert_eq!(*identity.roles, [format!("{DENY_ONLY}temps")]);
+}
+
+#[test]
 fn a_sasl_message_may_name_only_the_tokens_user() {
     let signer = Signer::new("one");
     let (verifier, token) = (signer.verifier(|| {}), signer.token("a,b", &[], 2_000));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
-use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
+use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, SettingsInForce, originals};
 use serde::Serialize;
 
 use super::state::{Section, Settings, State, Topic, is_operational};
@@ -89,6 +89,7 @@ impl Plan {
         for acl in removed {
             plan.remove(Change::RemoveAcl(acl.clone()), removals);
         }
+        plan.check_copies(actual);
         // An empty or wrong file must not empty the cluster.
         for section in removals.sections.iter().filter(|section| !removals.declared.contains(section)) {
             if plan.changes.iter().any(|change| change.section() == *section) {
@@ -98,6 +99,26 @@ impl Plan {
             }
         }
         plan
+    }
+
+    /// Refuses to remove a deny ACL together with its topic, or after it, while a copy of that topic stays.
+    fn check_copies(&mut self, actual: &State) {
+        let is_deleted =
+            |name: &str| self.changes.iter().any(|it| matches!(it, Change::DeleteTopic(it) if it == name));
+        let stays = |name: &str| actual.topics.contains_key(name) && !is_deleted(name);
+        for (copy, topic) in &actual.topics {
+            for original in
+                originals::names(topic.config.get(ACL_INHERIT_FROM)).filter(|it| stays(copy) && !stays(it))
+            {
+                let removed = self.changes.iter().filter_map(|change| match change {
+                    Change::RemoveAcl(acl) if !acl.is_allowed && acl.is_for_topic(original) => Some(acl),
+                    _ => None,
+                });
+                self.conflicts.extend(removed.map(|acl| format!(
+                    "{acl} protects the copies of {original:?} in topic {copy:?}; keep it, delete that topic too, or use `ringmain acl remove`"
+                )));
+            }
+        }
     }
 
     fn compare_topic(&mut self, name: &str, desired: &Topic, actual: &Topic, removals: &Removals<'_>) {

@@ -3,6 +3,7 @@
 use ringmain_access::permissions::{ANY, Acl, Kind, denials_to_keep};
 use ringmain_client::{Client, TopicSummary};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
+use ringmain_metadata::inherited_acls::for_earlier_records;
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
@@ -28,8 +29,9 @@ impl Reversal {
     ) -> Result<(), Failure> {
         let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
         let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
-        let mut own: SortedSet<String> =
+        let mut trashed: SortedSet<String> =
             self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic.name).collect();
+        let mut own = trashed.clone();
         for topic in existing.iter().filter(|topic| !is_mirrored(&topic.name)) {
             let configs = self.old.describe_topic(&topic.name).await?.configs;
             let inherited =
@@ -48,6 +50,9 @@ impl Reversal {
         let followed: SortedSet<String> =
             copied.into_iter().chain(followed).map(|topic| topic.name).collect();
         own.retain(|name| !is_mirrored(name) && !followed.contains(name));
+        // The reverse mirror takes these names, so the trash has to be kept closed under others.
+        trashed.retain(|name| !own.contains(name));
+        own.extend(trashed.iter().map(|name| originals::qualified(name)));
 
         let is_limited = self.options.limits_acls(&status.pattern);
         let is_removed =
@@ -62,10 +67,12 @@ impl Reversal {
         let names_own = |acl: &&Acl| acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name);
         let added = promoted.iter().filter(|acl| !is_limited && !names_own(acl));
         let after = before.difference(&removed).chain(added).cloned().collect();
-        let add: Vec<AclEntry> = denials_to_keep(&before, &after, &own).iter().map(Acl::entry).collect();
+        let mut add = denials_to_keep(&before, &after, &own);
+        add.extend(removed.iter().flat_map(|acl| for_earlier_records(acl, &trashed)));
+        let add: Vec<AclEntry> = add.iter().map(Acl::entry).collect();
         if !add.is_empty() {
             let message =
-                format!("added {} for topics that only the old primary has", counted(add.len(), "deny ACL"));
+                format!("added {} for records that only the old primary has", counted(add.len(), "deny ACL"));
             for add in add.chunks(CHANGED_MAX).map(<[_]>::to_vec) {
                 self.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
             }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ACL_INHERIT_FROM;
 
+const QUALIFIER: &str = "original.";
+
 /// Returns the names in a value.
 pub fn names(list: Option<&String>) -> impl Iterator<Item = &str> {
     list.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty())
@@ -18,5 +20,10 @@ pub fn inherit(configs: &mut BTreeMap<String, String>, original: &str) {
 /// Returns the further name that a copy inherits if an unrelated topic has the name of its `original`. Rights on that topic then do not
 /// suffice to read the copy.
 pub fn qualified(original: &str) -> String {
-    format!("original.{original}")
+    [QUALIFIER, original].concat()
+}
+
+/// Returns whether a name may come from [`qualified`].
+pub fn is_qualified(name: &str) -> bool {
+    name.starts_with(QUALIFIER)
 }

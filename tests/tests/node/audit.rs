@@ -41,7 +41,7 @@ fn administration(undeleted: &str, purged: &str) -> Vec<Row> {
     let rows = [
         ("post", "/v1/users", r#"{"name":"u","password":"a"}"#, r#"user "u": password set"#),
         ("put", "/v1/users/{user}/password", r#"{"password":"b"}"#, r#"user "u": password set"#),
-        ("delete", "/v1/users/{user}", "", r#"user "u": passwords removed"#),
+        ("delete", "/v1/users/{user}", "", r#"user "u": passwords removed, user deleted"#),
         ("post", "/v1/acls", acls, "permissions: added allow User:u all on the cluster"),
         ("post", "/v1/acls/remove", acls, "permissions: removed allow User:u all on the cluster"),
         (

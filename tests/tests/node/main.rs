@@ -43,6 +43,7 @@ mod released_api;
 mod released_data;
 mod restores;
 mod resumes;
+mod reused_names;
 mod rewinds;
 mod served;
 mod snapshots;

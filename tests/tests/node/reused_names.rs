@@ -1,0 +1,73 @@
+//! Copies of records whose original has another name by now, or whose name another topic has taken.
+
+use super::cluster::wait;
+use super::copies::{mirror_of, readers, start};
+use super::served::Served;
+
+const DEAD_LETTER: &str = "group configure billing --dead-letter-topic dead\ntopic consume payroll --queue billing -n 1 --ack reject";
+
+fn create_users(node: &Served) {
+    for user in ["ann", "bob", "cy"] {
+        node.run(&format!("user create {user} --password-file password"));
+    }
+}
+
+#[test]
+fn earlier_records_keep_the_denials_of_a_name_that_the_source_has_given_to_an_open_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    node.run(DEAD_LETTER);
+    source.run(
+        "topic delete payroll\ntopic create payroll\nacl remove --user ann --operation read --topic payroll",
+    );
+    node.run(&format!("topic delete payroll\n{}", mirror_of(&source)));
+    wait(|| node.run_as("ann", "topic consume payroll -e"), Result::is_ok).unwrap();
+    node.run("topic undelete payroll --as old");
+    assert_eq!([readers(&node, "dead"), readers(&node, "old")], [["cy"]; 2]);
+    node.wait_for_line(&["audit", "acl.inherit.from+=\"original.payroll\""]);
+}
+
+#[test]
+fn a_reversal_does_not_open_the_records_that_it_moves_to_the_trash() {
+    let (old, new) = (Served::start(""), Served::start(""));
+    create_users(&old);
+    old.run("topic create payroll\nacl allow --user ann --operation read --topic *\nacl allow --user cy --operation read --topic *");
+    new.run(&format!(
+        "{}\nmirror promote m --force\nacl allow --user bob --operation read --topic *",
+        mirror_of(&old)
+    ));
+    old.run("acl deny --user ann --operation read --topic payroll");
+    old.produce("payroll", "salary");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    wait(|| old.run_as("bob", "topic consume payroll -e"), Result::is_ok).unwrap();
+    old.run("topic undelete payroll --as old");
+    assert_eq!(readers(&old, "old"), ["cy"]);
+}
+
+#[test]
+fn copies_follow_their_original_to_a_name_with_denials() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("acl deny --user cy --operation read --topic hr. --prefix\ntopic delete payroll\ntopic undelete payroll --as hr.pay");
+    assert_eq!(readers(&node, "dead"), [""; 0]);
+}
+
+#[test]
+fn dead_letters_that_return_to_their_region_are_not_opened_by_the_prefix() {
+    let (west, east) = (start(""), Served::start(""));
+    west.run("acl allow --user bob --operation read --topic east. --prefix");
+    east.run(&format!("{} --prefix west.", mirror_of(&west)));
+    wait(|| east.run("topic consume west.payroll -e"), |read| read.contains("salary"));
+    east.run(&DEAD_LETTER.replace("payroll", "west.payroll"));
+    wait(
+        || east.run_as("root", "topic consume dead -e"),
+        |read| read.as_ref().is_ok_and(|it| it.contains("salary")),
+    )
+    .unwrap();
+    west.run(&format!("{} --prefix east.", mirror_of(&east)));
+    assert!(!readers(&west, "east.dead").contains(&"bob"));
+}
