@@ -7,7 +7,9 @@ use ringmain_access::quotas::{AlterQuota, Quotas};
 use ringmain_access::user_export::fingerprint;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
+use ringmain_wire::ids::{
+    LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId,
+};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, PartitionStatus, Scratch, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
@@ -25,6 +27,9 @@ use crate::storage::ClusterRestore;
 pub const CLIENT_ID: &str = "ringmain-mirror";
 /// The read-only setting with which DescribeConfigs names the cluster that a topic or a user is copied from.
 pub const SOURCE_CLUSTER: &str = "mirror.source.cluster.id";
+
+/// The leader epoch of a committed offset that no consumer has read up to since its topic became a copy, so that a mirror may set it back.
+pub const COPIED_EPOCH: LeaderEpoch = LeaderEpoch(-2);
 
 /// A change to [`Mirrors`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -143,11 +148,12 @@ impl Mirrors {
             .unwrap_or_default()
     }
 
-    /// Returns the id of the cluster from which a topic's records come, unless producers write to it.
+    /// Returns the id of the cluster from which a topic's records come, unless it has replaced its original.
     pub fn source_of_topic(&self, id: TopicId) -> Option<&str> {
         let topic = self.topics.get(&id)?;
         let mirror = self.by_name.get(&topic.mirror)?;
-        (topic.state != TopicState::Promoted || mirror.scratch.is_some()).then_some(&*mirror.cluster)
+        (topic.state != TopicState::Promoted || mirror.scratch.is_some() || !mirror.options.prefix.is_empty())
+            .then_some(&*mirror.cluster)
     }
 
     /// Returns the id of the cluster that a user with this fingerprint follows.

@@ -145,8 +145,12 @@ impl Service<'_> {
         // A state has no epoch until a leader has delivered from it.
         let read = partitions.iter().zip(states).filter(|(_, state)| state.leader_epoch >= LeaderEpoch(0));
         let read = read.map(|(it, _)| (it.partition, it.start)).collect();
-        let is_in_use = keep_local(&mut queue, &read) || self.has_own_topics(&partitions);
-        let changed = queue.offsets.iter().filter(|(id, offset, _)| local.get(id) != Some(offset));
+        let is_in_use = keep_local(&mut queue, &read);
+        // A state at the source's offset is replaced too, so that it follows a later seek backwards.
+        let changed = queue
+            .offsets
+            .iter()
+            .filter(|(id, offset, _)| local.get(id) != Some(offset) || read.contains_key(id));
         let changed: Vec<_> = changed
             .map(|&(id, offset, _)| self.unpromoted_name(id).map(|_| (id, offset)))
             .collect::<Option<_>>()?;

@@ -33,6 +33,7 @@ const RECORD_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 const UNCONFIRMED: &str =
     "it waits until the bucket confirms that this cluster's metadata is current; see `ringmain tier status`";
+pub(crate) const REFUSAL_REMEDY: &str = "if it has changed between queue and consumer group, run `ringmain group delete` on this cluster, or else leave it out with --exclude-groups";
 /// How many groups that the source has dropped are remembered.
 const DROPPED_MAX: usize = 100;
 
@@ -98,6 +99,12 @@ impl Report {
         })
     }
 
+    /// Says why a group's last commit was refused, if it was.
+    pub(crate) fn describe_refusal(&self, group: &str) -> Option<String> {
+        let Committed::Refused(reason) = self.groups.get(group)? else { return None };
+        Some(format!("offsets of group {group:?} are refused here: {reason}; {REFUSAL_REMEDY}"))
+    }
+
     pub(crate) fn describe_groups_in_use(&self) -> Option<String> {
         let groups = self.groups_with(&Committed::InUse);
         (!groups.is_empty()).then(|| {
@@ -110,14 +117,14 @@ impl Session {
     pub(crate) fn problems(&self) -> Vec<String> {
         let report = self.report.borrow();
         let failing = report.groups_error.iter().filter(|_| report.is_groups_error_old);
-        let refused = report.groups.iter().filter_map(|(group, result)| match result {
-            Committed::Refused(reason) => {
-                Some(format!("offsets of group {group:?} are refused here: {reason}"))
-            }
-            _ => None,
-        });
         let failing = failing.map(|(error, _)| format!("groups' offsets are not copied: {error}"));
-        report.problems.iter().cloned().chain(failing).chain(refused).collect()
+        report
+            .problems
+            .iter()
+            .cloned()
+            .chain(failing)
+            .chain(report.groups.keys().filter_map(|group| report.describe_refusal(group)))
+            .collect()
     }
 }
 

@@ -223,7 +223,9 @@ impl Follower {
         let (end, mut lag) = (self.log.high_watermark, now.mono.since(self.current_at));
         // What an earlier leader knew is lost. This estimate is too high for an idle topic, which catches up before it is used.
         let earlier = self.last_record_at.map(|at| at.max(recorded)).filter(|at| at.get() > 0);
-        if let Some(at) = earlier.filter(|_| !self.has_caught_up && lag >= REPORT_AFTER) {
+        if let Some(at) =
+            earlier.filter(|_| !self.has_caught_up && (lag >= REPORT_AFTER || self.error.is_some()))
+        {
             lag = lag.max(age(now, at));
         }
         // A fetch is waiting at the source, and would have returned with any record.

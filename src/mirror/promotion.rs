@@ -14,10 +14,10 @@ use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::mirror::{DENIED_WRITES, MirrorStatus, NAME_TAKEN, PartitionStatus, TopicState};
 
 use crate::admin::some_of;
-use crate::controller::{Copier, Session, about, leaders};
+use crate::controller::{Copier, REFUSAL_REMEDY, Report, Session, about, leaders};
 use crate::fence::ATTEMPT_INTERVAL_MAX;
 use crate::groups::Group;
-use crate::host::{Committed, GroupOffsets};
+use crate::host::GroupOffsets;
 use crate::service::source_name;
 use crate::source::{Client, Leader, Name, Position};
 use crate::{Result, Service};
@@ -121,7 +121,10 @@ impl Service<'_> {
             }
             self.end_attempt(&session, &mut copier, &mirror, waiting_for.first()).await?;
             // Only the operator can resolve that.
-            if let Some(reason) = waiting_for.first().filter(|reason| reason.ends_with(NAME_TAKEN)) {
+            if let Some(reason) = waiting_for
+                .first()
+                .filter(|reason| [NAME_TAKEN, REFUSAL_REMEDY].iter().any(|it| reason.ends_with(it)))
+            {
                 return Err(format!("nothing is promoted: {reason}"));
             }
         }
@@ -192,6 +195,10 @@ impl Service<'_> {
         }
         let mut partitions = self.copied_partitions(mirror);
         partitions.retain(|(topic, _), _| is_selected(topic) && !plan.deleted.contains(topic));
+        // Only the operator can resolve a refusal, so the source is not made read-only for it.
+        let is_whole = self.copied_partitions(mirror).keys().all(|(topic, _)| is_selected(topic));
+        let refused = |report: &Report| report.groups.keys().find_map(|group| report.describe_refusal(group));
+        refused(&session.report.borrow()).filter(|_| is_whole).map_or(Ok(()), Err)?;
         let deleted: Vec<_> = plan.deleted.iter().filter(|topic| is_selected(topic)).collect();
         if !deleted.is_empty() {
             self.confirm_deleted(&mut copier.client, &metadata, &deleted).await?;
@@ -269,13 +276,8 @@ impl Service<'_> {
         // Some groups may be new to the mirror.
         self.copy_group_settings(session, client, (mirror, &metadata), notes).await?;
         notes.extend(session.report.borrow().describe_groups_in_use());
-        let groups: Vec<GroupOffsets> = groups.into_iter().map(|group| group.offsets).collect();
-        let refused = groups.iter().find_map(|it| match session.report.borrow().groups.get(&it.group) {
-            Some(Committed::Refused(reason)) => {
-                Some(format!("offsets of group {:?} are refused here: {reason}", it.group))
-            }
-            _ => None,
-        });
+        let refused =
+            groups.iter().find_map(|it| session.report.borrow().describe_refusal(&it.offsets.group));
         refused.map_or(Ok(()), Err)
     }
 

@@ -129,7 +129,11 @@ pub(super) async fn group_offsets(
     for group in groups {
         let mut offsets = offsets_of(client, &group).await?;
         offsets.retain(|it| {
-            it.offset >= Offset::ZERO && mirror.topics.iter().any(|topic| topic.name == it.topic)
+            it.offset >= Offset::ZERO
+                && mirror
+                    .topics
+                    .iter()
+                    .any(|topic| topic.name == it.topic && topic.state != TopicState::Promoted)
         });
         if !offsets.is_empty() {
             all.insert(group, offsets);

@@ -23,6 +23,7 @@ use crate::mirror::request;
 use crate::mirror::reverse::{Reversal, group_filter};
 use crate::session::Interrupts;
 
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(10);
 const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
 const FAILBACK_REMEDY: &str = "finish with `ringmain mirror status`, `reverse` and `promote`";
 
@@ -117,6 +118,16 @@ impl<'a> Drill<'a> {
 
     async fn check_readiness(&mut self, reversal: Option<&Reversal>) -> Option<()> {
         let Self { standby, mirror, recorder, .. } = self;
+        // A leader that has just been elected does not know its lag yet.
+        let settled = instant() + ELECTION_TIME_MAX;
+        while checks::lag(mirror).and(mirror.groups_lag_ms).is_none()
+            && !mirror.is_promoted
+            && instant() < settled
+        {
+            tokio::time::sleep(checks::POLL_INTERVAL).await;
+            let Ok(status) = checks::status(standby, &mirror.name).await else { break };
+            *mirror = status;
+        }
         let lag_ms = checks::lag(mirror).map(|(_, lag_ms)| lag_ms);
         let results = [
             recorder.step(Step::HEALTH, checks::health(standby, mirror)).await,
@@ -185,6 +196,15 @@ impl<'a> Drill<'a> {
 
     async fn with_scratch_topics(&mut self) -> Option<()> {
         let standby = self.standby.clone();
+        for topic in
+            self.mirror.topics.extract_if(.., |it| check_name(&[&*self.prefix, &it.name].concat()).is_err())
+        {
+            let advice = format!(
+                "the name of topic {} is too long for a scratch topic; only --for-real covers it",
+                topic.name
+            );
+            self.recorder.report.advise(&advice);
+        }
         let baseline = self.baseline(&standby, false).await?;
         let scratch = Scratch { prefix: self.prefix.clone(), since: self.since };
         let (of, name) = (self.mirror.name.clone(), self.scratch.clone());
@@ -193,14 +213,6 @@ impl<'a> Drill<'a> {
         let mut rpo = None;
         let copy = async {
             created?;
-            if let Some(topic) =
-                self.mirror.topics.iter().find(|it| check_name(&[&*self.prefix, &it.name].concat()).is_err())
-            {
-                return Err(failed(format!(
-                    "the name of topic {} is too long for a scratch topic; use --for-real, or give it a mirror of its own",
-                    topic.name
-                )));
-            }
             let copied = checks::caught_up(&standby, &self.scratch, &self.mirror).await?;
             // A real failover would lose what the real mirror lacks.
             rpo = checks::lag(&checks::status(&standby, &self.mirror.name).await?);

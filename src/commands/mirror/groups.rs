@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, ClientError, GroupListing, GroupOffset, Start};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use ringmain_metadata::mirror::COPIED_EPOCH;
+use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 
 use crate::common::Format;
@@ -36,42 +37,54 @@ pub(crate) async fn offsets_of(client: &Client, group: &str) -> Result<Vec<Group
 /// Sets the groups of the old primary back to where they are on the promoted cluster, in the `topics` that continue in place. The reverse
 /// mirror would keep their offsets, although what they wrote beyond those is given up. If `has_gaps`, that may be all that a group has
 /// written for a partition in which the promoted cluster has no offset, so it begins again there.
+///
+/// The offsets that stay are written again too, so that the reverse mirror does not take them for those of consumers that still run here.
 pub(super) async fn set_back(
     (old, new): (&Client, &Client),
     (topics, has_gaps): (&BTreeMap<&str, TopicId>, bool),
-    is_copied: impl Fn(&String) -> bool,
+    (is_mirrored, is_copied): (impl Fn(&String) -> bool, impl Fn(&String) -> bool),
     format: Format,
 ) -> Result<(), Failure> {
     let expiry = crate::clock::instant() + EXPIRY_TIMEOUT;
-    for listing in old.list_groups("").await?.iter().filter(|it| is_copied(&it.group)) {
+    for listing in old.list_groups("").await?.iter().filter(|it| is_mirrored(&it.group)) {
         let group = &listing.group;
-        let promoted = offsets_of(new, group).await?.into_iter().filter(|it| it.offset >= Offset::ZERO);
+        let promoted = if is_copied(group) { offsets_of(new, group).await? } else { Vec::new() };
+        let promoted = promoted.into_iter().filter(|it| it.offset >= Offset::ZERO);
         let mut promoted: BTreeMap<_, _> =
             promoted.map(|it| ((it.topic.clone(), it.partition), it)).collect();
-        let (mut earlier, mut repeated) = (Vec::new(), Vec::new());
-        for it in offsets_of(old, group).await?.into_iter().filter(|it| topics.contains_key(&*it.topic)) {
-            match promoted.remove(&(it.topic.clone(), it.partition)) {
-                Some(promoted) => earlier.extend((promoted.offset < it.offset).then_some(promoted)),
-                None if has_gaps => {
+        let (mut offsets, mut is_ahead, mut repeated) = (offsets_of(old, group).await?, false, Vec::new());
+        offsets.retain(|it| topics.contains_key(&*it.topic) && it.offset >= Offset::ZERO);
+        for it in &mut offsets {
+            let earlier = match promoted.remove(&(it.topic.clone(), it.partition)) {
+                Some(promoted) => promoted,
+                None if has_gaps && is_copied(group) => {
                     let offset = old.offset_of(&it.topic, it.partition, Start::Beginning).await?;
-                    if offset < it.offset {
-                        repeated.push(format!("{}/{} at {}", it.topic, it.partition, it.offset));
-                        earlier.push(GroupOffset { offset, ..it });
-                    }
+                    repeated.extend(
+                        (offset < it.offset)
+                            .then(|| format!("{}/{} at {}", it.topic, it.partition, it.offset)),
+                    );
+                    GroupOffset { offset, ..it.clone() }
                 }
-                None => {}
+                None => continue,
+            };
+            if earlier.offset < it.offset {
+                (*it, is_ahead) = (earlier, true);
             }
         }
         // Members keep both this command and the mirror from setting offsets, and without those the group would skip records.
-        if !promoted.is_empty() || has_gaps && !earlier.is_empty() {
+        if !promoted.is_empty() || has_gaps && is_ahead {
             while has_members(old, listing).await? && crate::clock::instant() < expiry {
                 tokio::time::sleep(EXPIRY_POLL_INTERVAL).await;
             }
         }
-        if earlier.is_empty() {
+        if offsets.is_empty() {
             continue;
         }
-        let message = match set_offsets(old, listing, earlier, topics).await {
+        let message = match set_offsets(old, listing, offsets, topics).await {
+            Ok(()) if !is_ahead => continue,
+            Err(error) if !is_ahead => {
+                format!("group {group:?} may not follow a seek backwards on the promoted cluster: {error}")
+            }
             Ok(()) if repeated.is_empty() => {
                 format!("group {group:?} is set back to its offsets on the promoted cluster")
             }
@@ -100,7 +113,7 @@ pub(super) async fn set_offsets(
         let start = |it: &GroupOffset| (PartitionId::new(topics[&*it.topic], it.partition), it.offset);
         client.alter_queue_offsets(&listing.group, offsets.iter().map(start).collect()).await
     } else {
-        let offsets = offsets.into_iter().map(|it| GroupOffset { leader_epoch: LeaderEpoch(-1), ..it });
+        let offsets = offsets.into_iter().map(|it| GroupOffset { leader_epoch: COPIED_EPOCH, ..it });
         client.commit_offsets(&listing.group, offsets.collect()).await
     }
 }

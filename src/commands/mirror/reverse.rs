@@ -327,7 +327,14 @@ impl Reversal {
         let adopted =
             existing.iter().filter(|topic| adopt.contains(&topic.id)).map(|topic| (&*topic.name, topic.id));
         let has_gaps = topics.iter().any(|topic| !topic.gaps.is_empty() || topic.action == "absent");
-        groups::set_back((&self.old, &self.new), (&adopted.collect(), has_gaps), is_copied, format).await?;
+        let is_mirrored = |group: &String| filter.matches(group);
+        groups::set_back(
+            (&self.old, &self.new),
+            (&adopted.collect(), has_gaps),
+            (is_mirrored, is_copied),
+            format,
+        )
+        .await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
         if status.copies_access && !is_repeated {

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use super::cluster::wait;
 use super::directory;
-use super::failovers::{mirror_as, start};
+use super::failovers::{mirror_as, start, wait_for_status};
 use super::mirror_options::{reverse, wait_for_values};
 use super::served::Served;
 
@@ -169,4 +169,49 @@ fn a_dead_member_on_the_old_primary_keeps_no_offsets_from_a_failback() {
     east.run("mirror promote dr");
     let read = east.run("topic consume late --group billing -e");
     assert_eq!(read.lines().flat_map(str::parse).collect::<Vec<u32>>(), [5]);
+}
+
+fn consume(node: &Served, flags: &str) -> Vec<u32> {
+    node.run(&format!("topic consume orders {flags}")).lines().filter_map(|line| line.parse().ok()).collect()
+}
+
+#[test]
+fn groups_and_queues_that_start_over_after_a_reversal_skip_nothing_after_the_failback() {
+    let (east, west) = start();
+    east.run("group seek readers --topic orders --to 3");
+    assert_eq!(consume(&east, "--queue jobs -n 3"), [1, 2, 3]);
+    west.run(&format!("{}\nmirror promote dr\ngroup delete readers", mirror_as("root", &east)));
+    reverse(&west, &east, "").unwrap();
+    west.run("group seek readers --topic orders --to 1\ngroup seek jobs --topic orders --to 1");
+    east.run("mirror promote dr");
+    assert_eq!([consume(&east, "--group readers -e"), consume(&east, "--queue jobs -e")], [[2, 3]; 2]);
+}
+
+#[test]
+fn a_group_that_has_become_a_queue_stops_a_promotion_before_it_stops_producers() {
+    let (east, west) = start();
+    east.run("group seek mailers --topic orders --to 1");
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: mailers");
+    east.run("group delete mailers");
+    assert_eq!(consume(&east, "--queue mailers -n 2"), [1, 2]);
+    wait_for_status(&west, "group delete");
+    assert!(west.run_as("root", "mirror promote dr").unwrap_err().contains("nothing is promoted"));
+    east.produce("orders", "4");
+    west.run("group delete mailers");
+    wait_for_status(&west, "groups: mailers");
+    west.run("mirror promote dr");
+    assert_eq!(consume(&west, "--queue mailers -e"), [3, 4]);
+}
+
+#[test]
+fn a_drill_passes_over_promoted_topics() {
+    let (east, west) = start();
+    east.run("topic create moved");
+    east.produce("moved", "1");
+    east.run("group seek readers --topic orders --to 1\ngroup seek readers --topic moved --to 0");
+    west.run(&format!("{}\nmirror promote dr --topics moved", mirror_as("root", &east)));
+    west.run("group seek readers --topic moved --to 1");
+    wait_for_status(&west, "groups: readers");
+    assert!(west.run("dr drill dr --sample 200ms --wait 60s").contains("1 group at or after the baseline"));
 }

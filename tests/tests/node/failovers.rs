@@ -78,8 +78,9 @@ fn a_drill_names_the_topic_that_it_cannot_copy() {
     let ((east, west), name) = (start(), "n".repeat(240));
     east.run(&format!("topic create {name}"));
     west.run(&mirror_as("root", &east));
-    let drill = || west.run_as("root", "dr drill dr --sample 200ms --wait 10s").unwrap_err();
-    wait(drill, |report| report.contains(&format!("{name} is too long")));
+    let report =
+        wait(|| west.run_as("root", "dr drill dr --sample 200ms --wait 60s"), Result::is_ok).unwrap();
+    assert!(report.contains(&format!("{name} is too long")), "{report}");
 }
 
 #[test]

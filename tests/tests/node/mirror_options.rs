@@ -68,6 +68,8 @@ fn two_active_regions_copy_each_other_once_under_prefixes_and_with_their_acls() 
     west.run("mirror promote dr");
     assert_eq!(values(&west, "root", "east.orders --group billing"), Some(vec![3]));
     assert!(reverse(&west, &east, "").unwrap_err().contains("--prefix"));
+    east.run(&format!("{} --prefix west.", mirror_as("root", &west)));
+    assert_eq!(names(&east, "topic list"), ["orders", "west.orders"]);
 }
 
 #[test]
