@@ -9,22 +9,15 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 ///
 /// # Panics
 /// Panics if `shards` is 0.
+#[inline]
 pub fn owner(partition: PartitionId, shards: u16) -> ShardId {
     if partition == PartitionId::METADATA {
         return ShardId(0);
     }
-    let first = u64::from_le_bytes(first_half(partition.topic.0))
-        ^ u64::from_be_bytes(second_half(partition.topic.0));
+    let id = u128::from_le_bytes(partition.topic.0);
+    let first = id as u64 ^ ((id >> 64) as u64).swap_bytes();
     let position = (first % u64::from(shards) + u64::from(partition.index.get())) % u64::from(shards);
     ShardId(u16::try_from(position).expect("less than the number of shards"))
-}
-
-fn first_half(id: [u8; 16]) -> [u8; 8] {
-    core::array::from_fn(|position| id[position])
-}
-
-fn second_half(id: [u8; 16]) -> [u8; 8] {
-    core::array::from_fn(|position| id[position + 8])
 }
 
 #[cfg(test)]

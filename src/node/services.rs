@@ -98,6 +98,7 @@ pub(crate) fn handle_change(state: &mut ShardState, change: &Record) {
 
 /// Carries out the services' requests. A stopping shard drops them, and fails the requests that wait for a service.
 pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+    host.state.service_port().inspect(|port| port.clear_wake());
     while let Some(request) = host.state.service_port().and_then(ShardPort::poll_request) {
         host.clients.turns.control.note(Input::Control);
         if host.life.is_serving() {

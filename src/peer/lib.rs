@@ -5,7 +5,7 @@
 //! arrive in order or not at all: a closed connection loses the frames in flight, which is reported and left to the protocol above. That
 //! protocol also sends the heartbeats; this layer notices silence only when it blocks a send.
 //!
-//! Reading order: `link` (outgoing connections), `incoming` (incoming ones), `hello` (the handshake), `greeting` (handshake validation),
+//! Reading order: `link` (outgoing connections), `sending`, `incoming` (incoming ones), `hello` (the handshake), `greeting` (handshake validation),
 //! `members` (the set of peers), `addresses` and `discovery` (their addresses), `instances` (which process is which node), `probes`,
 //! `applicants` (join requests), `problems` (logging).
 
@@ -22,15 +22,16 @@ mod partners;
 mod probes;
 mod problems;
 mod proof;
+mod send_queue;
+mod sending;
 
 use core::fmt;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use ringmain_shard::effect::{DialToken, Effect, Effects};
 use ringmain_shard::event::{ConnectionId, DialError, Ends, Received};
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::peer::{Hello, Instance, VERSION, VERSION_MIN};
@@ -146,6 +147,8 @@ pub struct Links {
     problems: Problems,
     /// Links with frames that may be sent.
     ready_links: Vec<Peer>,
+    /// A buffer for encoding the header and body of a frame.
+    encoded: Vec<u8>,
     /// No timer is due before this time.
     due: Option<Mono>,
     is_closed: bool,
@@ -178,6 +181,7 @@ impl Links {
             disconnected: Vec::new(),
             problems: Problems::default(),
             ready_links: Vec::new(),
+            encoded: Vec::new(),
             due: None,
             is_closed: false,
             version_min: VERSION_MIN,
@@ -411,18 +415,6 @@ impl Links {
         }
     }
 
-    /// Handles a completed send.
-    pub fn handle_sent(&mut self, connection: ConnectionId) {
-        if let Some(&to) = self.outgoing.get(&connection)
-            && let Some(link) = self.links.get_mut(&to)
-        {
-            link.handle_sent();
-            if link.held_bytes() > 0 {
-                self.ready_links.push(to);
-            }
-        }
-    }
-
     /// Handles a closed connection.
     pub fn handle_closed(&mut self, now: Mono, connection: ConnectionId) {
         self.close_incoming(connection);
@@ -432,47 +424,16 @@ impl Links {
         }
     }
 
-    /// Queues a frame, as built by [`encode`], for a peer.
-    ///
-    /// # Errors
-    /// Returns an error, and drops the frame, if there is no connection or its queue is full.
-    pub fn send(&mut self, to: Peer, frame: Vec<Bytes>) -> Result<(), Unsent> {
-        self.links.get_mut(&to).ok_or(Unsent::Down)?.send(frame)?;
-        self.ready_links.push(to);
-        Ok(())
-    }
-
     /// Returns the next change in the state of a link.
+    #[inline]
     pub fn poll_event(&mut self) -> Option<LinkEvent> {
         self.events.pop_front()
     }
 
     /// Returns the next peer whose connection to this shard has closed. It has abandoned the requests that it sent on it.
+    #[inline]
     pub fn poll_hung_up(&mut self) -> Option<Peer> {
         self.disconnected.pop()
-    }
-
-    /// Starts the connects and sends that are due, and closes connections whose other end is silent.
-    pub fn poll<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
-        if self.due.is_some_and(|due| due <= now) {
-            self.handle_due(now, effects);
-        }
-        if self.ready_links.is_empty() {
-            return;
-        }
-        let mut ready_links = core::mem::take(&mut self.ready_links);
-        // Sends run sequentially. Start with the smallest, so that a response does not wait behind old records for another node.
-        ready_links.sort_by_key(|to| self.links.get(to).map_or(0, Link::held_bytes));
-        for to in ready_links.drain(..) {
-            let Some(link) = self.links.get_mut(&to) else { continue };
-            if let Some((connection, segments)) = link.poll_send(now) {
-                let deadline = link.deadline();
-                self.expect(deadline);
-                effects.push(Effect::Send { connection, segments });
-            }
-        }
-        // Reuse the allocation in the next iteration.
-        self.ready_links = ready_links;
     }
 
     /// Returns when to call [`poll`](Self::poll) next if no event occurs earlier.
@@ -500,9 +461,10 @@ impl Links {
     }
 
     fn expect(&mut self, deadline: Option<Mono>) {
-        self.due = [self.due, deadline].into_iter().flatten().min();
+        self.due = earliest([self.due, deadline]);
     }
 
+    #[inline(never)]
     fn handle_due<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.poll_names(now);
         self.poll_probes(now, effects);

@@ -1,5 +1,6 @@
 //! One outgoing connection to a shard of another node: connects, performs the handshake, sends frames and reconnects.
 
+use crate::send_queue::SendQueue;
 use core::time::Duration;
 use std::collections::VecDeque;
 
@@ -17,10 +18,6 @@ pub const QUEUE_BYTES_MAX: usize = 18 << 20;
 const PEER_WELCOME_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a peer may take to read one send. After that, the connection is closed and its queue dropped.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of segments per send.
-const SEND_SEGMENTS_MAX: usize = 512;
-/// Maximum bytes per send, unless a single frame is larger.
-const SEND_BYTES_MAX: usize = 1 << 20;
 /// The first pause between two attempts; each further one is twice as long.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
@@ -36,8 +33,7 @@ pub(super) struct Link {
     /// Connection attempts since the last stable connection.
     attempts: u32,
     /// Frames waiting to be sent.
-    queue: VecDeque<Vec<Bytes>>,
-    queue_bytes: usize,
+    queue: SendQueue,
     /// The send in flight.
     sending: Option<Sending>,
     last_reported: Reported,
@@ -90,8 +86,7 @@ impl Link {
             to,
             state: State::BackingOff { until: now },
             attempts: 0,
-            queue: VecDeque::new(),
-            queue_bytes: 0,
+            queue: SendQueue::default(),
             sending: None,
             last_reported: Reported::Nothing,
             process: None,
@@ -119,7 +114,7 @@ impl Link {
 
     /// Returns the bytes that are queued or being sent.
     pub(super) fn held_bytes(&self) -> usize {
-        self.queue_bytes + self.sending.map_or(0, |sending| sending.bytes)
+        self.queue.bytes() + self.sending.map_or(0, |sending| sending.bytes)
     }
 
     /// Returns how many more bytes of frames may be queued.
@@ -213,8 +208,7 @@ impl Link {
         };
         self.attempts = self.attempts.saturating_add(1);
         self.state = State::BackingOff { until: now + pause };
-        self.queue.clear();
-        self.queue_bytes = 0;
+        self.queue = SendQueue::default();
         self.sending = None;
         if self.last_reported != Reported::Lost(loss) {
             self.last_reported = Reported::Lost(loss);
@@ -222,18 +216,17 @@ impl Link {
         }
     }
 
-    /// Appends a frame to the queue.
-    pub(super) fn send(&mut self, frame: Vec<Bytes>) -> Result<(), Unsent> {
+    /// Appends a frame to the queue: its `head`, which is copied, and then its `rest`.
+    pub(super) fn send(&mut self, head: &[u8], rest: &mut Vec<Bytes>) -> Result<(), Unsent> {
         if !self.is_up() {
             return Err(Unsent::Down);
         }
-        let bytes: usize = frame.iter().map(Bytes::len).sum();
         let held = self.held_bytes();
-        if held > 0 && held + bytes > QUEUE_BYTES_MAX {
+        if held > 0 && held + head.len() + rest.iter().map(Bytes::len).sum::<usize>() > QUEUE_BYTES_MAX {
             return Err(Unsent::Full);
         }
-        self.queue_bytes += bytes;
-        self.queue.push_back(frame);
+        self.queue.push_copy(head);
+        rest.drain(..).for_each(|piece| self.queue.push(piece));
         Ok(())
     }
 
@@ -243,24 +236,15 @@ impl Link {
         if self.sending.is_some() {
             return None;
         }
-        let mut segments = self.queue.pop_front()?;
-        let mut bytes: usize = segments.iter().map(Bytes::len).sum();
-        while let Some(frame) = self.queue.front() {
-            let frame_bytes: usize = frame.iter().map(Bytes::len).sum();
-            if segments.len() + frame.len() > SEND_SEGMENTS_MAX || bytes + frame_bytes > SEND_BYTES_MAX {
-                break;
-            }
-            bytes += frame_bytes;
-            segments.extend(self.queue.pop_front().into_iter().flatten());
-        }
-        self.queue_bytes -= bytes;
+        let (segments, bytes) = self.queue.pop_send()?;
         self.sending = Some(Sending { bytes, until: now + SEND_TIMEOUT });
         Some((connection, segments))
     }
 
     /// Completes the send in flight.
-    pub(super) fn handle_sent(&mut self) {
+    pub(super) fn handle_sent(&mut self, segments: Vec<Bytes>) {
         self.sending = None;
+        self.queue.recycle(segments);
     }
 }
 
@@ -269,6 +253,7 @@ mod tests {
     use ringmain_wire::ids::{NodeId, ShardId};
 
     use super::*;
+    use crate::send_queue::SEND_BYTES_MAX;
 
     const TO: Peer = Peer { node: NodeId(2), shard: ShardId(0) };
     const CONNECTION: ConnectionId = ConnectionId { slot: 0, generation: 0 };
@@ -281,7 +266,7 @@ mod tests {
         let mut link = Link::new(TO, now);
         assert_eq!(link.poll_due(now, events), Some(DueAction::Dial));
         link.handle_connected(now, CONNECTION);
-        link.handle_sent();
+        link.handle_sent(Vec::new());
         link.handle_welcome(now, process(7), events);
         assert_eq!(events.pop_front(), Some(LinkEvent::Up { peer: TO, generation: 7 }));
         link
@@ -349,27 +334,31 @@ mod tests {
         let mut events = VecDeque::new();
         let mut link = up(Mono(0), &mut events);
         let frame = |bytes: usize, fill: u8| vec![Bytes::from(vec![fill; bytes])];
-        assert_eq!(link.send(frame(2 * QUEUE_BYTES_MAX, 1)), Ok(()), "one may be as large as it likes");
-        assert_eq!(link.send(frame(1, 2)), Err(Unsent::Full));
+        assert_eq!(
+            link.send(&[], &mut frame(2 * QUEUE_BYTES_MAX, 1)),
+            Ok(()),
+            "one may be as large as it likes"
+        );
+        assert_eq!(link.send(&[], &mut frame(1, 2)), Err(Unsent::Full));
         let (connection, segments) = link.poll_send(Mono(0)).unwrap();
         assert_eq!((connection, segments.len()), (CONNECTION, 1));
         assert_eq!((link.room(), link.poll_send(Mono(0))), (0, None), "one send at a time");
-        link.handle_sent();
+        link.handle_sent(Vec::new());
         assert_eq!(link.room(), QUEUE_BYTES_MAX);
 
         for fill in 0..5 {
-            link.send(frame(SEND_BYTES_MAX / 4, fill)).unwrap();
+            link.send(&[], &mut frame(SEND_BYTES_MAX / 4, fill)).unwrap();
         }
         let fills = |sent: Option<(ConnectionId, Vec<Bytes>)>| -> Vec<u8> {
             sent.unwrap().1.iter().map(|segment| segment[0]).collect()
         };
         assert_eq!(fills(link.poll_send(Mono(0))), [0, 1, 2, 3]);
-        link.handle_sent();
+        link.handle_sent(Vec::new());
         assert_eq!(fills(link.poll_send(Mono(0))), [4]);
-        link.send(frame(1, 9)).unwrap();
+        link.send(&[], &mut frame(1, 9)).unwrap();
         link.lose(Mono(0), Loss::Closed, &mut events);
         assert_eq!((link.held_bytes(), link.room()), (0, 0));
-        assert_eq!(link.send(frame(1, 9)), Err(Unsent::Down));
+        assert_eq!(link.send(&[], &mut frame(1, 9)), Err(Unsent::Down));
     }
 
     #[test]
@@ -377,7 +366,7 @@ mod tests {
         let mut events = VecDeque::new();
         let mut link = up(Mono(0), &mut events);
         assert_eq!(link.deadline(), None);
-        link.send(vec![Bytes::from_static(b"frame")]).unwrap();
+        link.send(b"frame", &mut Vec::new()).unwrap();
         link.poll_send(Mono(0)).unwrap();
         let late = Mono(0) + SEND_TIMEOUT;
         assert_eq!(link.poll_due(Mono(late.0 - 1), &mut events), None);

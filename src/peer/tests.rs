@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use bytes::BytesMut;
 use ringmain_wire::native::frame;
 
@@ -166,7 +167,7 @@ impl Net {
                     segments.iter().for_each(|segment| end.arrived.extend_from_slice(segment));
                     self.deliver(other, theirs);
                 }
-                self.shards[index].links.handle_sent(connection);
+                self.shards[index].links.handle_sent(connection, Vec::new());
             }
             Effect::Close { connection } => {
                 let end = self.shards[index].ends.remove(&connection).expect("closed once");

@@ -41,10 +41,10 @@ impl ControlSchedule {
         (self.input, self.unpolled, self.deadline) = (self.input.max(input), self.unpolled.max(input), None);
     }
 
-    /// Returns whether more than sends have been handled since the last call.
+    /// Returns what has been handled since the last call.
     #[inline]
-    pub fn take_unpolled(&mut self) -> bool {
-        core::mem::take(&mut self.unpolled) > Input::Sent
+    pub fn take_unpolled(&mut self) -> Input {
+        core::mem::take(&mut self.unpolled)
     }
 
     /// Returns whether the data path alone has had input in this iteration.

@@ -4,6 +4,8 @@ use core::cell::{Cell, Ref, RefCell};
 use core::pin::pin;
 use core::time::Duration;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
 use futures_channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
@@ -43,10 +45,16 @@ impl NodePort {
     pub fn new(wakers: Vec<Wake>) -> (Self, Vec<ShardPort>) {
         let (events, (catalog, catalog_updates)) = (unbounded(), mpsc::channel());
         let (counters, mut catalog) = (Counters::default(), Some(catalog));
-        let connect = |wake| {
+        let connect = |wake: Wake| {
+            let is_woken = Arc::new(AtomicBool::new(false));
+            let flag = Arc::clone(&is_woken);
+            let wake: Wake = Box::new(move || {
+                flag.store(true, Ordering::Release);
+                wake();
+            });
             let (sender, requests) = mpsc::channel();
             let (events, counters) = (events.0.clone(), counters.clone());
-            ((sender, wake), ShardPort { requests, events, catalog: catalog.take(), counters })
+            ((sender, wake), ShardPort { requests, is_woken, events, catalog: catalog.take(), counters })
         };
         let (shards, ports) = wakers.into_iter().map(connect).unzip();
         (Self { shards, events, catalog_updates, counters }, ports)

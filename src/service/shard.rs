@@ -1,5 +1,6 @@
 //! A shard's side of the services: its connection to them, and their requests that concern only the store.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 use std::sync::{Arc, Mutex};
 
@@ -22,6 +23,7 @@ pub(crate) type Counters = Arc<Mutex<Vec<(&'static str, u64)>>>;
 #[derive(Debug)]
 pub struct ShardPort {
     pub(crate) requests: Receiver<Request>,
+    pub(crate) is_woken: Arc<AtomicBool>,
     pub(crate) events: UnboundedSender<Event>,
     /// Set on shard 0.
     pub(crate) catalog: Option<Sender<CatalogUpdate>>,
@@ -29,6 +31,17 @@ pub struct ShardPort {
 }
 
 impl ShardPort {
+    /// Returns whether a service has woken the shard since [`clear_wake`](Self::clear_wake), which is cheaper than looking for requests.
+    #[inline]
+    pub fn is_woken(&self) -> bool {
+        self.is_woken.load(Ordering::Relaxed)
+    }
+
+    /// Call this before taking the requests of all services.
+    pub fn clear_wake(&self) {
+        self.is_woken.swap(false, Ordering::Acquire);
+    }
+
     /// Returns the next request of a service.
     pub fn poll_request(&self) -> Option<Request> {
         self.requests.try_recv().ok()

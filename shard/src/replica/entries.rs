@@ -21,6 +21,9 @@ pub(super) fn entries_after_position(
     if !tail.starts_at_or_before(position.offset) && partition.in_memory_from() > position.offset {
         return None;
     }
+    if position.offset == partition.end() && position == partition.shape().end_position() {
+        return Some((Vec::new(), position, 0));
+    }
     let batches = tail.from(position.offset);
     let batches = batches.map(|batch| (batch.base_offset, batch.next_offset, batch.bytes.clone()));
     Some(entries_of(partition, position, batches))

@@ -36,6 +36,8 @@ pub(super) struct LeaderState {
     pub(super) unheard: SortedMap<ReplicaId, SortedSet<ReplicaId>>,
     /// The number of leadership confirmations that it has started.
     pub(super) leadership_checks: u64,
+    /// Memory for sorting the voters' offsets.
+    sorted: Vec<Option<Offset>>,
 }
 
 impl LeaderState {
@@ -49,6 +51,7 @@ impl LeaderState {
             first_round: 0,
             unheard: SortedMap::new(),
             leadership_checks: 0,
+            sorted: Vec::new(),
         }
     }
 
@@ -198,14 +201,12 @@ impl Replicas {
         let Role::Leader(leading) = &mut replica.role else { return };
         let durable = partition.durable();
         let own = (durable.epoch == replica.epoch).then_some(durable.offset);
-        let mut matched: Vec<Option<Offset>> = voters
-            .0
-            .iter()
-            .map(|voter| {
-                let follower = leading.followers.iter().find(|follower| follower.id == *voter);
-                if *voter == replica.me { own } else { follower.and_then(|follower| follower.matched) }
-            })
-            .collect();
+        let matched = &mut leading.sorted;
+        matched.clear();
+        matched.extend(voters.0.iter().map(|voter| {
+            let follower = leading.followers.iter().find(|follower| follower.id == *voter);
+            if *voter == replica.me { own } else { follower.and_then(|follower| follower.matched) }
+        }));
         matched.sort_unstable_by(|a, b| b.cmp(a));
         let majority = voters.0.len() / 2;
         let Some(&Some(committed)) = matched.get(majority) else { return };

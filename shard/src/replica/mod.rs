@@ -475,6 +475,7 @@ impl Replicas {
     }
 
     /// Returns the next message to send.
+    #[inline]
     pub fn poll_message(&mut self, store: &Store) -> Option<(NodeId, Message)> {
         self.outbox.poll(store.durable_upto())
     }
@@ -485,6 +486,7 @@ impl Replicas {
     }
 
     /// Sets the nodes whose connections are congested. Their replicas are sent nothing new until the backlog is sent.
+    #[inline]
     pub fn note_congested(&mut self, nodes: Vec<NodeId>) {
         if self.congested.iter().any(|node| !nodes.contains(node)) {
             self.due.extend(&self.open);

@@ -133,6 +133,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         self.connections.close_lingering(self.now.mono);
         self.send_wakes();
         let ended = clock::monotonic();
+        self.now.mono = ended;
         self.host.handle_turn(began, ended);
         self.host.handle_work(ended.since(self.working_since.replace(ended).unwrap_or(began)));
         Ok(())
@@ -220,9 +221,10 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             if self.has_work() {
                 return Ok(());
             }
+            self.now.mono = clock::monotonic();
         }
-        let (deadline, now) = (self.deadline(), clock::monotonic());
-        if let Some(since) = self.working_since.take() {
+        let (deadline, now) = (self.deadline(), self.now.mono);
+        if let Some(since) = self.working_since.take().filter(|&since| since < now) {
             self.host.handle_work(now.since(since));
         }
         if self.spin > Duration::ZERO && self.spin_until(deadline)? {

@@ -290,20 +290,17 @@ impl Store {
         }
         let log_start = here.partition.log_start();
         let waited_bytes = here.uncommitted.bytes();
-        let committed = here.uncommitted.take_committed(here.partition.high_watermark(), acknowledged_upto);
+        here.uncommitted.take_committed(here.partition.high_watermark(), acknowledged_upto, |committed| {
+            let appended =
+                Appended { base_offset: committed.base_offset, log_start, duplicate: committed.duplicate };
+            self.completions.push_back(Completion { ticket: committed.ticket, result: Ok(appended) });
+        });
         let committed_bytes = waited_bytes - here.uncommitted.bytes();
         if committed_bytes > 0 {
             here.uncommitted.note_responded(self.counters.batches);
             self.uncommitted_bytes -= committed_bytes;
             self.update_congested_since();
         }
-        self.completions.extend(committed.into_iter().map(|committed| {
-            let (base_offset, duplicate) = (committed.base_offset, committed.duplicate);
-            Completion {
-                ticket: committed.ticket,
-                result: Ok(Appended { base_offset, log_start, duplicate }),
-            }
-        }));
         if has_moved {
             self.note_committed();
             self.wake_watchers(slot);

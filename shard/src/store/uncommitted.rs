@@ -101,16 +101,21 @@ impl Uncommitted {
         }
     }
 
-    /// Records that everything below `offset` is committed and everything below `acknowledged_upto` is on enough replicas. Returns the requests that
-    /// can be acknowledged.
-    pub(super) fn take_committed(&mut self, offset: Offset, acknowledged_upto: Offset) -> Vec<Committed> {
+    /// Records that everything below `offset` is committed and everything below `acknowledged_upto` is on enough replicas. Reports the
+    /// requests that can be acknowledged.
+    pub(super) fn take_committed(
+        &mut self,
+        offset: Offset,
+        acknowledged_upto: Offset,
+        mut acknowledge: impl FnMut(Committed),
+    ) {
         while let Some(batch) = self.batches.pop_front_if(|batch| batch.next_offset <= offset) {
             self.bytes -= batch.bytes;
             if batch.ticket.is_some() || !batch.duplicates.is_empty() {
                 self.unacknowledged.push_back(batch);
             }
         }
-        let mut committed = Vec::new();
+
         while let Some(batch) =
             self.unacknowledged.pop_front_if(|batch| batch.next_offset <= acknowledged_upto)
         {
@@ -118,9 +123,8 @@ impl Uncommitted {
             let first = batch.ticket.map(|ticket| Committed { ticket, base_offset, duplicate: false });
             let again = batch.duplicates.into_iter();
             let again = again.map(|ticket| Committed { ticket, base_offset, duplicate: true });
-            committed.extend(first.into_iter().chain(again));
+            first.into_iter().chain(again).for_each(&mut acknowledge);
         }
-        committed
     }
 
     /// Returns whether a request is waiting for more replicas to receive committed records.
@@ -191,6 +195,16 @@ mod tests {
 
     use super::*;
 
+    fn take_committed(
+        uncommitted: &mut Uncommitted,
+        offset: Offset,
+        acknowledged_upto: Offset,
+    ) -> Vec<Committed> {
+        let mut all = Vec::new();
+        uncommitted.take_committed(offset, acknowledged_upto, |committed| all.push(committed));
+        all
+    }
+
     const BYTES_MAX: usize = 1_000;
 
     #[test]
@@ -200,8 +214,8 @@ mod tests {
         uncommitted.push(Offset(4), Offset(5), 100, None);
         uncommitted.wait_for(Offset(4), Offset(5), Ticket(2));
         uncommitted.wait_for(Offset(2), Offset(4), Ticket(3));
-        assert_eq!(uncommitted.take_committed(Offset(1), Offset(1)), []);
-        let reported = uncommitted.take_committed(Offset(5), Offset(5));
+        assert_eq!(take_committed(&mut uncommitted, Offset(1), Offset(1)), []);
+        let reported = take_committed(&mut uncommitted, Offset(5), Offset(5));
         let committed = |ticket, base, duplicate| Committed {
             ticket: Ticket(ticket),
             base_offset: Offset(base),
@@ -234,7 +248,7 @@ mod tests {
         uncommitted.push(Offset(0), Offset(1), BYTES_MAX, Some(Ticket(1)));
         uncommitted.push(Offset(1), Offset(2), 1, None);
         assert!(!uncommitted.has_capacity_for(1, BYTES_MAX));
-        assert_eq!(uncommitted.take_committed(Offset(2), Offset(0)), []);
+        assert_eq!(take_committed(&mut uncommitted, Offset(2), Offset(0)), []);
         assert!(uncommitted.has_capacity_for(1, BYTES_MAX) && uncommitted.has_unacknowledged());
         assert_eq!(uncommitted.take_unacknowledged(), [Ticket(1)]);
         assert!(!uncommitted.has_unacknowledged());

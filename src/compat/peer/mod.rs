@@ -99,6 +99,11 @@ impl Links {
         self.0.give_back(now, arrived.0, effects);
     }
 
+    /// Handles a completed send.
+    pub fn handle_sent(&mut self, connection: ConnectionId) {
+        self.0.handle_sent(connection, Vec::new());
+    }
+
     delegate! {
         to self.0 {
             /// Returns the next waiting applicant.
@@ -167,8 +172,6 @@ impl Links {
                 Effects<M>);
             /// Handles a failed outgoing connection attempt.
             pub fn handle_connect_failed(&mut self, now: Mono, dial: DialToken, error: &DialError);
-            /// Handles a completed send.
-            pub fn handle_sent(&mut self, connection: ConnectionId);
             /// Handles a closed connection.
             pub fn handle_closed(&mut self, now: Mono, connection: ConnectionId);
             /// Queues a frame, as built by `encode`, for a peer.

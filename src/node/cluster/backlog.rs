@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use ringmain_peer::Peer;
 use ringmain_shard::replica::message::Message;
 
+use super::replication_frames::FrameBuilder;
+
 /// An empty queue is reused unless it has grown beyond this many messages.
 const SPARE_CAPACITY_MAX: usize = 64;
 
@@ -13,6 +15,7 @@ const SPARE_CAPACITY_MAX: usize = 64;
 pub(super) struct Backlog {
     pub(super) queues: Vec<(Peer, VecDeque<Message>)>,
     spares: Vec<VecDeque<Message>>,
+    pub(super) frame: FrameBuilder,
 }
 
 impl Backlog {

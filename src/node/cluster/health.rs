@@ -150,10 +150,11 @@ impl ShardHost {
         }
         cluster.watch.checked_at = Some(now.mono);
         self.state.send_clock(now);
-        rollout::send_report(self);
+
         let mut wrong = self.conditions();
         let shard = self.state.identity.shard;
         let (leaderless, under_replicated) = (self.state.leaderless(), self.state.under_replicated());
+        rollout::send_report(self, leaderless + under_replicated);
         if leaderless > 0 {
             let message = leaderless_message(leaderless, self.state.unreachable_nodes());
             wrong.push((Condition::Leaderless, format!("shard {shard}: {message}")));

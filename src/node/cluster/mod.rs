@@ -4,7 +4,7 @@
 //! shard's own [links](ringmain_peer). Shard 0 also has the metadata, which is a replicated partition like any other; its leader is the
 //! controller.
 //!
-//! Reading order: this file (per-iteration work), `replication` (replica messages as frames), `founding`, `metadata` (applying decisions on
+//! Reading order: this file (per-iteration work), `replication` (replica messages), `founding`, `metadata` (applying decisions on
 //! every node), `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
 //! partitions that another node leads), `echoes` (whether that node receives them), `remote_reads` (records without a local replica),
 //! `watermarks` (readers at the end of a replica), `clients` (clients that connect to leaders), `listing` (requests for all topics),
@@ -42,6 +42,7 @@ pub(crate) mod remote;
 mod remote_reads;
 mod replica_status;
 mod replication;
+mod replication_frames;
 pub(crate) mod rollout;
 pub mod shard_status;
 mod stale_directory;
@@ -194,6 +195,11 @@ impl Cluster {
             self.remote_read_cache.deadline(),
             self.watch.deadline(),
         ])
+    }
+
+    /// Whether replication messages wait for room in their connections.
+    pub(crate) fn has_backlog(&self) -> bool {
+        !self.backlog.queues.is_empty()
     }
 
     /// Whether no response is due by `latest`, no request waits for a controller, and no cached remote records have expired.

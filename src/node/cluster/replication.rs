@@ -1,28 +1,21 @@
-//! Converts replication messages to and from frames. A frame carries messages for many partitions, followed by their batches as slices.
+//! Passes replication messages between the local replicas and the links to other nodes.
 
-use std::collections::VecDeque;
-
-use bytes::Bytes;
-use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
+use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX};
 use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
-use ringmain_shard::replica::message::{Append, AppendResult, Body, Entry, Message, Restart};
-use ringmain_shard::replica::position::Position;
+use ringmain_shard::replica::message::{AppendResult, Body, Message};
 use ringmain_shard::time::Mono;
-use ringmain_wal::state::{ReplicaId, Voters};
-use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::peer::{LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart};
+use ringmain_wire::peer::Replication;
 use tracing::warn;
 
+use super::backlog::Backlog;
+use super::replication_frames::{FRAME_MESSAGES_MAX, message_of};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
-/// Maximum bytes of batches per frame, though one message always fits.
-const FRAME_BYTES: usize = 2 << 20;
-/// Maximum number of messages per frame.
-const FRAME_MESSAGES_MAX: usize = 4_096;
 /// Send queue bytes reserved for responses and other small frames, since a lost response may not be sent again.
 const RESERVED_QUEUE_BYTES: usize = 64 << 10;
 /// Maximum number of messages queued for a node that has not been heard from yet, which never happens if it cannot reach this node.
@@ -42,7 +35,7 @@ impl ShardHost {
         frame: &PeerFrame<'_>,
         effects: &mut Effects<Mail>,
     ) {
-        let replicas = match frame::decode::<Replication>(frame.body) {
+        let replicas = match frame::access::<Replication>(frame.body) {
             Ok(replicas) => replicas,
             Err(error) => {
                 return warn!(
@@ -51,7 +44,7 @@ impl ShardHost {
             }
         };
         let mut payload = frame.payload;
-        for part in replicas.parts {
+        for part in replicas.parts.iter() {
             let Some(message) = message_of(from.node, part, &mut payload, frame) else {
                 return warn!("{from} sent fewer bytes of batches than its message announces");
             };
@@ -115,21 +108,22 @@ impl ShardState {
     pub(crate) fn send_replication_messages(&mut self) {
         self.queue_replication_messages();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
-        if cluster.backlog.queues.is_empty() {
+        let Backlog { queues, frame, .. } = &mut cluster.backlog;
+        if queues.is_empty() {
             return cluster.replicas.note_congested(Vec::new());
         }
         let may_begin = cluster.past.may_begin(cluster.now, links);
-        for &mut (peer, ref mut messages) in &mut cluster.backlog.queues {
+        for &mut (peer, ref mut messages) in queues {
             let may_send = may_begin && cluster.past.has_report_from(peer.node, links);
             if !may_send {
                 // The oldest messages have been repeated since.
                 messages.drain(..messages.len().saturating_sub(UNCONTACTED_MESSAGES_MAX));
             }
             while may_send && !messages.is_empty() {
-                let (parts, payload) =
-                    take_frame(messages, links.room(peer).saturating_sub(RESERVED_QUEUE_BYTES));
-                if parts.is_empty()
-                    || links.send(peer, encode(Kind::Replication, &Replication { parts }, payload)).is_err()
+                let (body, payload) =
+                    frame.fill(messages, links.room(peer).saturating_sub(RESERVED_QUEUE_BYTES));
+                if body.parts.is_empty()
+                    || links.encode_and_send(peer, Kind::Replication, body, payload).is_err()
                 {
                     break;
                 }
@@ -141,155 +135,15 @@ impl ShardState {
     }
 }
 
-/// Takes as many messages as fit into a frame of `room` bytes.
-fn take_frame(messages: &mut VecDeque<Message>, room: usize) -> (Vec<ReplicationPart>, Vec<Bytes>) {
-    let (mut parts, mut payload, mut bytes) = (Vec::new(), Vec::new(), 0);
-    while let Some(message) = messages.front() {
-        let more = payload_bytes(&message.body);
-        // The message headers take space too.
-        let fits = bytes + more + 200 * (parts.len() + 1) <= room.min(FRAME_BYTES);
-        let is_alone = parts.is_empty() && more + 200 <= room;
-        if parts.len() == FRAME_MESSAGES_MAX || !fits && !is_alone {
-            break;
-        }
-        bytes += more;
-        if let Some(message) = messages.pop_front() {
-            parts.push(part_of(message, &mut payload));
-        }
-    }
-    (parts, payload)
-}
-
-fn payload_bytes(body: &Body) -> usize {
-    match body {
-        Body::Append(append) => {
-            let batches = append.entries.iter().filter_map(|entry| match entry {
-                Entry::Batch(batch) => Some(batch.len()),
-                Entry::EpochStart { .. } => None,
-            });
-            batches.sum()
-        }
-        Body::Restart(restart) => restart.state.len(),
-        _ => 0,
-    }
-}
-
-fn length_of(bytes: &Bytes) -> u32 {
-    u32::try_from(bytes.len()).expect("batches and states are far below 4 GiB")
-}
-
-const fn wire(position: Position) -> LogPosition {
-    LogPosition { epoch: position.epoch, offset: position.offset }
-}
-
-const fn neutral(position: LogPosition) -> Position {
-    Position { epoch: position.epoch, offset: position.offset }
-}
-
-fn part_of(message: Message, payload: &mut Vec<Bytes>) -> ReplicationPart {
-    let Message { partition, epoch, from, body } = message;
-    let mut entry_of = |entry| match entry {
-        Entry::EpochStart { epoch, voters: Voters(voters) } => ReplicationEntry::EpochStart {
-            epoch,
-            voters: voters.iter().map(|voter| (voter.node, voter.copy)).collect(),
-        },
-        Entry::Batch(batch) => {
-            let length = length_of(&batch);
-            payload.push(batch);
-            ReplicationEntry::Batch { length }
-        }
-    };
-    let word = match body {
-        Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto }) => {
-            ReplicationMessage::Append {
-                round,
-                previous: wire(previous),
-                entries: entries.into_iter().map(&mut entry_of).collect(),
-                high_watermark,
-                log_start,
-                forgotten_upto,
-            }
-        }
-        Body::Restart(Restart { round, state, replaces }) => {
-            let length = length_of(&state);
-            payload.push(state);
-            ReplicationMessage::Restart { round, length, replaces }
-        }
-        Body::Appended { round, response: AppendResult::Durable(position) } => {
-            ReplicationMessage::Durable { round, position: wire(position) }
-        }
-        Body::Appended { round, response: AppendResult::Lacks(position) } => {
-            ReplicationMessage::Lacks { round, position: wire(position) }
-        }
-        Body::Appended { round, response: AppendResult::Outdated } => ReplicationMessage::Outdated { round },
-        Body::Appended { round, response: AppendResult::Damaged } => ReplicationMessage::Damaged { round },
-        Body::RequestVote { position, is_real } => {
-            ReplicationMessage::RequestVote { position: wire(position), is_real }
-        }
-        Body::Voted { granted, is_real } => ReplicationMessage::Voted { granted, is_real },
-        Body::TimeoutNow => ReplicationMessage::TimeoutNow,
-    };
-    ReplicationPart { partition, epoch, copy: from.copy, word }
-}
-
-/// Takes the next `length` bytes of a frame's payload.
-fn take(payload: &mut &[u8], length: u32, frame: &PeerFrame<'_>) -> Option<Bytes> {
-    let (bytes, rest) = payload.split_at_checked(length as usize)?;
-    *payload = rest;
-    Some(frame.keep(bytes))
-}
-
-fn message_of(
-    node: NodeId,
-    part: ReplicationPart,
-    payload: &mut &[u8],
-    frame: &PeerFrame<'_>,
-) -> Option<Message> {
-    let ReplicationPart { partition, epoch, copy, word } = part;
-    let body = match word {
-        ReplicationMessage::Append {
-            round,
-            previous,
-            entries,
-            high_watermark,
-            log_start,
-            forgotten_upto,
-        } => {
-            let entry = |entry| match entry {
-                ReplicationEntry::EpochStart { epoch, voters } => {
-                    let voters = voters.into_iter().map(|(node, copy)| ReplicaId { node, copy });
-                    Some(Entry::EpochStart { epoch, voters: Voters(voters.collect()) })
-                }
-                ReplicationEntry::Batch { length } => take(payload, length, frame).map(Entry::Batch),
-            };
-            let entries = entries.into_iter().map(entry).collect::<Option<_>>()?;
-            let previous = neutral(previous);
-            Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto })
-        }
-        ReplicationMessage::Restart { round, length, replaces } => {
-            Body::Restart(Restart { round, state: take(payload, length, frame)?, replaces })
-        }
-        ReplicationMessage::Durable { round, position } => {
-            Body::Appended { round, response: AppendResult::Durable(neutral(position)) }
-        }
-        ReplicationMessage::Lacks { round, position } => {
-            Body::Appended { round, response: AppendResult::Lacks(neutral(position)) }
-        }
-        ReplicationMessage::Outdated { round } => Body::Appended { round, response: AppendResult::Outdated },
-        ReplicationMessage::Damaged { round } => Body::Appended { round, response: AppendResult::Damaged },
-        ReplicationMessage::RequestVote { position, is_real } => {
-            Body::RequestVote { position: neutral(position), is_real }
-        }
-        ReplicationMessage::Voted { granted, is_real } => Body::Voted { granted, is_real },
-        ReplicationMessage::TimeoutNow => Body::TimeoutNow,
-    };
-    Some(Message { partition, epoch, from: ReplicaId { node, copy }, body })
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
+    use bytes::Bytes;
     use ringmain_peer::{Introduction, LinkEvent, Links, PeerAddress};
-    use ringmain_wire::ids::{LeaderEpoch, ShardId};
+    use ringmain_shard::replica::message::Restart;
+    use ringmain_wal::state::ReplicaId;
+    use ringmain_wire::ids::{LeaderEpoch, NodeId, ShardId};
 
     use super::*;
     use crate::host::testing::{config, connect_with_other};

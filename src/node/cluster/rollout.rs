@@ -43,9 +43,9 @@ impl SyncReports {
     }
 }
 
-/// Sends this shard's report to the other nodes.
-pub(super) fn send_report(host: &mut ShardHost) {
-    let report = SyncReport { is_in_sync: is_in_sync(host) };
+/// Sends this shard's report to the other nodes. See [`is_in_sync`] for `unhealthy`.
+pub(super) fn send_report(host: &mut ShardHost, unhealthy: u64) {
+    let report = SyncReport { is_in_sync: is_in_sync(host, unhealthy) };
     let Some(links) = &mut host.state.links else { return };
     for peer in links.connected() {
         if peer.shard == ShardId(0) && links.version(peer.node) >= Kind::SyncReport.since() {
@@ -76,19 +76,21 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
             && host.state.catalog.is_member(status.node)
             && !(host.state.is_reachable(status) && has_reported)
     });
-    let nodes =
-        others.map(|status| status.node).chain((!is_in_sync(host)).then_some(host.state.identity.node));
+    let unhealthy = host.state.leaderless() + host.state.under_replicated();
+    let nodes = others
+        .map(|status| status.node)
+        .chain((!is_in_sync(host, unhealthy)).then_some(host.state.identity.node));
     nodes.map(counter).collect()
 }
 
 /// Whether this shard can accept records, its replicas have caught up and vote, and so do those of the partitions that it leads.
-fn is_in_sync(host: &ShardHost) -> bool {
+/// `unhealthy` is the number of its partitions that are leaderless or under-replicated.
+fn is_in_sync(host: &ShardHost, unhealthy: u64) -> bool {
     host.life.is_serving()
         && !host.state.is_given_up()
         && !host.state.may_lack_topics()
         && !host.state.store.lacks_disk_space()
         && !host.state.store.partitions().any(|partition| partition.is_replicated() && partition.is_damaged())
-        && host.state.leaderless() == 0
-        && host.state.under_replicated() == 0
+        && unhealthy == 0
         && host.state.catching_up() == 0
 }

@@ -5,6 +5,7 @@
 
 use core::time::Duration;
 
+use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::config::Cleanup;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::replica::status::ReplicaSyncStatus;
@@ -30,12 +31,10 @@ impl ShardState {
         };
         cluster.compaction_check_due = now + POLL_INTERVAL;
         let Some(cluster) = &self.cluster else { return };
-        let is_compacted = |id: PartitionId| {
-            let topic = self.catalog.topic_of(id);
-            topic.is_some_and(|topic| topic.settings_in_force().cleanup != Cleanup::Delete)
-        };
-        let led = self.store.partitions().filter(|partition| cluster.replicas.leads(partition.id()));
-        let held = led.filter(|partition| is_compacted(partition.id())).map(|partition| {
+        let compacted =
+            self.catalog.stored_topics().filter(|topic| topic.settings_in_force().cleanup != Cleanup::Delete);
+        let led = compacted.flat_map(Topic::partition_ids).filter(|&id| cluster.replicas.leads(id));
+        let held = led.filter_map(|id| self.store.partition(id)).map(|partition| {
             let replicas = cluster.replicas.replica_statuses(partition);
             (partition.id(), min_replica_end(partition.end(), &replicas))
         });

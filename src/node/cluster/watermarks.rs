@@ -133,7 +133,7 @@ mod tests {
             _ => None,
         });
         links.handle_connected(now, dial.unwrap(), LINK, Proof::Plain, &mut effects);
-        links.handle_sent(LINK);
+        links.handle_sent(LINK, Vec::new());
         let welcome = encode(Kind::Welcome, &Welcome { version: VERSION, from: of(2) }, []).concat();
         assert!(links.handle_received(now, LINK, Received::Lent(&welcome), &mut effects).is_none());
         node.shard_mut(0).state.links = Some(links);

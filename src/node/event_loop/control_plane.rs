@@ -3,6 +3,7 @@
 use ringmain_metadata::controller::Controller;
 use ringmain_metadata::health::full_disk_message;
 use ringmain_peer::Links;
+use ringmain_service::shard::ShardPort;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now, earliest};
 use ringmain_wire::ids::PartitionId;
@@ -114,7 +115,9 @@ pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
     let is_waiting = host.life != Lifecycle::Serving
         || state.store.needs_maintenance()
         || state.frozen_until().is_some()
-        || host.hot.watch.is_due(now) || host.hot.windows.is_active()
+        // The requests of services come with no event.
+|| state.service_port().is_some_and(ShardPort::is_woken)
+|| host.hot.watch.is_due(now) || host.hot.windows.is_active()
         // Requests that wait for capacity.
         || !clients.resumed.is_empty()
         || host.peers.has_stalled()

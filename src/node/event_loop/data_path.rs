@@ -5,6 +5,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 
 use super::control_plane;
+use crate::cluster::Cluster;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
@@ -15,16 +16,21 @@ pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
     if state.cluster.as_ref().is_some_and(|cluster| !cluster.has_started) {
         return clients.turns.control.note(Input::Control);
     }
-    if clients.turns.control.take_unpolled() {
-        let before_writes = effects.len();
-        if state.frozen_until().is_none() {
-            state.store.start_groups_early(now, effects);
-        }
-        state.feed_replicas(before_writes, now.mono, effects);
-        host.handle_store(now.mono, effects);
-    } else {
+    match clients.turns.control.take_unpolled() {
+        Input::Nothing => return stages.finish_turn(),
         // A completed send has made room for more.
-        state.send_replication_messages();
+        Input::Sent if state.cluster.as_ref().is_some_and(Cluster::has_backlog) => {
+            state.send_replication_messages();
+        }
+        Input::Sent => {}
+        Input::Records | Input::Control => {
+            let before_writes = effects.len();
+            if state.frozen_until().is_none() {
+                state.store.start_groups_early(now, effects);
+            }
+            state.feed_replicas(before_writes, now.mono, effects);
+            host.handle_store(now.mono, effects);
+        }
     }
     host.clients.poll_touched(now.mono, effects);
     host.poll_links(now.mono, effects);
@@ -39,8 +45,7 @@ pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects
         return false;
     }
     poll(host, now, effects);
-    // Their requests come with no event.
-    crate::services::poll(host, now, effects);
+
     if !host.clients.turns.control.may_skip() || control_plane::is_waiting(host, now.mono) {
         return false;
     }

@@ -8,7 +8,7 @@ mod entry;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
@@ -49,6 +49,9 @@ const SLOW_READ_THRESHOLD: Duration = Duration::from_secs(8);
 const SEND_SEGMENTS_MAX: usize = 512;
 /// Maximum bytes per send, unless a single response is larger.
 const SEND_BYTES_MAX: usize = 1024 * 1024;
+
+/// The capacity up to which a connection keeps the lists of a send for the next one.
+const SPARE_SEGMENTS_MAX: usize = 8;
 
 /// The metadata of a [`Segment`], kept while the event loop is sending its bytes.
 #[derive(Clone, Copy, Debug)]
@@ -95,6 +98,8 @@ pub struct Connection {
     ready_bytes: usize,
     /// The segments being sent, in order.
     sending: Option<Vec<Sending>>,
+    /// The emptied lists of the last send.
+    spare: (Vec<Bytes>, Vec<Sending>),
     /// When that send began.
     sending_since: Mono,
     /// The deadline by which the client must have read the whole send.
@@ -142,6 +147,7 @@ impl Connection {
             first_position: 0,
             ready_bytes: 0,
             sending: None,
+            spare: Default::default(),
             sending_since: Mono(0),
             sending_until: Mono(0),
             has_sent_records: false,
@@ -336,6 +342,13 @@ impl Connection {
         sent
     }
 
+    /// Takes back the emptied lists of a send, unless they are large.
+    pub fn recycle(&mut self, segments: Vec<Bytes>, sending: Vec<Sending>) {
+        if segments.capacity() <= SPARE_SEGMENTS_MAX {
+            self.spare = (segments, sending);
+        }
+    }
+
     /// Returns the segments of the completed or failed send, in order.
     pub fn take_sending(&mut self) -> Vec<Sending> {
         self.sending.take().unwrap_or_default()
@@ -372,10 +385,11 @@ impl Connection {
     }
 
     fn poll_send<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
-        if self.sending.is_some() || self.close_requested {
+        if self.sending.is_some() || self.close_requested || !matches!(self.responses.front(), Some(Some(_)))
+        {
             return;
         }
-        let (mut segments, mut sending, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let ((mut segments, mut sending), mut bytes) = (core::mem::take(&mut self.spare), 0);
         while let Some(Some(response)) = self.responses.front() {
             let (response_segments, response_bytes) = (response.segments().len(), response.bytes());
             let full = segments.len() + response_segments > SEND_SEGMENTS_MAX
@@ -451,145 +465,5 @@ impl Connection {
 }
 
 #[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use ringmain_shard::event::Listener;
-    use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
-    use ringmain_wire::native::messages::ProduceRequest;
-
-    use super::*;
-
-    const PAYLOAD_BYTES: u32 = 8 << 20;
-
-    fn connection(slot: u32) -> Connection {
-        Connection::new(
-            Requester {
-                connection: ConnectionId { slot, generation: 0 },
-                listener: Listener::Kafka,
-                ends: None,
-                encryption: None,
-                user: None,
-                roles: None,
-                is_node_itself: false,
-            },
-            Protocol::Native,
-            FRAME_BYTES_MAX_DEFAULT,
-        )
-    }
-
-    /// Returns a connection that has received the start of a large frame.
-    fn half_way(slot: u32) -> Connection {
-        let mut connection = connection(slot);
-        connection.greet();
-        let request = ProduceRequest::default();
-        connection.keep(&frame::encode(Api::Produce.number(), false, 0, 1, &request, PAYLOAD_BYTES));
-        connection
-    }
-
-    /// Polls the connection and returns the capacity of its receive buffer, or `None` if it is not being read.
-    fn poll(connection: &mut Connection, budget: &mut FrameBudget) -> Option<usize> {
-        let mut effects: Effects<()> = Vec::new();
-        connection.poll(Mono(0), budget, &mut effects);
-        match effects.pop() {
-            Some(Effect::Receive { into, .. }) => Some(into.map_or(0, |into| into.capacity())),
-            _ => None,
-        }
-    }
-
-    #[test]
-    fn stalled_large_frames_stay_within_the_budget() {
-        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
-        let mut stalled: Vec<Connection> = (0..100).map(half_way).collect();
-        let held: usize = stalled.iter_mut().filter_map(|connection| poll(connection, &mut budget)).sum();
-        assert!(held >= PAYLOAD_BYTES as usize && held <= 64 << 20, "{held}");
-        let unread = stalled.iter().filter(|connection| !connection.receiving).count();
-        assert!(unread > 90, "{unread}");
-    }
-
-    #[test]
-    fn budget_is_released_when_a_frame_is_handled_or_its_connection_closes() {
-        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
-        let mut first = half_way(0);
-        assert!(poll(&mut first, &mut budget).is_some());
-        let mut others: Vec<Connection> = (1..100).map(half_way).collect();
-        let unread: Vec<usize> =
-            (0..others.len()).filter(|&index| poll(&mut others[index], &mut budget).is_none()).collect();
-        first.handle_received(Mono(0));
-        first.put_back(BytesMut::new(), 0);
-        poll(&mut first, &mut budget);
-        let next = budget.poll_admitted(Mono(0));
-        assert_eq!(next, Some(others[unread[0]].client.connection));
-        assert!(poll(&mut others[unread[0]], &mut budget).is_some());
-        assert_eq!(budget.poll_admitted(Mono(0)), None);
-        others[unread[0]].handle_received(Mono(0));
-        others[unread[0]].close();
-        poll(&mut others[unread[0]], &mut budget);
-        assert_eq!(budget.poll_admitted(Mono(0)), Some(others[unread[1]].client.connection));
-    }
-
-    #[test]
-    fn no_budget_is_reserved_before_hello() {
-        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
-        let mut connection = connection(0);
-        assert!(connection.frame_bytes_max() <= 16 * 1024);
-        connection.keep(&frame::encode(0, false, 0, 1, &ProduceRequest::default(), PAYLOAD_BYTES));
-        assert_eq!(poll(&mut connection, &mut budget), Some(0));
-        connection.greet();
-        assert_eq!(connection.frame_bytes_max(), FRAME_BYTES_MAX_DEFAULT);
-    }
-
-    #[test]
-    fn fast_readers_get_more_records_and_slow_readers_fewer() {
-        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
-        let mut connection = connection(0);
-        let mut given = Vec::new();
-        let (at_once, slowly) = (Duration::from_millis(1), Duration::from_secs(10));
-        for (owner, taken_after, continues) in [
-            (None, at_once, true),
-            (Some(ShardId(0)), at_once, false),
-            (None, at_once, false),
-            (None, at_once, true),
-            (Some(ShardId(1)), at_once, true),
-            (Some(ShardId(1)), at_once, true),
-            (Some(ShardId(1)), slowly, true),
-            (Some(ShardId(1)), slowly, true),
-        ] {
-            given.push(connection.records_bytes_max() / 1024);
-            let key = connection.reserve_response();
-            connection.respond(
-                key,
-                EncodedResponse::Made(Segment { bytes: Bytes::from_static(b"some"), owner, times: None }),
-            );
-            poll(&mut connection, &mut budget);
-            connection.handle_sent(Mono(0) + taken_after);
-            if continues {
-                connection.handle_received(Mono(0));
-            }
-        }
-        given.push(connection.records_bytes_max() / 1024);
-        assert_eq!(given, [256, 256, 256, 256, 512, 1024, 2048, 1024, 512]);
-    }
-
-    #[test]
-    fn response_counts_as_unread_after_a_while() {
-        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
-        let mut connection = connection(0);
-        let key = connection.reserve_response();
-        let bytes = Bytes::from_static(b"answer");
-        connection.respond(key, EncodedResponse::Made(Segment { bytes, owner: None, times: None }));
-        assert!(!connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT), "nothing is sent");
-        poll(&mut connection, &mut budget);
-        assert!(!connection.is_untaken(Mono(1)));
-        assert!(connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT));
-        connection.handle_sent(Mono(1));
-        assert!(!connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT));
-
-        let key = connection.reserve_response();
-        let bytes = Bytes::from(vec![0; 60 * READ_BYTES_PER_SECOND_MIN]);
-        connection
-            .respond(key, EncodedResponse::Made(Segment { bytes, owner: Some(ShardId(0)), times: None }));
-        poll(&mut connection, &mut budget);
-        assert!(!connection.is_untaken(Mono(0) + Duration::from_secs(59)), "a large one takes longer");
-        assert!(connection.is_untaken(Mono(0) + Duration::from_secs(60)));
-    }
-}
+#[path = "connection_tests.rs"]
+mod tests;

@@ -119,7 +119,10 @@ impl ShardHost {
                     }
                 }
             }
-            Event::Sent { connection, .. } if links.has(connection) => links.handle_sent(connection),
+            Event::Sent { connection, segments } if links.has(connection) => {
+                links.handle_sent(connection, segments);
+                return None;
+            }
             Event::Closed { connection, .. } if links.has(connection) => {
                 links.handle_closed(mono, connection);
             }

@@ -14,13 +14,16 @@ use crate::data::fetch_messages::FetchMail;
 use crate::data::fetch_watches::SessionChange;
 
 impl ShardHost {
-    pub(crate) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
+    pub(crate) fn handle_sent(&mut self, now: Mono, id: ConnectionId, mut segments: Vec<Bytes>) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        let (sent, has_requests) = (connection.handle_sent(now), connection.has_received());
+        let (mut sent, has_requests) = (connection.handle_sent(now), connection.has_received());
         for times in sent.iter().filter_map(|sending| sending.times) {
             self.stages.handle_replied(now, times);
         }
-        self.release(sent.into_iter().map(|sending| sending.owner).zip(segments));
+        self.release(sent.drain(..).map(|sending| sending.owner).zip(segments.drain(..)));
+        if let Some(connection) = self.clients.connections.get_mut(&id) {
+            connection.recycle(segments, sent);
+        }
         if has_requests { &mut self.clients.resumed } else { &mut self.clients.touched }.push(id);
     }
 

@@ -30,6 +30,8 @@ pub(super) struct LogFiles {
     may_exceed: bool,
     /// The files used so far. The last is the current one; the others take no more groups.
     used: VecDeque<UsedFile>,
+    /// Their total size.
+    used_bytes: u64,
     /// Where the next group starts in the current file.
     position: u64,
     /// The next file, if it is ready.
@@ -62,6 +64,7 @@ impl LogFiles {
             extra_bytes: 0,
             may_exceed: false,
             used: VecDeque::new(),
+            used_bytes: 0,
             position: 0,
             ahead: None,
             next_number: 0,
@@ -75,15 +78,17 @@ impl LogFiles {
 
     /// Returns the total size of the files that exist or are being prepared.
     pub(super) fn live_bytes(&self) -> u64 {
-        let used = self.used.iter().map(|used| &used.file);
-        used.chain(&self.ahead).chain(&self.preparing).map(|file| file.bytes).sum()
+        self.used_bytes + self.coming_bytes()
+    }
+
+    fn coming_bytes(&self) -> u64 {
+        self.ahead.map_or(0, |file| file.bytes) + self.preparing.map_or(0, |file| file.bytes)
     }
 
     /// Bytes that groups can still take before a file must be forgotten.
     pub(super) fn spare_bytes(&self) -> u64 {
-        let coming: u64 = [self.ahead, self.preparing].iter().flatten().map(|file| file.bytes).sum();
         let allowed = self.limit_bytes().saturating_sub(self.live_bytes());
-        self.remaining_bytes() + coming + allowed / self.file_bytes * self.file_bytes
+        self.remaining_bytes() + self.coming_bytes() + allowed / self.file_bytes * self.file_bytes
     }
 
     /// Returns the bytes that groups can still take without another file.
@@ -111,7 +116,9 @@ impl LogFiles {
     pub(super) fn forget_before(&mut self, first_file: u32) {
         let in_use = self.used.back().map_or(0, |used| used.file.number);
         assert!(first_file <= in_use, "log file {in_use} is in use and was deleted");
-        while self.used.pop_front_if(|used| used.file.number < first_file).is_some() {}
+        while let Some(used) = self.used.pop_front_if(|used| used.file.number < first_file) {
+            self.used_bytes -= used.file.bytes;
+        }
     }
 
     /// Removes the limit on the total file size.
@@ -201,6 +208,7 @@ impl LogFiles {
 
     fn use_file(&mut self, file: PrepareFile) {
         self.used.push_back(UsedFile { file, first: None });
+        self.used_bytes += file.bytes;
         self.position = 0;
     }
 }

@@ -28,7 +28,8 @@ pub struct SortedMap<K, V> {
     hint: Hint,
 }
 
-/// Where the last lookup in a large map has ended. One request looks the same key up many times, which so takes one search.
+/// Where the last lookup in a large map has ended. One request looks the same key up many times, and a periodic check
+/// looks keys up in their order. Neither has to search then.
 #[derive(Default)]
 struct Hint(AtomicUsize);
 
@@ -256,10 +257,14 @@ impl<K, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         let hint = self.hint.get();
-        let hinted =
-            (hint.chunk <= self.earlier.len()).then(|| self.chunk(hint.chunk).get(hint.index)).flatten();
-        if hinted.is_some_and(|(other, _)| other.borrow() == key) {
-            return Some(hint);
+        let near =
+            (hint.chunk <= self.earlier.len()).then(|| self.chunk(hint.chunk).get(hint.index..)).flatten();
+        if let Some(step) =
+            near.and_then(|near| near.iter().take(2).position(|(other, _)| other.borrow() == key))
+        {
+            let position = Position { index: hint.index + step, ..hint };
+            self.hint.set(position);
+            return Some(position);
         }
         self.find(key).ok().inspect(|&position| self.hint.set(position))
     }

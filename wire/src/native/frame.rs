@@ -210,8 +210,23 @@ pub fn encode<T: Body>(
     body: &T,
     payload_length: u32,
 ) -> Bytes {
-    let mut frame = Vec::with_capacity(FRAME_CAPACITY);
-    frame.resize(HEADER_BYTES, 0);
+    Bytes::from(encode_in(
+        Vec::with_capacity(FRAME_CAPACITY),
+        (api, response, error, correlation),
+        body,
+        payload_length,
+    ))
+}
+
+/// Like [`encode`], in the memory of `frame`.
+pub(crate) fn encode_in<T: Body>(
+    mut frame: Vec<u8>,
+    (api, response, error, correlation): (u16, bool, u16, u32),
+    body: &T,
+    payload_length: u32,
+) -> Vec<u8> {
+    frame.clear();
+    frame.extend_from_slice(&[0; HEADER_BYTES]);
     // Only a body beyond the reach of 32-bit pointers can fail to serialise into memory.
     let mut frame =
         rkyv::api::high::to_bytes_in::<_, Failure>(body, frame).expect("a body within 32-bit lengths");
@@ -225,7 +240,7 @@ pub fn encode<T: Body>(
     frame[16..20].copy_from_slice(&payload_length.to_le_bytes());
     let crc = checksum(&frame[..CRC_AT], &frame[HEADER_BYTES..]);
     frame[CRC_AT..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
-    Bytes::from(frame)
+    frame
 }
 
 /// Encodes the response to a request that failed as a whole.

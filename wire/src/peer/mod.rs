@@ -53,7 +53,8 @@ pub use self::inquiry::{
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
 pub use self::replication::{
-    Held, LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
+    ArchivedLogPosition, ArchivedReplicationEntry, ArchivedReplicationMessage, ArchivedReplicationPart, Held,
+    LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
 };
 pub use self::requests::{
     ControllerOperation, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, ListChange,
@@ -397,6 +398,16 @@ pub fn encode<T: Body>(kind: Kind, body: &T, payload: impl IntoIterator<Item = B
     let payload_length = u32::try_from(payload_length).expect("a frame is far below 4 GiB");
     segments[0] = frame::encode(kind.number(), false, 0, 0, body, payload_length);
     segments
+}
+
+/// Returns what [`encode`] puts before `payload`, in the memory of `buffer`.
+///
+/// # Panics
+/// See `encode`.
+pub fn encode_head<T: Body>(buffer: Vec<u8>, kind: Kind, body: &T, payload: &[Bytes]) -> Vec<u8> {
+    let payload_length =
+        u32::try_from(payload.iter().map(Bytes::len).sum::<usize>()).expect("a frame is far below 4 GiB");
+    frame::encode_in(buffer, (kind.number(), false, 0, 0), body, payload_length)
 }
 
 #[cfg(test)]

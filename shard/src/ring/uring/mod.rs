@@ -87,20 +87,14 @@ impl Uring {
             // A failure here recurs in the submission at the end of the iteration, which reports it.
             let _ = self.ring.submit();
         }
-        self.waiting.push_back(entry);
-        self.queue_waiting();
+        if !self.waiting.is_empty() || !enqueue(&mut self.ring, &entry) {
+            self.waiting.push_back(entry);
+            self.queue_waiting();
+        }
     }
 
     fn queue_waiting(&mut self) {
-        let mut submission = self.ring.submission();
-        while let Some(entry) = self.waiting.front() {
-            // SAFETY: the entry either touches no memory (cancellation, wake-up) or was built by `start` from an operation in `slots`. That
-            // operation owns the memory and is kept until `finish`, which only its completion triggers, or is leaked.
-            if unsafe { submission.push(entry) }.is_err() {
-                break;
-            }
-            self.waiting.pop_front();
-        }
+        while self.waiting.pop_front_if(|entry| enqueue(&mut self.ring, entry)).is_some() {}
     }
 }
 
@@ -243,6 +237,13 @@ impl Drop for Uring {
             unsafe { ManuallyDrop::drop(&mut self.buffers) };
         }
     }
+}
+
+/// Adds an entry of the engine to the submission queue. Returns false if that is full.
+fn enqueue(ring: &mut IoUring, entry: &squeue::Entry) -> bool {
+    // SAFETY: the entry either touches no memory (cancellation, wake-up) or was built by `start` from an operation in `slots`. That operation
+    // owns the memory and is kept until `finish`, which only its completion triggers, or is leaked.
+    unsafe { ring.submission().push(entry) }.is_ok()
 }
 
 /// Makes `entry` produce a completion only on failure.
