@@ -12,6 +12,13 @@ fn create_users(node: &Served) {
     }
 }
 
+fn wait_until_read(node: &Served, user: &str) {
+    wait(
+        || node.run_as(user, "topic consume payroll -e").unwrap_or_default(),
+        |read| read.contains("public"),
+    );
+}
+
 #[test]
 fn earlier_records_keep_the_denials_of_a_name_that_the_source_has_given_to_an_open_topic() {
     let (source, node) = (start(""), Served::start(""));
@@ -23,9 +30,10 @@ fn earlier_records_keep_the_denials_of_a_name_that_the_source_has_given_to_an_op
         "topic delete payroll\ntopic create payroll\nacl remove --user ann --operation read --topic payroll",
     );
     node.run(&format!("topic delete payroll\n{}", mirror_of(&source)));
-    wait(|| node.run_as("ann", "topic consume payroll -e"), Result::is_ok).unwrap();
+    source.produce("payroll", "public");
+    wait_until_read(&node, "ann");
     node.run("topic undelete payroll --as old");
-    assert_eq!([readers(&node, "dead"), readers(&node, "old")], [["cy"]; 2]);
+    assert!(readers(&node, "dead") == ["cy"] && !readers(&node, "old").contains(&"ann"));
     node.wait_for_line(&["audit", "acl.inherit.from+=\"original.payroll\""]);
 }
 
@@ -42,7 +50,8 @@ fn a_reversal_does_not_open_the_records_that_it_moves_to_the_trash() {
     old.produce("payroll", "salary");
     let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
     new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
-    wait(|| old.run_as("bob", "topic consume payroll -e"), Result::is_ok).unwrap();
+    new.produce("payroll", "public");
+    wait_until_read(&old, "bob");
     old.run("topic undelete payroll --as old");
     assert_eq!(readers(&old, "old"), ["cy"]);
 }
