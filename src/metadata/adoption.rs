@@ -3,12 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_access::permissions::{Acl, AlterAcls};
+use ringmain_access::permissions::{ANY, Acl, AlterAcls, USER, denials_to_keep};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 
-use crate::catalog::{Catalog, Record};
+use crate::catalog::{Catalog, Record, Topic};
+use crate::config::originals;
+use crate::mirror::{MirrorChange, Mirrors};
+use crate::mirror_updates::MirrorUpdate;
 use crate::permissions::CHANGED_MAX;
 use crate::storage::StorageChange;
 
@@ -17,7 +20,8 @@ use crate::storage::StorageChange;
 struct Branch<'a> {
     /// The state at its end.
     catalog: Catalog,
-    users: SortedMap<&'a str, &'a Record>,
+    /// The last record that says whether a mirror follows each user, and the last that sets it.
+    users: SortedMap<&'a str, [Option<&'a Record>; 2]>,
     acls: SortedSet<&'a Acl>,
     has_set_trial: bool,
     settings: SortedSet<(TopicId, String)>,
@@ -30,7 +34,12 @@ impl<'a> Branch<'a> {
         log[..shared].iter().for_each(|record| drop(branch.catalog.apply(record)));
         for record in &log[shared..] {
             match record {
-                Record::SetUser { name, .. } => drop(branch.users.insert(name, record)),
+                Record::SetUser { name, .. } => branch.users.entry(name).or_default()[1] = Some(record),
+                Record::Mirror(update) => {
+                    if let MirrorUpdate::TrackUser { user, .. } = &**update {
+                        branch.users.entry(user).or_default()[0] = Some(record);
+                    }
+                }
                 Record::AlterAcls(alter) => {
                     branch.acls.extend(alter.add.iter().chain(&alter.remove));
                     branch.has_set_trial |= alter.trial.is_some();
@@ -64,56 +73,98 @@ impl<'a> Branch<'a> {
 pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
     let shared = own.iter().zip(later).take_while(|(own, later)| own == later).count();
     let (own, later) = (Branch::replay(own, shared), Branch::replay(later, shared));
-    let users = later.users.iter().filter(|(name, _)| !own.users.contains_key(*name));
-    let mut changes: Vec<Record> = users.map(|(_, &record)| record.clone()).collect();
-    changes.extend(missing_acls(&own, &later).into_iter().map(Record::AlterAcls));
+    // No state in between allows more than the last one.
+    let (mut changes, grants) = missing_acls(&own, &later);
+    for (_, records) in later.users.iter().filter(|(name, _)| !own.users.contains_key(*name)) {
+        changes.extend(records.iter().flatten().map(|&record| record.clone()));
+    }
     for topic in own.catalog.topics().filter(|topic| !topic.is_internal()) {
-        let Some(target) = later.catalog.by_id(topic.id).map(|topic| &topic.configs) else { continue };
+        let Some(target) = later.catalog.by_id(topic.id) else { continue };
         let is_later = |key: &String| {
             let setting = (topic.id, key.clone());
             later.settings.contains(&setting) && !own.settings.contains(&setting)
         };
         let kept = topic.configs.iter().filter(|(key, _)| !is_later(key));
-        let merged: BTreeMap<_, _> = kept.chain(target.iter().filter(|(key, _)| is_later(key))).collect();
-        if !merged.iter().map(|(&key, &value)| (key, value)).eq(&topic.configs) {
-            let entry =
-                |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
-            changes
-                .push(Record::AlterTopic { id: topic.id, configs: merged.into_iter().map(entry).collect() });
+        let merged = kept.chain(target.configs.iter().filter(|(key, _)| is_later(key)));
+        let mut merged: BTreeMap<_, _> = merged.map(|(key, value)| (key.clone(), value.clone())).collect();
+        // It was undeleted under another name, whose ACLs apply to its later records.
+        if target.name != topic.name && later.deleted.contains(&topic.id) && !own.deleted.contains(&topic.id)
+        {
+            originals::inherit(&mut merged, &target.name);
+        }
+        if merged != topic.configs {
+            let configs = merged.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
+            changes.push(Record::AlterTopic { id: topic.id, configs });
         }
     }
+    changes.extend(grants);
     changes
 }
 
-fn missing_acls(own: &Branch<'_>, later: &Branch<'_>) -> Vec<AlterAcls> {
+/// Returns the changes to ACLs that take rights away, and those that grant some.
+fn missing_acls(own: &Branch<'_>, later: &Branch<'_>) -> (Vec<Record>, Vec<Record>) {
     // The later history has granted rights on these names while it did not have these topics.
-    let deleted: Vec<&str> = own
-        .catalog
-        .topics()
-        .filter(|topic| later.deleted.contains(&topic.id) && later.catalog.visible(topic.id).is_none())
-        .map(|topic| &*topic.name)
-        .collect();
-    let exists = |acl: &Acl| later.catalog.permissions().has(acl);
-    let is_grant = |acl: &Acl| acl.is_allowed == exists(acl);
-    let mut acls: Vec<&Acl> = later.acls.iter().copied().filter(|acl| !own.acls.contains(acl)).collect();
-    acls.retain(|acl| exists(acl) != own.catalog.permissions().has(acl));
-    acls.retain(|acl| !is_grant(acl) || !deleted.iter().any(|name| acl.is_for_topic(name)));
-    // No step allows more than the last one.
-    acls.sort_by_key(|acl| is_grant(acl));
-    let step = |acls: &[&Acl]| {
-        let (add, remove) = acls.iter().map(|&acl| acl.clone()).partition(exists);
-        AlterAcls { add, remove, trial: None }
+    let is_deleted =
+        |topic: &&Topic| later.deleted.contains(&topic.id) && later.catalog.visible(topic.id).is_none();
+    let deleted: SortedSet<String> =
+        own.catalog.topics().filter(is_deleted).map(|topic| topic.name.clone()).collect();
+    let before: SortedSet<Acl> = own.catalog.permissions().iter().cloned().collect();
+    let mut after = before.clone();
+    for &acl in later.acls.difference(&own.acls) {
+        // A denial for a role or for everybody would also lock out those who have rights already.
+        let is_for_many = acl.principal.strip_prefix(USER).is_none_or(|user| user == ANY);
+        if !later.catalog.permissions().has(acl) {
+            after.remove(acl);
+        } else if !acl.is_allowed || !is_for_many || !deleted.iter().any(|name| acl.is_for_topic(name)) {
+            after.insert(acl.clone());
+        }
+    }
+    after.extend(denials_to_keep(&before, &after, &deleted));
+    let changes = |is_grant: bool| {
+        let add: Vec<Acl> =
+            after.difference(&before).filter(|acl| acl.is_allowed == is_grant).cloned().collect();
+        let remove: Vec<Acl> =
+            before.difference(&after).filter(|acl| acl.is_allowed != is_grant).cloned().collect();
+        let mut records = Vec::new();
+        for add in add.chunks(CHANGED_MAX) {
+            records.extend(tracking(later.catalog.mirrors(), add));
+            records.push(Record::AlterAcls(AlterAcls { add: add.to_vec(), ..AlterAcls::default() }));
+        }
+        let removal =
+            |remove: &[Acl]| Record::AlterAcls(AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
+        records.extend(remove.chunks(CHANGED_MAX).map(removal));
+        let trial = later
+            .catalog
+            .permissions()
+            .trial()
+            .filter(|&is_on| is_on == is_grant && later.has_set_trial && !own.has_set_trial);
+        records.extend(trial.map(|_| Record::AlterAcls(AlterAcls { trial, ..AlterAcls::default() })));
+        records
     };
-    let mut steps: Vec<AlterAcls> = acls.chunks(CHANGED_MAX).map(step).collect();
-    let trial = later.catalog.permissions().trial().filter(|_| later.has_set_trial && !own.has_set_trial);
-    steps.extend(trial.map(|_| AlterAcls { trial, ..AlterAcls::default() }));
-    steps
+    (changes(false), changes(true))
+}
+
+/// Returns the records that leave those of `acls` to `mirrors` that these have copied, so that their sources can revoke them.
+fn tracking<'a>(mirrors: &'a Mirrors, acls: &'a [Acl]) -> impl Iterator<Item = Record> {
+    mirrors.by_name.iter().filter_map(|(name, mirror)| {
+        let copied =
+            acls.iter().filter(|acl| mirror.acls.contains_key(*acl) && mirrors.copied_acls.contains(*acl));
+        let add: Vec<_> = copied.map(Acl::entry).collect();
+        let change = (!add.is_empty()).then(|| MirrorChange::TrackAcls {
+            mirror: name.clone(),
+            add,
+            remove: Vec::new(),
+        })?;
+        Some(Record::Storage(StorageChange::Mirror(Box::new(change))))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use ringmain_access::permissions::{Kind, Operation};
     use ringmain_access::users::{Secret, User};
+    use ringmain_wire::ids::{ProducerId, TimestampMs};
+    use ringmain_wire::native::mirror::MirrorSpec;
 
     use super::*;
 
@@ -162,12 +213,13 @@ mod tests {
         let settings = |text| Record::AlterTopic { id: ORDERS, configs: configs(text) };
         let shared = [created(), user("ann", true), user("bob", true), alter(&[acl("*", true)], &[])];
         let revocation = alter(&[acl("orders", false)], &[acl("*", true)]);
-        let later = [user("ann", false), user("bob", false), revocation.clone(), settings("retention.ms=6")];
+        let later = [user("ann", false), user("bob", false), revocation, settings("retention.ms=6")];
         let later = [&shared[..], &later].concat();
         let mut own =
             [&shared[..], &[user("bob", true), settings("retention.bytes=5 retention.ms=7")]].concat();
         let changes = missing_changes(&own, &later);
-        assert_eq!(changes, [user("ann", false), revocation, settings("retention.ms=7")]);
+        let acls = [alter(&[acl("orders", false)], &[]), alter(&[], &[acl("*", true)])];
+        assert_eq!(changes, [&acls[..], &[user("ann", false), settings("retention.ms=7")]].concat());
         own.extend(changes);
         own.push(alter(&[acl("*", true)], &[]));
         assert_eq!(missing_changes(&own, &later), []);
@@ -178,6 +230,37 @@ mod tests {
         let own = [created(), alter(&[acl("orders", false)], &[])];
         let opened = alter(&[acl("*", true), acl("other", true)], &[acl("orders", false)]);
         let later = [&own[..], &[Record::DeleteTopic { id: ORDERS }, opened]].concat();
-        assert_eq!(missing_changes(&own, &later), [alter(&[acl("other", true)], &[])]);
+        assert_eq!(missing_changes(&own, &later), [alter(&[acl("*", true), acl("other", true)], &[])]);
+    }
+
+    #[test]
+    fn a_topic_that_was_renamed_later_inherits_from_that_name() {
+        let renamed = [
+            StorageChange::Trash { id: ORDERS, at: TimestampMs(1) },
+            StorageChange::Reveal { id: ORDERS, name: "hr".to_owned() },
+        ];
+        let later = [&[created()][..], &renamed.map(Record::Storage)].concat();
+        let configs = configs("acl.inherit.from=hr retention.bytes=5 retention.ms=5");
+        assert_eq!(missing_changes(&[created()], &later), [Record::AlterTopic { id: ORDERS, configs }]);
+    }
+
+    #[test]
+    fn an_acl_that_a_mirror_has_copied_later_stays_the_mirrors() {
+        let mirror = |change| Record::Storage(StorageChange::Mirror(Box::new(change)));
+        let spec = MirrorSpec { name: "m".to_owned(), copies_access: true, ..MirrorSpec::default() };
+        let own = [mirror(MirrorChange::Set {
+            spec,
+            cluster: String::new(),
+            scratch: None,
+            producers_from: ProducerId(0),
+        })];
+        let grant = [acl("orders", true)];
+        let tracked = MirrorChange::TrackAcls {
+            mirror: "m".to_owned(),
+            add: vec![grant[0].entry()],
+            remove: Vec::new(),
+        };
+        let copied = [mirror(tracked), alter(&grant, &[])];
+        assert_eq!(missing_changes(&own, &[&own[..], &copied].concat()), copied);
     }
 }

@@ -6,7 +6,7 @@ use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, Topic};
 use super::config::ACL_INHERIT_FROM;
 use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
@@ -26,8 +26,8 @@ impl Command {
             Self::Alter(alter) => describe_settings_change(alter),
             Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.name, add.partitions),
             Self::Delete(delete) => format!("topic {:?} deleted", delete.name),
-            Self::AlterUser(alter) => describe_user_change(alter),
-            Self::AlterAcls(alter) => return Some(describe_permissions(alter)),
+            Self::AlterUser(alter) => describe_user_change(catalog, alter),
+            Self::AlterAcls(alter) => return Some(describe_permissions(catalog, alter)),
             Self::AlterQuota(alter) => describe_quota_change(alter),
             Self::Layout(LayoutChange::Move { moves, throttle, .. }) => {
                 return Some(describe_moves(catalog, moves, *throttle));
@@ -40,7 +40,8 @@ impl Command {
                 ));
             }
             Self::Storage(StorageChange::Undelete { id, name }) => {
-                format!("topic {} undeleted as {name:?}", name_of(*id))
+                let rights = catalog.by_id(*id).map(|topic| describe_undeletion(catalog, topic, name));
+                format!("topic {} undeleted as {name:?}{}", name_of(*id), rights.unwrap_or_default())
             }
             Self::Storage(StorageChange::PurgeTrashed { id, .. }) => {
                 format!("topic {} purged from the trash", name_of(*id))
@@ -75,7 +76,7 @@ fn describe_settings_change(alter: &AlterTopic) -> String {
     format!("settings of topic {:?}: {}{all}", alter.name, keys.join(", "))
 }
 
-fn describe_user_change(alter: &AlterUser) -> String {
+fn describe_user_change(catalog: &Catalog, alter: &AlterUser) -> String {
     let name = &alter.name;
     let is_gone = alter.is_super != Some(true) && alter.logins.iter().all(|(_, kept)| kept.is_none());
     match (alter.is_super, is_gone) {
@@ -83,15 +84,39 @@ fn describe_user_change(alter: &AlterUser) -> String {
         (_, true) => format!("user {name:?}: passwords removed"),
 
         (Some(true), _) => format!("user {name:?} may do everything"),
+        (Some(false), _) if catalog.users().get(name).is_some_and(|user| user.is_super) => {
+            format!("user {name:?}: password set, and may no longer do everything")
+        }
         _ => format!("user {name:?}: password set"),
     }
 }
 
-fn describe_permissions(alter: &AlterAcls) -> Description {
+fn describe_permissions(catalog: &Catalog, alter: &AlterAcls) -> Description {
     let added = alter.add.iter().map(|acl| format!("added {acl}"));
     let removed = alter.remove.iter().map(|acl| format!("removed {acl}"));
     let trial = alter.trial.map(|is_on| format!("trial {}", if is_on { "on" } else { "off" }));
-    Description::list("permissions".to_owned(), trial.into_iter().chain(added).chain(removed))
+    Description::list(
+        "permissions".to_owned(),
+        trial
+            .into_iter()
+            .chain(added)
+            .chain(removed)
+            .chain(describe_heirs(catalog.copies_to_protect(&catalog.renames, alter.add.iter()))),
+    )
+}
+
+fn describe_heirs(copies: Vec<(&Topic, &str)>) -> impl Iterator<Item = String> {
+    copies.into_iter().map(|(copy, name)| format!("topic {:?} inherits the ACLs of {name:?}", copy.name))
+}
+
+fn describe_undeletion(catalog: &Catalog, topic: &Topic, name: &str) -> String {
+    let inherited: Vec<String> =
+        catalog.former_names(topic).into_iter().filter(|former| former != name).collect();
+    let own = (!inherited.is_empty()).then(|| format!("it inherits the ACLs of {:?}", inherited.join(",")));
+    let (rename, acls) =
+        ([(topic.name.clone(), name.to_owned())], Vec::from_iter(catalog.permissions().iter()));
+    let copies = catalog.copies_to_protect(&rename[..usize::from(topic.name != name)], acls.into_iter());
+    own.into_iter().chain(describe_heirs(copies)).flat_map(|change| ["; ".to_owned(), change]).collect()
 }
 
 fn describe_moves(catalog: &Catalog, moves: &[Move], throttle: Option<u64>) -> Description {

@@ -150,6 +150,10 @@ pub struct Catalog {
     deleted: VecDeque<TopicId>,
     /// The names of encrypted topics that were deleted for good and have had no successor, oldest first.
     pub(super) purged_encrypted: VecDeque<String>,
+    /// The former and the later names of undeleted topics that have copies.
+    pub(super) renames: Vec<(String, String)>,
+    /// The names under which topics were undeleted, oldest first. Their backups may outlive them.
+    pub(super) undeleted_as: VecDeque<(TopicId, String)>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
     /// Sorted by node.
@@ -334,6 +338,7 @@ impl Catalog {
             Record::AlterAcls(alter) => {
                 self.permissions.alter(alter);
                 self.storage.mirrors.handle_altered_acls(alter);
+                self.protect_copies_of_renamed();
             }
             Record::Mirror(update) => changes = self.apply_mirror_update(MirrorUpdate::clone(update)),
             Record::AlterQuota(alter) => self.quotas.alter(alter),
@@ -353,7 +358,7 @@ impl Catalog {
                     }
                     self.handle_purged(&topic);
                     self.storage.drop_starts(*id);
-                    self.storage.mirrors.handle_purged_topic(*id);
+                    self.storage.mirrors.handle_purged_topic(*id, &topic.name);
                     self.restores.forget(*id);
                     changes.removed = topic.partition_ids().collect();
                     self.drop_moves(*id);

@@ -11,6 +11,10 @@ use crate::config::ACL_INHERIT_FROM;
 use crate::config::originals::{inherit, names, qualified};
 use crate::controller::AlterTopic;
 use crate::runtime_settings::Setting;
+use crate::storage::StorageChange;
+
+/// The number of renamed topics that are remembered.
+const RENAMES_MAX: usize = 10_000;
 
 impl Topic {
     /// Returns the names of the topics whose records this one has copies of.
@@ -61,6 +65,7 @@ impl Record {
     /// Returns whether this may give an existing topic further originals, and so take rights away.
     pub fn may_add_originals(&self) -> bool {
         matches!(self, Self::AlterTopic { configs, .. } if configs.iter().any(|entry| entry.key == ACL_INHERIT_FROM))
+            || matches!(self, Self::Storage(StorageChange::Reveal { .. }))
     }
 }
 
@@ -87,20 +92,64 @@ impl Catalog {
         }
     }
 
-    /// Has the copies of a topic that comes back as `name` inherit from that too, if it has denials. Otherwise they would lose readers who
-    /// have only the former name.
-    pub(crate) fn pass_on_name(&mut self, former: &str, name: &str) {
-        if self.permissions().iter().any(|acl| !acl.is_allowed && acl.is_for_topic(name)) {
-            let is_copy = |copy: &&mut Topic| copy.name != name && copy.originals().any(|it| it == former);
-            self.topics.values_mut().filter(is_copy).for_each(|copy| inherit(&mut copy.configs, name));
+    /// Returns the copies that do not inherit from a later name of their original yet, although one of `acls` denies that. Each comes with
+    /// the name. Without a denial they do not inherit from it, because that would only lock out the readers who have the former name.
+    pub(crate) fn copies_to_protect<'a>(
+        &'a self,
+        renames: &'a [(String, String)],
+        acls: impl Iterator<Item = &'a Acl> + Clone,
+    ) -> Vec<(&'a Topic, &'a str)> {
+        let denied = renames
+            .iter()
+            .filter(|(_, name)| acls.clone().any(|acl| !acl.is_allowed && acl.is_for_topic(name)));
+        let copies = denied.flat_map(|(former, name)| {
+            let lacks = move |copy: &&Topic| {
+                copy.originals().any(|it| it == former) && copy.acl_names().all(|it| it != name)
+            };
+            self.stored_topics().filter(lacks).map(move |copy| (copy, &**name))
+        });
+        copies.collect()
+    }
+
+    /// Handles a topic that has come back from the trash under another name.
+    pub(crate) fn handle_renamed(&mut self, id: TopicId, former: String, name: String) {
+        self.undeleted_as.push_back((id, name.clone()));
+        self.undeleted_as.drain(..self.undeleted_as.len().saturating_sub(RENAMES_MAX));
+        let earlier =
+            self.renames.iter().filter(|(_, later)| *later == former).map(|(first, _)| first.clone());
+        let formers: Vec<String> = earlier.chain([former.clone()]).collect();
+        self.renames.extend(formers.into_iter().map(|former| (former, name.clone())));
+        let topics = &self.topics;
+        self.renames.retain(|(former, name)| {
+            self.names.contains_key(name)
+                && topics.values().any(|copy| copy.name != *name && copy.originals().any(|it| it == former))
+        });
+        self.protect_copies_of_renamed();
+    }
+
+    /// Returns the other names under which a topic has come back from the trash, even if it has been purged since.
+    pub fn later_names(&self, id: TopicId) -> impl Iterator<Item = &str> {
+        self.undeleted_as.iter().filter(move |(topic, _)| *topic == id).map(|(_, name)| &**name)
+    }
+
+    /// Has copies inherit from the later names of their originals that have denials.
+    pub(crate) fn protect_copies_of_renamed(&mut self) {
+        let acls = if self.renames.is_empty() { return } else { Vec::from_iter(self.permissions().iter()) };
+        let copies = self.copies_to_protect(&self.renames, acls.into_iter());
+        for (id, name) in Vec::from_iter(copies.into_iter().map(|(copy, name)| (copy.id, name.to_owned()))) {
+            self.topics.entry(id).and_modify(|copy| inherit(&mut copy.configs, &name));
         }
     }
 
     /// Returns the names that a topic has to inherit if it comes back from the trash or from a backup under another name.
     pub fn former_names(&self, topic: &Topic) -> Vec<String> {
+        let (mirrors, qualified) = (self.mirrors(), qualified(&topic.name));
         let holder = self.by_name(&topic.name).filter(|holder| holder.id != topic.id);
-        let is_taken = holder.is_some_and(|holder| self.mirrors().topics.contains_key(&holder.id));
-        is_taken.then(|| qualified(&topic.name)).into_iter().chain([topic.name.clone()]).collect()
+        let is_taken = holder.is_some_and(|holder| mirrors.topics.contains_key(&holder.id))
+            || mirrors.displaced.contains(&topic.id)
+            || self.by_id(topic.id).is_none()
+                && self.permissions().iter().any(|acl| !acl.is_allowed && acl.name == qualified);
+        is_taken.then_some(qualified).into_iter().chain([topic.name.clone()]).collect()
     }
 
     /// Returns whether copies of records are protected by the ACLs of their originals.

@@ -5,6 +5,7 @@
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::{AlterQuota, Quotas};
 use ringmain_access::user_export::fingerprint;
+use ringmain_access::users::User;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{
@@ -20,6 +21,7 @@ use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
 use crate::mirror_acls::AclState;
+use crate::mirror_pattern::Filter;
 use crate::mirror_updates::StartKey;
 use crate::storage::ClusterRestore;
 
@@ -73,6 +75,8 @@ pub struct Mirrors {
     pub topics: SortedMap<TopicId, MirroredTopic>,
     /// The ACLs that mirrors have added or adopted. They remove no others.
     pub copied_acls: SortedSet<Acl>,
+    /// The topics in the trash whose names a mirror has taken, and whose ACLs it may so have changed.
+    pub(crate) displaced: SortedSet<TopicId>,
 }
 
 /// A mirror.
@@ -96,6 +100,8 @@ pub struct Mirror {
     pub users: SortedMap<String, Vec<String>>,
     /// The [starts](MirroredTopic::starts) of topics that it has not created yet.
     pub starts: SortedMap<StartKey, Vec<Offset>>,
+    /// The source's topics that it does not create: those that were deleted here after their promotion, and copies of this cluster's own.
+    pub left_out: SortedSet<StartKey>,
     /// A drill has cut it off from its source.
     pub is_disconnected: bool,
 }
@@ -185,6 +191,20 @@ impl Catalog {
         topics.filter_map(|(&id, topic)| Some((self.by_id(id)?, topic)))
     }
 
+    /// Returns the users of a promoted mirror whose changes a reversal brings to its source. One that has become a super user is not copied
+    /// back, and so would be deleted there. That is right only if it has another password.
+    pub fn users_to_follow_back(&self, mirror: &Mirror) -> Vec<String> {
+        let filter = Filter::of_users(mirror);
+        let is_followed = |(name, known): &(&String, &Vec<String>)| {
+            let is_raised = |user: &User| {
+                user.is_super && known.contains(&fingerprint(Some(&User { is_super: false, ..user.clone() })))
+            };
+            !self.users.get(name).is_some_and(is_raised)
+                || filter.as_ref().is_ok_and(|it| it.spells_out(name))
+        };
+        mirror.users.iter().filter(is_followed).map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns why clients must not append to a topic, if they must not.
     pub fn refuse_writes(&self, topic: &Topic) -> Option<Refusal> {
         let name = &topic.name;
@@ -243,6 +263,9 @@ impl Catalog {
                     },
                 );
                 if let Some(NewTopic { name, partitions, replication_factor, configs }) = new {
+                    let namesakes: Vec<TopicId> =
+                        self.trashed().filter(|(_, it)| it.name == name).map(|(_, it)| it.id).collect();
+                    self.storage.mirrors.displaced.extend(namesakes);
                     return self.apply(&Record::CreateTopic {
                         id,
                         name,
@@ -306,4 +329,11 @@ impl Catalog {
 /// Returns the message for a mirror that does not exist.
 pub fn unknown_mirror(name: &str) -> String {
     format!("there is no mirror {name:?}; see `ringmain mirror status`")
+}
+
+/// Returns the message for a mirror that cannot be given a source.
+pub fn other_source(name: &str) -> String {
+    format!(
+        "mirror {name:?} is promoted or has another source; use another name, or see `ringmain mirror reverse`"
+    )
 }

@@ -2,7 +2,7 @@
 
 use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
 use ringmain_wire::ids::TopicId;
-use ringmain_wire::native::mirror::MirrorOptions;
+use ringmain_wire::native::mirror::{MirrorOptions, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 
 use crate::mirror::Mirrors;
@@ -77,8 +77,18 @@ impl Mirrors {
         }
     }
 
-    pub(crate) fn handle_purged_topic(&mut self, id: TopicId) {
-        self.topics.remove(&id);
+    /// Handles a topic that is deleted, or moved to the trash. If it was promoted, the source's records are outdated and must not return.
+    pub(crate) fn handle_deleted_topic(&mut self, id: TopicId, name: &str) {
+        if let Some(topic) = self.topics.remove(&id).filter(|topic| topic.state == TopicState::Promoted)
+            && let Some(mirror) = self.by_name.get_mut(&topic.mirror).filter(|mirror| !mirror.is_promoted)
+        {
+            mirror.left_out.insert((name.to_owned(), topic.source));
+        }
+    }
+
+    pub(crate) fn handle_purged_topic(&mut self, id: TopicId, name: &str) {
+        self.handle_deleted_topic(id, name);
+        self.displaced.remove(&id);
         for mirror in self.by_name.values_mut() {
             mirror.later_topics.remove(&id);
         }

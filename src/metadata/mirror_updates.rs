@@ -24,6 +24,8 @@ pub enum MirrorUpdate {
     AddLaterTopics { mirror: String, topics: Vec<TopicId> },
     /// Pauses a mirror that may have been promoted in metadata that is lost.
     Pause(String),
+    /// Adds to a mirror's [`left_out`](Mirror::left_out).
+    LeaveOut { mirror: String, topics: Vec<StartKey> },
 }
 
 /// A topic's local name, and its id at the source.
@@ -90,6 +92,9 @@ impl Catalog {
             }
             MirrorUpdate::AddLaterTopics { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.later_topics.extend(topics));
+            }
+            MirrorUpdate::LeaveOut { mirror, topics } => {
+                mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.left_out.extend(topics));
             }
             MirrorUpdate::Pause(name) => {
                 mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);

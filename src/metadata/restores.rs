@@ -14,7 +14,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, Record};
 use crate::decision::{Decided, Refusal};
 use crate::level::Level;
-use crate::storage::Hidden;
+use crate::storage::{Hidden, StorageChange};
 
 /// How long after a partition has resumed a consumer may still commit for the records that were lost.
 const LATE_COMMIT_MS: i64 = 15 * 60 * 1_000;
@@ -235,9 +235,13 @@ pub(crate) fn decide(
     let is_needed = match &mut change {
         RestoreChange::Adopt(encoded) => {
             return match Record::decode(encoded) {
-                Ok(change @ (Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterTopic { .. })) => {
-                    Ok((Decided::Valid, Some(change)))
-                }
+                Ok(
+                    change @ (Record::SetUser { .. }
+                    | Record::AlterAcls(_)
+                    | Record::AlterTopic { .. }
+                    | Record::Mirror(_)
+                    | Record::Storage(StorageChange::Mirror(_))),
+                ) => Ok((Decided::Valid, Some(change))),
                 _ => Err(Refusal {
                     reason: Reason::InvalidRequest,
                     message: "this change cannot be adopted".to_owned(),

@@ -208,7 +208,9 @@ impl Catalog {
         match change {
             StorageChange::Mirror(change) => return self.apply_mirror(*change),
             StorageChange::Trash { id, at } => {
-                self.storage.mirrors.topics.remove(&id);
+                if let Some(topic) = self.topics.get(&id) {
+                    self.storage.mirrors.handle_deleted_topic(id, &topic.name);
+                }
                 self.pass_on_originals(id);
                 self.hide(id, Hidden::Trashed(at));
             }
@@ -216,13 +218,16 @@ impl Catalog {
                 let former = self.by_id(id).map(|topic| self.former_names(topic)).unwrap_or_default();
                 if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {
                     let old = core::mem::replace(&mut topic.name, name.clone());
-                    if matches!(hidden, Hidden::Trashed(_)) && old != name {
-                        for name in &former {
+                    self.names.insert(name.clone(), id);
+                    if matches!(hidden, Hidden::Trashed(_)) {
+                        for name in former.iter().filter(|&it| *it != name) {
                             crate::config::originals::inherit(&mut topic.configs, name);
                         }
-                        self.pass_on_name(&old, &name);
+                        self.storage.mirrors.displaced.remove(&id);
+                        if old != name {
+                            self.handle_renamed(id, old, name);
+                        }
                     }
-                    self.names.insert(name, id);
                 }
             }
             StorageChange::Claim { token, url } => {

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::mirror::{MirrorChange, unknown_mirror};
-use ringmain_metadata::mirror_pattern::Filter;
+
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::StorageChange;
@@ -119,11 +119,7 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
             let mut details = Box::<MirrorDetails>::default();
             (details.options, details.source_ids) = (mirror.options.clone(), source_ids);
             // A reverse mirror would delete one that has become a super user.
-            let is_copied = |name: &&String| {
-                catalog.users().get(name).is_none_or(|user| !user.is_super)
-                    || Filter::of_users(mirror).is_ok_and(|it| it.spells_out(name))
-            };
-            details.users = mirror.users.keys().filter(is_copied).cloned().collect();
+            details.users = catalog.users_to_follow_back(mirror);
             BackupResponse::Mirror(details)
         }
         BackupRequest::DisconnectMirror { of, name } => {

@@ -69,7 +69,7 @@ pub(crate) async fn repeat_changes(service: &Service) -> Result<()> {
         describe(&service.node.catalog(), change).iter().for_each(|it| it.log_as("(adoption)", "changed"));
     }
     tracing::warn!(
-        "users, ACLs and topic settings are now those of the later backup of {time}; repeat the changes that were made after it"
+        "users, ACLs and topic settings have the changes up to the backup of {time}; repeat those that were made after it"
     );
     Ok(())
 }

@@ -157,7 +157,15 @@ impl Led {
     pub(crate) fn needs_upload(&self, service: &Service) -> bool {
         let is_full = match self.mode {
             Mode::Compacted if self.chain.get().is_none() => return self.target.get().0 > Offset::ZERO,
-            Mode::Compacted if service.node.now() >= self.uploaded_at.get() + COMPACTION_WAIT / 2 => true,
+            // Compaction waits for the upload.
+            Mode::Compacted
+                if service.node.now()
+                    >= self.uploaded_at.get()
+                        + lag_max(service, self.status.get().partition)
+                            .clamp(RETENTION_WAIT, COMPACTION_WAIT / 2) =>
+            {
+                true
+            }
             Mode::ReadOnlyTier => false,
             _ => self.backlog_bytes() >= service.settings.object_bytes as u64,
         };
@@ -201,12 +209,16 @@ impl Led {
     }
 }
 
-/// Returns whether a chain is old enough to be replaced if its partition has been compacted since.
-pub(crate) fn is_old(service: &Service, id: PartitionId, chain: Chain) -> bool {
+/// Returns a partition's `max.compaction.lag.ms`.
+fn lag_max(service: &Service, id: PartitionId) -> Duration {
     let compaction =
         service.node.catalog().topic_of(id).and_then(|it| it.settings_in_force().limits().compaction);
-    let lag = compaction.map_or(Duration::MAX, |limits| Duration::from_millis(limits.lag_max_ms));
-    service.age_of(chain.started) >= lag.min(service.settings.backup_keep / 2)
+    compaction.map_or(Duration::MAX, |limits| Duration::from_millis(limits.lag_max_ms))
+}
+
+/// Returns whether a chain is old enough to be replaced if its partition has been compacted since.
+pub(crate) fn is_old(service: &Service, id: PartitionId, chain: Chain) -> bool {
+    service.age_of(chain.started) >= lag_max(service, id).min(service.settings.backup_keep / 2)
 }
 
 /// Has a partition uploaded up to `offset` without delay.

@@ -59,7 +59,8 @@ async fn examine(service: &Service) -> Result<()> {
     if !bucket.is_ahead() {
         return Ok(());
     }
-    adoption::adopt_changes(service, &bucket).await?;
+    // This comes first, because a new retention.ms ends a hold. If it fails, the records need their protection all the more.
+    let adopted = adoption::adopt_changes(service, &bucket).await;
     if service.may_be_outdated()
         || service.settings.adopts_later_records
         || !service.node.catalog().layout().recoveries().is_empty()
@@ -75,7 +76,7 @@ async fn examine(service: &Service) -> Result<()> {
     let problem = cut::warning(&service.node.catalog(), &unknown, UNKNOWN);
     problem.iter().for_each(|problem| tracing::error!("{problem}"));
     service.outdated.problem.replace(problem);
-    Ok(())
+    adopted
 }
 
 /// Keeps outdated metadata from deleting records of `topics`.

@@ -214,9 +214,23 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     let is_known = |owner: &Owner| owner.is_known(service);
     state.is_current.update(|is_current| is_current || owners.iter().all(is_known));
     let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
-    let is_elsewhere = owners.is_empty() && !service.node.catalog().storage().starts.is_empty();
+
     let may_claim = role.is_controller() && role.level >= Level::STORAGE;
     let is_same_url = latest.as_ref().is_some_and(|(_, url)| url == tier.bucket.url());
+    let is_elsewhere = {
+        let catalog = service.node.catalog();
+        let has_tiered = !catalog.storage().starts.is_empty();
+        if is_same_url {
+            let mut partitions =
+                catalog.topics().filter(|topic| !topic.is_internal()).flat_map(|topic| topic.partition_ids());
+            owners.is_empty() && (has_tiered || partitions.any(|id| catalog.has_lost_sole_disk(id)))
+        } else {
+            // A prefix that the cluster has used before knows only earlier tokens.
+            let is_former =
+                |owner: &Owner| is_known(owner) && owner.token != latest.as_ref().map(|(token, _)| *token);
+            has_tiered && owners.iter().all(is_former)
+        }
+    };
     let problem = if is_foreign {
         "the prefix belongs to another cluster; give this one a prefix of its own".to_owned()
     } else if is_elsewhere && is_same_url {

@@ -61,6 +61,9 @@ fn restored_topic(service: &Service, topic: &Topic, id: TopicId, name: &str, cut
             .filter(|&it| it != name)
             .for_each(|it| originals::inherit(&mut configs, it));
     }
+    for later in service.node.catalog().later_names(topic.id).filter(|&it| it != name && it != topic.name) {
+        originals::inherit(&mut configs, later);
+    }
     StorageChange::CreateRestored(RestoredTopic {
         id,
         name: name.to_owned(),
@@ -304,7 +307,7 @@ fn take_losses(service: &Service, id: TopicId) -> Vec<String> {
     let catalog = service.node.catalog();
     let gaps = catalog.restores().gaps.iter().filter(|(partition, _)| partition.topic == id);
     let gaps = gaps.flat_map(|(&partition, gaps)| gaps.iter().map(move |gap| (partition, &gap.offsets)));
-    let problem = "their objects are missing or corrupt";
+    let problem = "the backup lacks them, or the topic had this gap before";
     let gaps = gaps
         .map(|(partition, offsets)| cut_reader::describe_loss(&catalog.name_of(partition), offsets, problem));
     gaps.chain(service.restore.losses.borrow_mut().remove(&id).unwrap_or_default()).collect()

@@ -10,7 +10,7 @@ use super::{Command, Decided, Refusal, check_name, check_partitions};
 use crate::catalog::{Catalog, Record};
 use crate::config::READ_ONLY;
 use crate::level::Level;
-use crate::mirror::{MirrorChange, Mirrors, unknown_mirror};
+use crate::mirror::{MirrorChange, Mirrors, other_source, unknown_mirror};
 use crate::mirror_acls::AclState;
 use crate::mirror_updates::MirrorUpdate;
 use crate::storage::StorageChange;
@@ -59,6 +59,7 @@ pub(super) fn decide_update(
         MirrorUpdate::TrackUser { .. }
         | MirrorUpdate::Fence(..)
         | MirrorUpdate::AddLaterTopics { .. }
+        | MirrorUpdate::LeaveOut { .. }
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))
@@ -80,16 +81,10 @@ pub(crate) fn decide(
     }
     let is_in = |id: &TopicId, state| topics.get(id).is_some_and(|topic| topic.state == state);
     let is_needed = match &change {
-        MirrorChange::Set { spec: MirrorSpec { name, .. }, cluster, scratch, .. } => {
-            match by_name.get(name) {
-                Some(old) if old.is_promoted || (&old.cluster, &old.scratch) != (cluster, scratch) => {
-                    return refuse(format!(
-                        "mirror {name:?} is promoted or has another source; use another name, or see `ringmain mirror reverse`"
-                    ));
-                }
-                _ => true,
-            }
-        }
+        MirrorChange::Set { spec: MirrorSpec { name, .. }, scratch, .. } => match by_name.get(name) {
+            Some(old) if old.is_promoted || old.scratch != *scratch => return refuse(other_source(name)),
+            _ => true,
+        },
         MirrorChange::Follow { mirror, .. }
             if by_name.get(mirror).is_none_or(|mirror| mirror.is_promoted) =>
         {

@@ -274,3 +274,17 @@ fn restore_onto_a_new_tier(configs: &str) {
     assert_eq!(read(&super::client_of(&node), "orders"), Vec::from_iter(0..60));
     node.stop().unwrap();
 }
+
+#[test]
+fn a_prefix_from_before_a_move_is_refused_once_records_are_only_in_the_new_one() {
+    let directory = directory();
+    let [data, former, current] = ["data", "former", "current"].map(|name| directory.path().join(name));
+    for (tier, topic, configs) in [(&former, "plain", "retention.ms=-1"), (&current, "orders", TIERED)] {
+        let (node, client) = start(data.clone(), quiet(tier));
+        create(&client, topic, configs);
+        write(&client, topic, 0..2);
+        client.back_up().unwrap();
+        node.stop().unwrap();
+    }
+    assert!(refusal(&data, quiet(&former)).contains("lacks this cluster's objects"));
+}

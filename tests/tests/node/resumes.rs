@@ -386,6 +386,25 @@ fn a_partition_does_not_resume_from_a_prefix_that_has_vanished() {
     assert_eq!(read(&cluster.client(0), "orders"), [0, 1, 2]);
 }
 
+#[test]
+fn a_backup_does_not_take_an_empty_prefix_while_a_partition_waits_for_its_records() {
+    let directory = directory();
+    let (tier, aside) = (directory.path().join("tier"), directory.path().join("aside"));
+    let mut cluster = start(&tier);
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    write(&cluster.client(0), "orders", 0..2);
+    cluster.client(0).back_up().unwrap();
+    cluster.stop_node(2);
+    empty_disk(&cluster, 2);
+    move_prefix(&tier, &aside);
+    cluster.start_node(2);
+    wait(|| problems(&cluster.client(0)), |problems| problems.contains("it has been emptied"));
+    assert!(!tier.join("owners").exists());
+    move_prefix(&aside, &tier);
+    write(&cluster.client(0), "orders", 2..3);
+    assert_eq!(read(&cluster.client(0), "orders"), [0, 1, 2]);
+}
+
 /// Runs `cluster recover` on the first node. Returns what it had to say before the loss was accepted.
 pub(super) fn recover(cluster: &Cluster) -> String {
     let describe = || run(Some(cluster.native(0)), "cluster recover");

@@ -2,6 +2,7 @@
 
 use super::cluster::wait;
 use super::copies::{mirror_of, readers, start};
+use super::directory;
 use super::served::Served;
 
 const DEAD_LETTER: &str = "group configure billing --dead-letter-topic dead\ntopic consume payroll --queue billing -n 1 --ack reject";
@@ -52,17 +53,41 @@ fn a_reversal_does_not_open_the_records_that_it_moves_to_the_trash() {
     new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
     new.produce("payroll", "public");
     wait_until_read(&old, "bob");
-    old.run("topic undelete payroll --as old");
+    old.run("mirror delete m\ntopic undelete payroll --as old");
     assert_eq!(readers(&old, "old"), ["cy"]);
 }
 
 #[test]
 fn copies_follow_their_original_to_a_name_with_denials() {
-    let node = start("");
-    node.run(DEAD_LETTER);
-    assert_eq!(readers(&node, "dead"), ["cy"]);
-    node.run("acl deny --user cy --operation read --topic hr. --prefix\ntopic delete payroll\ntopic undelete payroll --as hr.pay");
-    assert_eq!(readers(&node, "dead"), [""; 0]);
+    let (deny, rename) = (
+        "acl deny --user cy --operation read --topic hr. --prefix",
+        "topic delete payroll\ntopic undelete payroll --as hr.pay",
+    );
+    for steps in [[deny, rename], [rename, deny]] {
+        let node = start("");
+        node.run(DEAD_LETTER);
+        assert_eq!(readers(&node, "dead"), ["cy"]);
+        node.run(steps[0]);
+        assert_eq!(readers(&node, "dead"), ["cy"]);
+        node.run(steps[1]);
+        assert_eq!(readers(&node, "dead"), [""; 0]);
+        node.wait_for_line(&["audit", r#"topic "dead" inherits the ACLs of "hr.pay""#]);
+    }
+}
+
+#[test]
+fn a_restored_topic_inherits_from_a_later_name_of_its_purged_original() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.run(
+        "topic delete payroll
+         topic undelete payroll --as hr
+         acl deny --user cy --operation read --topic hr
+         topic delete hr --now
+         backup restore payroll --as restored",
+    );
+    assert_eq!(readers(&node, "restored"), [""; 0]);
 }
 
 #[test]

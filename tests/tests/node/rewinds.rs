@@ -181,3 +181,19 @@ fn a_topic_that_was_compacted_for_a_while_is_restored_without_its_deleted_keys()
     assert_eq!(keys(&client, "restored")[..2], ["bob", "cy"]);
     node.stop().unwrap();
 }
+
+#[test]
+fn compaction_does_not_wait_for_the_next_backup_beyond_its_lag() {
+    let directory = directory();
+    let settings = Settings {
+        backup_interval: Some(Duration::from_secs(3_600)),
+        ..quiet(&directory.path().join("tier"))
+    };
+    let (node, client) = start_compacting(&directory.path().join("data"), settings);
+    tier::create(&client, "people", "cleanup.policy=compact segment.ms=100 max.compaction.lag.ms=100");
+    send(&client, "people", &["ann"]);
+    client.back_up().unwrap();
+    send(&client, "people", &["ann", "ann"]);
+    wait(|| keys(&client, "people"), |keys| keys.len() == 1);
+    node.stop().unwrap();
+}
