@@ -138,7 +138,11 @@ impl AclMemory {
                 AclState::Present if moved.needs(acl) => kept.extend((!is_in_force()).then_some(acl)),
                 _ if is_detached(acl) && (!acl.is_allowed || is_in_force()) => {}
                 AclState::Present
-                    if !acl.is_allowed && acl.kind == Kind::Topic && is_qualified(&acl.name) => {}
+                    if !acl.is_allowed
+                        && acl.kind == Kind::Topic
+                        && !acl.is_prefix
+                        && is_qualified(&acl.name)
+                        && !attached.contains(&acl.name) => {}
                 AclState::Present if protects_unrelated(acl) => retained.push(acl),
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {

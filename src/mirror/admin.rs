@@ -5,11 +5,13 @@ use core::fmt::Display;
 use ringmain_access::user_export::fingerprint;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
+use ringmain_metadata::mirror::other_source;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
 use ringmain_metadata::mirror_updates::{Definition, MirrorUpdate};
 use ringmain_service::rpc;
 use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::{
     ALL_ACLS, CreateMirrorRequest, FENCED, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
@@ -205,6 +207,19 @@ impl Service<'_> {
         let mut client = Client::new(mirror);
         let metadata = client.metadata(self.host, None).await?;
         mirror.cluster.clone_from(&metadata.cluster);
+        // A restored cluster has another id, but its topics keep theirs.
+        let (catalog, name) = (self.host.catalog(), &mirror.spec.name);
+        let is_restored = || {
+            let ids: SortedSet<TopicId> = metadata.topics.values().map(|topic| topic.id).collect();
+            catalog
+                .topics_of_mirror(name)
+                .any(|(_, it)| it.source != TopicId::default() && ids.contains(&it.source))
+        };
+        if catalog.mirrors().by_name.get(name).is_some_and(|old| old.cluster != metadata.cluster)
+            && !is_restored()
+        {
+            return Err(other_source(name));
+        }
         Ok((client, metadata))
     }
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use futures_util::lock::Mutex;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
@@ -36,6 +37,7 @@ const UNCONFIRMED: &str =
 pub(crate) const REFUSAL_REMEDY: &str = "if it has changed between queue and consumer group, run `ringmain group delete` on this cluster, or else leave it out with --exclude-groups";
 /// How many groups that the source has dropped are remembered.
 const DROPPED_MAX: usize = 100;
+const NAMES_PER_COMMAND: usize = 512;
 
 /// What one controller knows of a mirror.
 pub(crate) struct Session {
@@ -263,6 +265,11 @@ impl Service<'_> {
                         Err(problem) => Err(problem),
                     };
                 plan.problems.extend(result.err().map(|problem| (topic, problem)));
+            }
+            for topics in plan.left_out.chunks(NAMES_PER_COMMAND) {
+                let update =
+                    MirrorUpdate::LeaveOut { mirror: mirror.spec.name.clone(), topics: topics.to_vec() };
+                problems.extend(self.submit_for(mirror, update.into_command()).await.err());
             }
             notes.extend(plan.notes());
             problems.extend(

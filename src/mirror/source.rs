@@ -164,7 +164,7 @@ impl Client {
                 }
                 Ok(Metadata { cluster, .. }) => {
                     self.connections.remove(&address);
-                    first_error.get_or_insert(format!("{address} now belongs to another cluster, {cluster}"));
+                    first_error.get_or_insert(format!("{address} now belongs to another cluster, {cluster}; if that is the source, restored from a backup, run `ringmain mirror create` again"));
                 }
                 Err(error) => drop(first_error.get_or_insert(error)),
             }

@@ -11,10 +11,11 @@ use ringmain_metadata::config::{
     self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
 };
 use ringmain_metadata::controller::{AlterTopic, Command, check_name, default_replication_factor};
-use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic, SOURCE_CLUSTER};
+use ringmain_metadata::mirror::{Mirror, MirrorChange, MirroredTopic, NewTopic, SOURCE_CLUSTER};
 use ringmain_metadata::mirror_pattern::Filter;
+use ringmain_metadata::mirror_updates::StartKey;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::TopicId;
+use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
@@ -34,11 +35,13 @@ use crate::{Result, Service};
 const NOT_ENCRYPTED: &str =
     "it is encrypted at the source, but not here; delete the topic here to copy it again";
 
+const HAS_GAPS: &str = "it was restored without some of its records";
 const UNMATCHED: &str = "the mirror's pattern no longer matches these topics; they are copied until they are promoted, or deleted here";
 const RESERVED: &str =
     "topics whose names begin with two underscores are copied only if --topics spells them out";
 const ABSENT: &str = "the source has no such topics, or hides them from the mirror's user";
 const CYCLE: &str = "these topics are not copied, because they are copies of what this cluster has";
+const LEFT_OUT: &str = "these topics are not copied, because they were deleted here after their promotion, or come from this cluster";
 const SHORT_TOMBSTONE_LIFETIME: &str = "a key that is deleted during the first copy can stay if that takes longer than delete.retention.ms; raise it at the source until then";
 
 /// Kafka's codes for the resource type of topics, and for a value that is set on the topic itself.
@@ -69,6 +72,8 @@ pub(crate) struct Plan {
     pub(crate) deleted: SortedSet<Rc<str>>,
     /// The source's topics that are copies of this cluster's, and are left out.
     cycles: SortedSet<Rc<str>>,
+    /// Those among them that the metadata does not have yet.
+    pub(crate) left_out: Vec<StartKey>,
     /// The topics to which each note applies.
     notes: SortedMap<String, Vec<Rc<str>>>,
 }
@@ -163,6 +168,11 @@ fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
     (alter.set.len() + alter.unset.len() > 0).then_some(Command::Alter(alter))
 }
 
+/// Returns the command that stops a partition, unless it is stopped.
+fn stop(topic: &MirroredTopic, id: PartitionId, reason: &str) -> Option<Command> {
+    (!topic.stopped.contains_key(&id.index)).then(|| MirrorChange::Stop(id, reason.to_owned()).into_command())
+}
+
 impl Service<'_> {
     /// Fails unless a dead-letter topic inherits here all that it does at the source, where that changes just before new letters arrive.
     pub(crate) async fn check_originals(
@@ -197,6 +207,23 @@ impl Service<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a drill copies a topic. The source's ACLs reach only those that a real mirror follows.
+    fn is_drilled(&self, mirror: &Mirror, name: &str) -> bool {
+        let catalog = self.host.catalog();
+        let original = catalog.by_name(&[&mirror.options.prefix, name].concat());
+        original.is_some_and(|topic| catalog.mirrors().unpromoted(topic.id).is_some())
+            && check_name(&local_name(mirror, name)).is_ok()
+    }
+
+    /// Returns whether a topic that this cluster lacks is not to be created.
+    fn is_left_out(&self, mirror: &Mirror, key: &StartKey) -> bool {
+        let catalog = self.host.catalog();
+        let is_listed =
+            catalog.mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| it.left_out.contains(key));
+        is_listed
+            && catalog.by_name(&key.0).is_none_or(|topic| !catalog.mirrors().topics.contains_key(&topic.id))
     }
 
     /// Returns the source's names of the topics that a mirror has and has not promoted.
@@ -298,7 +325,12 @@ impl Service<'_> {
                 );
             } else if plan.cycles.contains(name) {
                 plan.notes.entry(CYCLE.to_owned()).or_default().push(Rc::clone(name));
-            } else if mirror.scratch.is_none() || check_name(&local_name(mirror, name)).is_ok() {
+                // The source cannot tell once this cluster has been restored under another id.
+                let key = (local_name(mirror, name), metadata.topics[name].id);
+                plan.left_out.extend((!self.is_left_out(mirror, &key)).then_some(key));
+            } else if self.is_left_out(mirror, &(local_name(mirror, name), metadata.topics[name].id)) {
+                plan.notes.entry(LEFT_OUT.to_owned()).or_default().push(Rc::clone(name));
+            } else if mirror.scratch.is_none() || self.is_drilled(mirror, name) {
                 plan.read_only
                     .extend((value_of(&result.configs, READ_ONLY) == Some("true")).then(|| Rc::clone(name)));
                 let planned = check(result.error_code, "its settings")
@@ -378,8 +410,13 @@ impl Service<'_> {
                     .then(|| MirrorChange::AddPartitions(topic.id, partitions).into_command()),
             );
             commands.extend(alter(topic, settings));
+            let gaps = catalog.restores().gaps.iter().filter(|(id, _)| id.topic == topic.id);
+            commands.extend(gaps.filter_map(|(&id, _)| stop(mirrored, id, HAS_GAPS)));
             match (is_encrypted, topic.settings_in_force().is_encrypted) {
-                (true, false) => plan.problems.extend([(Rc::clone(name), NOT_ENCRYPTED.to_owned())]),
+                (true, false) => {
+                    plan.problems.push((Rc::clone(name), NOT_ENCRYPTED.to_owned()));
+                    commands.extend(topic.partition_ids().filter_map(|id| stop(mirrored, id, NOT_ENCRYPTED)));
+                }
                 (false, true) => notes.push("it is encrypted here, but not at the source".to_owned()),
                 _ => {}
             }

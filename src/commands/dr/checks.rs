@@ -129,11 +129,7 @@ pub(super) async fn group_offsets(
     for group in groups {
         let mut offsets = offsets_of(client, &group).await?;
         offsets.retain(|it| {
-            it.offset >= Offset::ZERO
-                && mirror
-                    .topics
-                    .iter()
-                    .any(|topic| topic.name == it.topic && topic.state != TopicState::Promoted)
+            it.offset >= Offset::ZERO && mirror.topics.iter().any(|topic| topic.name == it.topic)
         });
         if !offsets.is_empty() {
             all.insert(group, offsets);

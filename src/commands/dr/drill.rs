@@ -17,7 +17,7 @@ use super::{DrillArguments, hook};
 use crate::clock::{instant, now};
 use crate::common::Format;
 use crate::failure::{Failure, note};
-use crate::mirror::access::acls;
+
 use crate::mirror::promote::promote;
 use crate::mirror::request;
 use crate::mirror::reverse::{Reversal, group_filter};
@@ -155,12 +155,7 @@ impl<'a> Drill<'a> {
                         topic.name
                     )));
                 }
-                if mirror.copies_access
-                    && !reversal.options.limits_acls(&mirror.pattern)
-                    && acls(&reversal.new).await?.difference(&acls(&reversal.old).await?).next().is_some()
-                {
-                    return Err(failed("this cluster has ACLs that the primary lacks".to_owned()));
-                }
+                reversal.check_grants_nothing(mirror).await?;
                 Ok("the primary can reach this cluster".to_owned())
             };
             recorder.step(Step::WAY_BACK, dry_run).await?;
@@ -205,6 +200,7 @@ impl<'a> Drill<'a> {
             );
             self.recorder.report.advise(&advice);
         }
+        self.mirror.topics.retain(|topic| topic.state == TopicState::Mirroring);
         let baseline = self.baseline(&standby, false).await?;
         let scratch = Scratch { prefix: self.prefix.clone(), since: self.since };
         let (of, name) = (self.mirror.name.clone(), self.scratch.clone());
@@ -327,13 +323,6 @@ impl<'a> Drill<'a> {
             recorder.report.set_rto(started.elapsed());
         }
         recorder.step(Step::RATES_AFTER, self.traffic.measure(&standby)).await;
-        // A topic that was promoted earlier no longer follows the primary.
-        let mut promoted = promoted.clone();
-        let is_followed = |name: &str| {
-            self.mirror.topics.iter().any(|it| it.name == name && it.state != TopicState::Promoted)
-        };
-        promoted.topics.retain(|topic| topic.name.strip_prefix(&prefix).is_some_and(is_followed));
-        let (promoted, recorder) = (&promoted, &mut self.recorder);
         let comparison =
             Comparison { standby: &standby, promoted, reference, prefix: &prefix, since: self.since };
         let mut samples = Samples::new();

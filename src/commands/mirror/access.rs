@@ -1,9 +1,12 @@
 //! The part of `mirror reverse` that takes rights away on the old primary, which the reverse mirror would not.
 
-use ringmain_access::permissions::{ANY, Acl, Kind, denials_to_keep};
+use ringmain_access::permissions::{ANY, Acl, Kind, Operation, denials_to_keep, without_memberships};
+use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, TopicSummary};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
 use ringmain_metadata::inherited_acls::for_earlier_records;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
@@ -15,11 +18,59 @@ use crate::common::Format;
 use crate::failure::{Failure, note};
 
 /// Returns all ACLs of a cluster.
-pub(crate) async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
+async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
     Ok(client.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect())
 }
 
+/// Returns whether one of `acls` allows on a topic what `acl` does.
+fn is_granted(acls: &SortedSet<Acl>, acl: &Acl, topic: &str) -> bool {
+    acls.iter().any(|it| {
+        (it.is_allowed, &it.principal, &it.host) == (true, &acl.principal, &acl.host)
+            && [acl.operation, Operation::All].contains(&it.operation)
+            && it.is_for_topic(topic)
+    })
+}
+
 impl Reversal {
+    /// Fails if the reverse mirror would bring the old primary users or ACLs that it lacks.
+    pub(crate) async fn check_grants_nothing(&self, status: &MirrorStatus) -> Result<(), Failure> {
+        let refuse = |what: String| Err(Failure::failed("check_failed", format!("this cluster has {what}")));
+        if status.copies_access {
+            let (old, new) = (acls(&self.old).await?, acls(&self.new).await?);
+            let further = if self.options.limits_acls(&status.pattern) {
+                let old = without_memberships(&old);
+                let opens = |acl: &Acl| {
+                    status
+                        .topics
+                        .iter()
+                        .any(|it| acl.is_for_topic(&it.name) && !is_granted(&old, acl, &it.name))
+                };
+                without_memberships(&new).into_iter().find(|acl| acl.is_allowed && opens(acl))
+            } else {
+                new.difference(&old).next().cloned()
+            };
+            further.map_or(Ok(()), |acl| {
+                refuse(format!("ACLs that the primary lacks, such as: {}", printable(&acl.to_string())))
+            })?;
+        }
+        if self.options.users.is_some() {
+            let filter = Filter::of_users(&Mirror { options: self.options.clone(), ..Mirror::default() });
+            let (filter, old) = (
+                filter.map_err(|problem| Failure::failed("invalid_pattern", problem))?,
+                self.old.list_users().await?,
+            );
+            let mut new = self.new.list_users().await?;
+            new.retain(|user| {
+                if user.is_super { filter.spells_out(&user.name) } else { filter.matches(&user.name) }
+            });
+            let further = new.iter().find(|user| old.iter().all(|it| it.name != user.name));
+            further.map_or(Ok(()), |user| {
+                refuse(format!("users that the primary lacks, such as {:?}", user.name))
+            })?;
+        }
+        Ok(())
+    }
+
     /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
     pub(super) async fn prepare_acls(
         &self,
@@ -58,7 +109,12 @@ impl Reversal {
         let is_removed =
             |acl: &&Acl| match (acl.kind == Kind::Topic && !acl.is_prefix && acl.name != ANY, is_limited) {
                 // The mirror has copied no others. The wider ACLs that stay must not lose the denials that limit them.
-                (is_literal, true) => is_literal && acl.is_allowed && is_mirrored(&acl.name),
+                (is_literal, true) => {
+                    is_literal
+                        && acl.is_allowed
+                        && is_mirrored(&acl.name)
+                        && !is_granted(&promoted, acl, &acl.name)
+                }
                 // A topic in the trash may inherit from any name.
                 (true, false) => is_mirrored(&acl.name) || acl.is_allowed && !own.contains(&acl.name),
                 (false, false) => true,

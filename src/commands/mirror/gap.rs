@@ -80,6 +80,38 @@ pub(super) async fn find(
     Ok(gaps)
 }
 
+/// Returns what the old primary has of the records that a restore of the promoted cluster has left out, before its `later` gaps.
+pub(super) async fn find_unrestored(
+    old: &Client,
+    new: &Client,
+    topic: &str,
+    later: &[Gap],
+) -> Result<Vec<Gap>, Failure> {
+    let (ends, mut gaps) = (read::known_ends(old, topic).await?, Vec::new());
+    for missing in new.list_gaps(Some(topic)).await? {
+        let partition = missing.index.get();
+        let Some(own) = ends.get(partition as usize) else { continue };
+        let end =
+            later.iter().find(|gap| gap.partition == partition).map_or(own.end.get(), |gap| gap.from_offset);
+        let (from_offset, to_offset) =
+            (missing.offsets.start.max(own.start).get(), missing.offsets.end.get().min(end));
+        gaps.extend((from_offset < to_offset).then_some(Gap {
+            partition,
+            from_offset,
+            to_offset,
+            diverged: false,
+            records: 0,
+            file: None,
+        }));
+    }
+    Ok(gaps)
+}
+
+/// Returns whether the promoted cluster encrypts a topic that the old primary does not. That cannot be changed in place.
+pub(super) async fn lacks_encryption(old: &Client, new: &Client, topic: &str) -> Result<bool, Failure> {
+    Ok(settings(new, topic).await?.is_encrypted && !settings(old, topic).await?.is_encrypted)
+}
+
 /// Returns whether the old primary has deleted records that the promoted cluster has, and is to keep. A mirror only appends.
 pub(super) async fn lacks_start(old: &Client, new: &Client, topic: &str) -> Result<bool, Failure> {
     let (own, kept) = (settings(old, topic).await?.limits(), settings(new, topic).await?.limits());

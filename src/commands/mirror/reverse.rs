@@ -493,7 +493,9 @@ impl Reversal {
                     note(format, "gap_saved", &format!("saved {} to {file}", counted(gap.records, "record")));
                 }
             }
-            let continues = gaps.is_empty() && !gap::lacks_start(&self.old, &self.new, &name).await?;
+            let continues = gaps.is_empty()
+                && !gap::lacks_start(&self.old, &self.new, &name).await?
+                && !gap::lacks_encryption(&self.old, &self.new, &name).await?;
             if continues {
                 adopt.push(id);
             } else {
@@ -511,7 +513,11 @@ impl Reversal {
         is_original: bool,
         replaces_diverged: bool,
     ) -> Result<Vec<Gap>, Failure> {
-        let gaps = gap::find(&self.old, &self.new, topic, is_original).await?;
+        let mut gaps = gap::find(&self.old, &self.new, topic, is_original).await?;
+
+        if !topic.partitions.is_empty() {
+            gaps.extend(gap::find_unrestored(&self.old, &self.new, &topic.name, &gaps).await?);
+        }
         if !self.saves_plaintext && gaps.iter().any(|gap| gap.from_offset < gap.to_offset) {
             let configs = self.old.describe_topic(&topic.name).await?.configs;
             if configs.iter().any(|entry| entry.key == ENCRYPTION && entry.value == "on") {

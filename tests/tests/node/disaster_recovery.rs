@@ -138,6 +138,17 @@ fn after_a_planned_promotion_topics_are_adopted() {
 }
 
 #[test]
+fn acls_that_are_not_in_force_survive_a_reversal() {
+    let (east, west) = mirrored();
+    east.run("acl deny --user eve --operation read --topic orders");
+    west.run("mirror promote dr");
+    west.run(&format!("mirror reverse dr {}", route(&east, &west)));
+    assert_eq!([&east, &west].map(|site| site.run("acl list").to_string().contains("eve")), [true; 2]);
+    east.stop();
+    west.stop();
+}
+
+#[test]
 fn after_a_forced_promotion_the_gap_is_saved() {
     let (east, west) = mirrored();
     west.run("mirror promote dr --force");

@@ -52,7 +52,7 @@ fn a_topic_that_both_clusters_have_created_is_saved_before_it_is_replaced() {
 #[test]
 fn neither_a_user_nor_a_password_that_was_withdrawn_after_the_promotion_returns() {
     let (east, west) = start();
-    let users = ["leaver", "renewed", "shop", "shared"];
+    let users = ["leaver", "renewed", "shop", "shared", "raised"];
     users.iter().for_each(|user| drop(east.run(&format!("user create {user} --password-file password"))));
     west.run(&format!("{} --users *", mirror_as("root", &east)));
     wait(|| west.run("user list"), |listed| users.iter().all(|user| listed.contains(user)));
@@ -62,10 +62,12 @@ fn neither_a_user_nor_a_password_that_was_withdrawn_after_the_promotion_returns(
          user password shared --password-file other
          mirror promote dr
          user delete leaver
+         user delete raised
+         user create raised --super --password-file other
          user password renewed --password-file other",
     );
     reverse(&west, &east, "").unwrap();
-    assert_eq!(users.map(|user| east.run_as(user, "topic list").is_ok()), [false, false, true, true]);
+    assert_eq!(users.map(|user| east.run_as(user, "topic list").is_ok()), [false, false, true, true, false]);
     assert!(east.run("user list").contains("renewed"));
 }
 
@@ -213,5 +215,29 @@ fn a_drill_passes_over_promoted_topics() {
     west.run(&format!("{}\nmirror promote dr --topics moved", mirror_as("root", &east)));
     west.run("group seek readers --topic moved --to 1");
     wait_for_status(&west, "groups: readers");
-    assert!(west.run("dr drill dr --sample 200ms --wait 60s").contains("1 group at or after the baseline"));
+    let report = west.run("dr drill dr --sample 200ms --wait 60s");
+    assert!(
+        report.contains("1 group at or after the baseline") && report.contains("1 topic caught up"),
+        "{report}"
+    );
+}
+
+#[test]
+fn a_drill_for_real_is_refused_if_it_would_give_the_primary_users_or_rights() {
+    let (east, west) = start();
+    west.run(&format!("{} --topics orders --users *", mirror_as("root", &east)));
+    let route = format!("--to {} --from kafka://{}", east.address("native"), west.address("kafka"));
+    let info: serde_json::Value = serde_json::from_str(&west.run("cluster info --format json")).unwrap();
+    let cluster = info["cluster_id"].as_str().unwrap();
+    let drill = format!(
+        "dr drill dr --for-real --cluster {cluster} {route} --source-user root --source-password-file password --sample 200ms"
+    );
+    for (change, refusal) in [
+        ("user create local --password-file password", "users"),
+        ("acl allow --user local --operation read --topic *", "ACLs"),
+    ] {
+        west.run(change);
+        let report = west.run_as("root", &drill).unwrap_err();
+        assert!(report.contains(&format!("{refusal} that the primary lacks")), "{report}");
+    }
 }

@@ -31,6 +31,7 @@ mod members;
 mod mirror;
 mod mirror_compaction;
 mod mirror_options;
+mod mirror_restores;
 mod namesakes;
 mod openapi;
 mod outages;

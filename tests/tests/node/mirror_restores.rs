@@ -1,0 +1,128 @@
+//! Mirrors whose clusters are restored from backups, or whose topics are deleted or encrypted on one side.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::TempDir;
+
+use super::cluster::wait;
+use super::directory;
+use super::failovers::{mirror_as, start, wait_for_status};
+use super::mirror_options::{reverse, wait_for_values};
+use super::served::Served;
+
+fn url(bucket: &TempDir) -> String {
+    format!("file://{}", bucket.path().display())
+}
+
+fn back_up(node: &Served) {
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+}
+
+fn remove_files_with(directory: &Path, text: &str) {
+    for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            remove_files_with(&path, text);
+        } else if String::from_utf8_lossy(&fs::read(&path).unwrap()).contains(text) {
+            fs::remove_file(path).unwrap();
+        }
+    }
+}
+
+#[test]
+fn records_that_a_restored_standby_lacks_stop_its_promotion_and_are_saved_by_a_reversal() {
+    let (bucket, east) = (directory(), Served::start(""));
+    let west = Served::start(&format!("--tier {}", url(&bucket)));
+    east.run("topic create orders");
+    west.run(&mirror_as("root", &east));
+    let values = [1, 22_222_222, 3];
+    for (count, value) in (1..).zip(values) {
+        east.produce("orders", &value.to_string());
+        wait_for_values(&west, "orders", &values[..count]);
+        back_up(&west);
+    }
+    drop(west);
+    remove_files_with(bucket.path(), "22222222");
+    let west = Served::start(&format!("--restore {} --accept-missing-records", url(&bucket)));
+    west.run("mirror resume dr");
+    wait_for_status(&west, "restored without some of its records");
+    west.run_as("root", "mirror promote dr").unwrap_err();
+    west.run("mirror promote dr --force");
+    let report = reverse(&west, &east, " --replace-diverged").unwrap();
+    assert!(report.contains("saved 3 records"), "{report}");
+}
+
+#[test]
+fn a_reversal_saves_what_a_restore_after_the_promotion_has_left_out() {
+    let (bucket, east) = (directory(), Served::start(""));
+    let west = Served::start(&format!("--tier {}", url(&bucket)));
+    east.run("topic create orders");
+    west.run(&mirror_as("root", &east));
+    let values = [11_111_111, 2];
+    for (count, value) in (1..).zip(values) {
+        east.produce("orders", &value.to_string());
+        wait_for_values(&west, "orders", &values[..count]);
+        back_up(&west);
+    }
+    west.run("mirror promote dr");
+    back_up(&west);
+    drop(west);
+    remove_files_with(bucket.path(), "11111111");
+    let west = Served::start(&format!("--restore {} --accept-missing-records", url(&bucket)));
+    let report = reverse(&west, &east, "").unwrap();
+    assert!(report.contains("saved 1 record to"), "{report}");
+}
+
+#[test]
+fn a_restored_region_is_followed_again_and_does_not_get_its_own_records_back() {
+    let (bucket, west) = (directory(), Served::start(""));
+    let east = Served::start(&format!("--tier {}", url(&bucket)));
+    east.run("topic create orders");
+    east.produce("orders", "1");
+    let follow = |node: &Served, source: &Served, prefix| {
+        node.run_as("root", &format!("{} --prefix {prefix}", mirror_as("root", source)))
+    };
+    follow(&west, &east, "east.").unwrap();
+    follow(&east, &west, "west.").unwrap();
+    wait_for_values(&west, "east.orders", &[1]);
+    back_up(&east);
+    drop(east);
+    let east = Served::start(&format!("--restore {}", url(&bucket)));
+    east.run("mirror resume dr");
+    follow(&east, &west, "west.").unwrap();
+    assert!(!east.run("topic list").contains("west.east.orders"));
+    assert!(follow(&west, &Served::start(""), "east.").unwrap_err().contains("another source"));
+    follow(&west, &east, "east.").unwrap();
+    east.produce("orders", "2");
+    wait_for_values(&west, "east.orders", &[1, 2]);
+}
+
+#[test]
+fn a_promoted_topic_that_is_deleted_is_not_copied_again() {
+    let (east, west) = start();
+    west.run(&format!(
+        "{}\nmirror promote dr --topics orders\ntopic delete orders",
+        mirror_as("root", &east)
+    ));
+    assert!(west.run(&mirror_as("root", &east)).contains("deleted here after their promotion"));
+    west.run("topic undelete orders");
+    west.produce("orders", "4");
+}
+
+#[test]
+fn a_reversal_replaces_a_topic_that_only_the_promoted_cluster_encrypts() {
+    let keys = directory();
+    fs::write(keys.path().join("key"), "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=").unwrap();
+    let [east, west] =
+        [(); 2].map(|()| Served::start(&format!("--master-key-file {}", keys.path().join("key").display())));
+    east.run("topic create orders");
+    east.produce("orders", "1");
+    west.run(&format!(
+        "cluster config set topics.encryption on\n{}\nmirror promote dr",
+        mirror_as("root", &east)
+    ));
+    reverse(&west, &east, "").unwrap();
+    assert!(east.run("topic describe orders").contains("encryption=on"));
+    east.run("mirror promote dr --timeout 60s");
+    wait_for_values(&east, "orders", &[1]);
+}
