@@ -67,6 +67,8 @@ impl Store {
         let every = self.retention.every;
         let due = *self.retention.due.get_or_insert_with(|| {
             self.retention.began = now.wall;
+            // A jump before the first check is noticed only against this reading.
+            self.retention.clock.read(now);
             now.mono + every
         });
         if now.mono < due || self.closing {

@@ -115,6 +115,14 @@ fn record_with_a_future_timestamp_expires_with_those_that_arrived_with_it() {
 }
 
 #[test]
+fn a_clock_jump_before_the_first_retention_check_is_not_trusted() {
+    let mut node = Node::new(flush_config(), 9);
+    node.produce(appended(), 2, 10).unwrap();
+    node.set_clock(30 * 24 * 3_600_000);
+    assert_eq!(log_start_after(&mut node, appended(), 40_000), Offset(0));
+}
+
+#[test]
 fn records_that_a_clock_jump_would_expire_stay_for_an_hour_and_it_is_reported() {
     const MONTH_MS: i64 = 30 * 24 * 3_600_000;
     let mut node = Node::new(flush_config(), 9);
