@@ -1,7 +1,7 @@
 //! Compares the progress of groups and queues on two clusters.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, ClientError, GroupListing, GroupOffset, Start};
@@ -12,8 +12,10 @@ use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
-/// How long members that have died with the old primary's clients get to expire. Kafka's default session lasts 45 s.
+/// How long members on the old primary get to stop, and those of queues to expire. Kafka's default session lasts 45 s.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// A member that is silent for this long has stopped. Kafka's clients send a heartbeat every 3 to 5 s.
+const SILENCE_MAX_MS: u64 = 12_000;
 const EXPIRY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 fn is_queue(listing: &GroupListing) -> bool {
@@ -45,7 +47,7 @@ pub(super) async fn set_back(
     (is_mirrored, is_copied): (impl Fn(&String) -> bool, impl Fn(&String) -> bool),
     format: Format,
 ) -> Result<(), Failure> {
-    let expiry = crate::clock::instant() + EXPIRY_TIMEOUT;
+    let started = crate::clock::instant();
     for listing in old.list_groups("").await?.iter().filter(|it| is_mirrored(&it.group)) {
         let group = &listing.group;
         let promoted = if is_copied(group) { offsets_of(new, group).await? } else { Vec::new() };
@@ -53,6 +55,7 @@ pub(super) async fn set_back(
         let mut promoted: BTreeMap<_, _> =
             promoted.map(|it| ((it.topic.clone(), it.partition), it)).collect();
         let (mut offsets, mut is_ahead, mut repeated) = (offsets_of(old, group).await?, false, Vec::new());
+        let mut is_behind = false;
         offsets.retain(|it| topics.contains_key(&*it.topic) && it.offset >= Offset::ZERO);
         for it in &mut offsets {
             let earlier = match promoted.remove(&(it.topic.clone(), it.partition)) {
@@ -67,15 +70,20 @@ pub(super) async fn set_back(
                 }
                 None => continue,
             };
+            is_behind |= earlier.offset > it.offset;
             if earlier.offset < it.offset {
                 (*it, is_ahead) = (earlier, true);
             }
         }
-        // Members keep both this command and the mirror from setting offsets, and without those the group would skip records.
-        if !promoted.is_empty() || has_gaps && is_ahead {
-            while has_members(old, listing).await? && crate::clock::instant() < expiry {
-                tokio::time::sleep(EXPIRY_POLL_INTERVAL).await;
-            }
+        // Members keep both this command and the mirror from setting offsets, and without those the group would skip or repeat records.
+        let needs_offsets = is_behind || !promoted.is_empty() || has_gaps && is_ahead;
+        remove_stopped_members(old, listing, started, needs_offsets).await?;
+        if needs_offsets && !is_ahead && has_members(old, listing).await? {
+            let message = format!(
+                "group {group:?} still runs on the old primary, and gets the promoted cluster's offsets only once it has no members there"
+            );
+            note(format, "group_in_use", &printable(&message));
+            continue;
         }
         if offsets.is_empty() {
             continue;
@@ -100,6 +108,35 @@ pub(super) async fn set_back(
         note(format, "group_ahead", &printable(&message));
     }
     Ok(())
+}
+
+/// Removes the members that have stopped without leaving, as static ones do. Waits until the others have been heard from since `started`,
+/// or if the group `must_be_empty`, until they have stopped too.
+async fn remove_stopped_members(
+    client: &Client,
+    listing: &GroupListing,
+    started: Instant,
+    must_be_empty: bool,
+) -> Result<(), Failure> {
+    loop {
+        let (waited, mut is_undecided) = (started.elapsed(), false);
+        if !is_queue(listing) {
+            let members = client.describe_group(&listing.group).await?.members.into_iter();
+            let (stopped, others): (Vec<_>, Vec<_>) = members.partition(|it| it.silent_ms >= SILENCE_MAX_MS);
+            if !stopped.is_empty() {
+                client
+                    .remove_members(&listing.group, stopped.into_iter().map(|it| it.member).collect())
+                    .await?;
+            }
+            is_undecided = others.iter().any(|it| Duration::from_millis(it.silent_ms) >= waited);
+        }
+        if waited >= EXPIRY_TIMEOUT
+            || !(is_undecided || must_be_empty && has_members(client, listing).await?)
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(EXPIRY_POLL_INTERVAL).await;
+    }
 }
 
 /// Sets the offsets of a consumer group, or the start offsets of a queue, in some of `topics`.

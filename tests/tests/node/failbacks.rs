@@ -155,22 +155,40 @@ fn a_queue_keeps_its_unmirrored_dead_letter_topic_through_a_failback() {
     );
 }
 
+/// Leaves a member of the group `billing` behind whose session has not expired.
+fn kill_a_member(node: &Served) {
+    let mut member = node.command("topic consume orders --group billing");
+    member.envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
+    let mut member = member.stdout(Stdio::null()).spawn().unwrap();
+    wait(|| node.run_as("root", "group describe billing").unwrap_or_default(), |it| it.contains("orders"));
+    member.kill().unwrap();
+    member.wait().unwrap();
+}
+
 #[test]
 fn a_dead_member_on_the_old_primary_keeps_no_offsets_from_a_failback() {
     let (east, west) = start();
     west.run(&format!("{}\nmirror promote dr\ntopic create late", mirror_as("root", &east)));
     ["4", "5"].iter().for_each(|value| west.produce("late", value));
     west.run("group seek billing --topic late --to 1");
-    let mut member = east.command("topic consume orders --group billing");
-    member.envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
-    let mut member = member.stdout(Stdio::null()).spawn().unwrap();
-    wait(|| east.run_as("root", "group describe billing").unwrap_or_default(), |it| it.contains("orders"));
-    member.kill().unwrap();
-    member.wait().unwrap();
+    kill_a_member(&east);
     reverse(&west, &east, "").unwrap();
     east.run("mirror promote dr");
     let read = east.run("topic consume late --group billing -e");
     assert_eq!(read.lines().flat_map(str::parse).collect::<Vec<u32>>(), [5]);
+}
+
+#[test]
+fn a_group_with_a_dead_member_on_the_old_primary_repeats_nothing_after_a_failback() {
+    let (east, west) = start();
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    ["4", "5"].iter().for_each(|value| west.produce("orders", value));
+    west.run("group seek billing --topic orders --to 4");
+    east.run("group seek billing --topic orders --to 3");
+    kill_a_member(&east);
+    reverse(&west, &east, "").unwrap();
+    east.run("mirror promote dr");
+    assert_eq!(consume(&east, "--group billing -e"), [5]);
 }
 
 fn consume(node: &Served, flags: &str) -> Vec<u32> {

@@ -11,7 +11,7 @@ use ringmain_wire::native::groups::{
     CommitOffsetsRequest, CommittedOffsetsRequest, CommittedOffsetsResponse, DeleteGroupRequest,
     DeleteOffsetsRequest, DescribeGroupRequest, DescribeGroupResponse, GroupCaller, GroupErrorCode,
     GroupListing, GroupMemberDescription, GroupOffset, GroupPartition, GroupResponse, GroupResults,
-    ListGroupsRequest, ListGroupsResponse,
+    LeaveGroupRequest, LeavingGroupMember, ListGroupsRequest, ListGroupsResponse,
 };
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -48,6 +48,19 @@ impl Client {
             response.error
         })
         .await
+    }
+
+    /// Removes members from a group without waiting for their sessions to expire. Those that still run join again, and unknown ones are
+    /// ignored.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn remove_members(&self, group: &str, members: Vec<String>) -> Result<(), ClientError> {
+        let members = members.into_iter().map(|member| LeavingGroupMember { member, instance: None });
+        let request = LeaveGroupRequest { group: group.to_owned(), members: members.collect() };
+        self.request_with_retries(group, Api::LeaveGroup, request, |response: &GroupResults| response.error)
+            .await
+            .map(drop)
     }
 
     /// Deletes a group that has no members, along with its offsets.
