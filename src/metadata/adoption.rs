@@ -9,7 +9,7 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record, Topic};
-use crate::config::originals;
+use crate::config::{ACL_INHERIT_FROM, originals};
 use crate::mirror::{MirrorChange, Mirrors};
 use crate::mirror_updates::MirrorUpdate;
 use crate::permissions::CHANGED_MAX;
@@ -75,8 +75,10 @@ pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
     let (own, later) = (Branch::replay(own, shared), Branch::replay(later, shared));
     // No state in between allows more than the last one.
     let (mut changes, grants) = missing_acls(&own, &later);
-    for (_, records) in later.users.iter().filter(|(name, _)| !own.users.contains_key(*name)) {
-        changes.extend(records.iter().flatten().map(|&record| record.clone()));
+    for (name, records) in &later.users {
+        let [has_tracked, has_set] = own.users.get(name).copied().unwrap_or_default().map(|it| it.is_some());
+        let missing = records.iter().skip(usize::from(has_tracked)).flatten().filter(|_| !has_set);
+        changes.extend(missing.map(|&record| record.clone()));
     }
     for topic in own.catalog.topics().filter(|topic| !topic.is_internal()) {
         let Some(target) = later.catalog.by_id(topic.id) else { continue };
@@ -91,6 +93,13 @@ pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
         if target.name != topic.name && later.deleted.contains(&topic.id) && !own.deleted.contains(&topic.id)
         {
             originals::inherit(&mut merged, &target.name);
+        }
+        // The adopted denials may add the same names, which this must not take out again.
+        if !own.settings.contains(&(topic.id, ACL_INHERIT_FROM.to_owned())) {
+            target
+                .originals()
+                .filter(|&it| it != topic.name)
+                .for_each(|it| originals::inherit(&mut merged, it));
         }
         if merged != topic.configs {
             let configs = merged.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();

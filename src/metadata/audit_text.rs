@@ -4,10 +4,12 @@ pub use ringmain_access::audit::Description;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
+
 use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::{Catalog, Topic};
 use super::config::ACL_INHERIT_FROM;
+use super::config::originals::qualified;
 use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
 use super::mirror::MirrorChange;
@@ -27,7 +29,7 @@ impl Command {
             Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.name, add.partitions),
             Self::Delete(delete) => format!("topic {:?} deleted", delete.name),
             Self::AlterUser(alter) => describe_user_change(catalog, alter),
-            Self::AlterAcls(alter) => return Some(describe_permissions(catalog, alter)),
+            Self::AlterAcls(alter) => return Some(describe_permissions(alter)),
             Self::AlterQuota(alter) => describe_quota_change(alter),
             Self::Layout(LayoutChange::Move { moves, throttle, .. }) => {
                 return Some(describe_moves(catalog, moves, *throttle));
@@ -91,32 +93,22 @@ fn describe_user_change(catalog: &Catalog, alter: &AlterUser) -> String {
     }
 }
 
-fn describe_permissions(catalog: &Catalog, alter: &AlterAcls) -> Description {
+fn describe_permissions(alter: &AlterAcls) -> Description {
     let added = alter.add.iter().map(|acl| format!("added {acl}"));
     let removed = alter.remove.iter().map(|acl| format!("removed {acl}"));
     let trial = alter.trial.map(|is_on| format!("trial {}", if is_on { "on" } else { "off" }));
-    Description::list(
-        "permissions".to_owned(),
-        trial
-            .into_iter()
-            .chain(added)
-            .chain(removed)
-            .chain(describe_heirs(catalog.copies_to_protect(&catalog.renames, alter.add.iter()))),
-    )
-}
-
-fn describe_heirs(copies: Vec<(&Topic, &str)>) -> impl Iterator<Item = String> {
-    copies.into_iter().map(|(copy, name)| format!("topic {:?} inherits the ACLs of {name:?}", copy.name))
+    Description::list("permissions".to_owned(), trial.into_iter().chain(added).chain(removed))
 }
 
 fn describe_undeletion(catalog: &Catalog, topic: &Topic, name: &str) -> String {
     let inherited: Vec<String> =
         catalog.former_names(topic).into_iter().filter(|former| former != name).collect();
     let own = (!inherited.is_empty()).then(|| format!("it inherits the ACLs of {:?}", inherited.join(",")));
-    let (rename, acls) =
-        ([(topic.name.clone(), name.to_owned())], Vec::from_iter(catalog.permissions().iter()));
-    let copies = catalog.copies_to_protect(&rename[..usize::from(topic.name != name)], acls.into_iter());
-    own.into_iter().chain(describe_heirs(copies)).flat_map(|change| ["; ".to_owned(), change]).collect()
+    let copies = catalog.copies_of_renamed(topic, name);
+    let copies = copies.map(|copy| {
+        format!("topic {:?} inherits the ACLs of {name:?} and {:?}", copy.name, qualified(&topic.name))
+    });
+    own.into_iter().chain(copies).flat_map(|change| ["; ".to_owned(), change]).collect()
 }
 
 fn describe_moves(catalog: &Catalog, moves: &[Move], throttle: Option<u64>) -> Description {

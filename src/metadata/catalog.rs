@@ -141,6 +141,15 @@ pub struct PartitionChanges {
     pub moved: Vec<PartitionId>,
 }
 
+/// A name whose ACLs a topic has come under, and that its earlier backups lack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LaterName {
+    pub(crate) topic: TopicId,
+    /// Its name before, if it was renamed. Otherwise it has inherited from `name`, and is purged.
+    pub(crate) former: Option<String>,
+    pub(crate) name: String,
+}
+
 /// All topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
@@ -150,10 +159,8 @@ pub struct Catalog {
     deleted: VecDeque<TopicId>,
     /// The names of encrypted topics that were deleted for good and have had no successor, oldest first.
     pub(super) purged_encrypted: VecDeque<String>,
-    /// The former and the later names of undeleted topics that have copies.
-    pub(super) renames: Vec<(String, String)>,
-    /// The names under which topics were undeleted, oldest first. Their backups may outlive them.
-    pub(super) undeleted_as: VecDeque<(TopicId, String)>,
+    /// Oldest first.
+    pub(super) later_names: VecDeque<LaterName>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
     /// Sorted by node.
@@ -338,7 +345,6 @@ impl Catalog {
             Record::AlterAcls(alter) => {
                 self.permissions.alter(alter);
                 self.storage.mirrors.handle_altered_acls(alter);
-                self.protect_copies_of_renamed();
             }
             Record::Mirror(update) => changes = self.apply_mirror_update(MirrorUpdate::clone(update)),
             Record::AlterQuota(alter) => self.quotas.alter(alter),

@@ -6,15 +6,14 @@ use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::peer::ListChange;
 
-use crate::catalog::{Catalog, Record, Topic};
+use crate::catalog::{Catalog, LaterName, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
 use crate::config::originals::{inherit, names, qualified};
 use crate::controller::AlterTopic;
 use crate::runtime_settings::Setting;
 use crate::storage::StorageChange;
 
-/// The number of renamed topics that are remembered.
-const RENAMES_MAX: usize = 10_000;
+const LATER_NAMES_MAX: usize = 10_000;
 
 impl Topic {
     /// Returns the names of the topics whose records this one has copies of.
@@ -92,53 +91,47 @@ impl Catalog {
         }
     }
 
-    /// Returns the copies that do not inherit from a later name of their original yet, although one of `acls` denies that. Each comes with
-    /// the name. Without a denial they do not inherit from it, because that would only lock out the readers who have the former name.
-    pub(crate) fn copies_to_protect<'a>(
+    /// Returns the copies of a topic that is in the trash, if it comes back under another `name`.
+    pub(crate) fn copies_of_renamed<'a>(
         &'a self,
-        renames: &'a [(String, String)],
-        acls: impl Iterator<Item = &'a Acl> + Clone,
-    ) -> Vec<(&'a Topic, &'a str)> {
-        let denied = renames
-            .iter()
-            .filter(|(_, name)| acls.clone().any(|acl| !acl.is_allowed && acl.is_for_topic(name)));
-        let copies = denied.flat_map(|(former, name)| {
-            let lacks = move |copy: &&Topic| {
-                copy.originals().any(|it| it == former) && copy.acl_names().all(|it| it != name)
-            };
-            self.stored_topics().filter(lacks).map(move |copy| (copy, &**name))
-        });
-        copies.collect()
+        topic: &'a Topic,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a Topic> {
+        let others = self.stored_topics().filter(move |copy| copy.id != topic.id && topic.name != name);
+        others.filter(|copy| copy.originals().any(|it| it == topic.name))
     }
 
-    /// Handles a topic that has come back from the trash under another name.
-    pub(crate) fn handle_renamed(&mut self, id: TopicId, former: String, name: String) {
-        self.undeleted_as.push_back((id, name.clone()));
-        self.undeleted_as.drain(..self.undeleted_as.len().saturating_sub(RENAMES_MAX));
-        let earlier =
-            self.renames.iter().filter(|(_, later)| *later == former).map(|(first, _)| first.clone());
-        let formers: Vec<String> = earlier.chain([former.clone()]).collect();
-        self.renames.extend(formers.into_iter().map(|former| (former, name.clone())));
-        let topics = &self.topics;
-        self.renames.retain(|(former, name)| {
-            self.names.contains_key(name)
-                && topics.values().any(|copy| copy.name != *name && copy.originals().any(|it| it == former))
-        });
-        self.protect_copies_of_renamed();
-    }
-
-    /// Returns the other names under which a topic has come back from the trash, even if it has been purged since.
-    pub fn later_names(&self, id: TopicId) -> impl Iterator<Item = &str> {
-        self.undeleted_as.iter().filter(move |(topic, _)| *topic == id).map(|(_, name)| &**name)
-    }
-
-    /// Has copies inherit from the later names of their originals that have denials.
-    pub(crate) fn protect_copies_of_renamed(&mut self) {
-        let acls = if self.renames.is_empty() { return } else { Vec::from_iter(self.permissions().iter()) };
-        let copies = self.copies_to_protect(&self.renames, acls.into_iter());
-        for (id, name) in Vec::from_iter(copies.into_iter().map(|(copy, name)| (copy.id, name.to_owned()))) {
-            self.topics.entry(id).and_modify(|copy| inherit(&mut copy.configs, &name));
+    /// Has the copies of a topic that is about to come back from the trash follow it to `name`. Another topic may take its former name.
+    pub(crate) fn handle_undeleted(&mut self, id: TopicId, name: &str) {
+        let Some(topic) = self.by_id(id).filter(|topic| topic.name != name) else { return };
+        let (former, copies) =
+            (topic.name.clone(), Vec::from_iter(self.copies_of_renamed(topic, name).map(|copy| copy.id)));
+        for copy in copies {
+            self.topics.entry(copy).and_modify(|copy| {
+                inherit(&mut copy.configs, name);
+                inherit(&mut copy.configs, &qualified(&former));
+            });
         }
+        self.remember_names([LaterName { topic: id, former: Some(former), name: name.to_owned() }]);
+    }
+
+    pub(crate) fn remember_names(&mut self, names: impl IntoIterator<Item = LaterName>) {
+        self.later_names.extend(names);
+        self.later_names.drain(..self.later_names.len().saturating_sub(LATER_NAMES_MAX));
+    }
+
+    /// Returns the names that have come to protect the records of a backup's topic since, even if it has been purged.
+    pub fn later_names<'a>(&'a self, topic: &'a Topic) -> SortedSet<&'a str> {
+        let (mut ids, mut names) = (SortedSet::from_iter([topic.id]), SortedSet::new());
+        for LaterName { topic: id, former, name } in &self.later_names {
+            let is_original =
+                |former: &String| names.contains(&**former) || topic.originals().any(|it| it == former);
+            if ids.contains(id) || former.as_ref().is_some_and(is_original) {
+                ids.insert(*id);
+                names.insert(&**name);
+            }
+        }
+        names
     }
 
     /// Returns the names that a topic has to inherit if it comes back from the trash or from a backup under another name.

@@ -5,7 +5,6 @@
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::{AlterQuota, Quotas};
 use ringmain_access::user_export::fingerprint;
-use ringmain_access::users::User;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{
@@ -21,7 +20,6 @@ use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
 use crate::mirror_acls::AclState;
-use crate::mirror_pattern::Filter;
 use crate::mirror_updates::StartKey;
 use crate::storage::ClusterRestore;
 
@@ -189,20 +187,6 @@ impl Catalog {
     ) -> impl Iterator<Item = (&'a Topic, &'a MirroredTopic)> {
         let topics = self.mirrors().topics.iter().filter(move |(_, topic)| topic.mirror == name);
         topics.filter_map(|(&id, topic)| Some((self.by_id(id)?, topic)))
-    }
-
-    /// Returns the users of a promoted mirror whose changes a reversal brings to its source. One that has become a super user is not copied
-    /// back, and so would be deleted there. That is right only if it has another password.
-    pub fn users_to_follow_back(&self, mirror: &Mirror) -> Vec<String> {
-        let filter = Filter::of_users(mirror);
-        let is_followed = |(name, known): &(&String, &Vec<String>)| {
-            let is_raised = |user: &User| {
-                user.is_super && known.contains(&fingerprint(Some(&User { is_super: false, ..user.clone() })))
-            };
-            !self.users.get(name).is_some_and(is_raised)
-                || filter.as_ref().is_ok_and(|it| it.spells_out(name))
-        };
-        mirror.users.iter().filter(is_followed).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns why clients must not append to a topic, if they must not.

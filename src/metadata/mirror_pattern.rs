@@ -1,8 +1,11 @@
 //! Patterns for the names of topics, groups and users.
 
 use regex_lite::Regex;
+use ringmain_access::user_export::fingerprint;
+use ringmain_access::users::User;
 use ringmain_wire::collections::SortedSet;
 
+use crate::catalog::Catalog;
 use crate::mirror::Mirror;
 
 /// An error is a message for the operator.
@@ -87,6 +90,22 @@ impl Filter {
     /// Returns whether a name is selected.
     pub fn matches(&self, name: &str) -> bool {
         self.spells_out(name) || self.included.is_match(name) && !self.excluded.is_match(name)
+    }
+}
+
+impl Catalog {
+    /// Returns the users of a promoted mirror whose changes a reversal brings to its source. One that has become a super user is not copied
+    /// back, and so would be deleted there. That is right only if it has another password.
+    pub fn users_to_follow_back(&self, mirror: &Mirror) -> Vec<String> {
+        let filter = Filter::of_users(mirror);
+        let is_followed = |(name, known): &(&String, &Vec<String>)| {
+            let is_raised = |user: &User| {
+                user.is_super && known.contains(&fingerprint(Some(&User { is_super: false, ..user.clone() })))
+            };
+            !self.users.get(name).is_some_and(is_raised)
+                || filter.as_ref().is_ok_and(|it| it.spells_out(name))
+        };
+        mirror.users.iter().filter(is_followed).map(|(name, _)| name.clone()).collect()
     }
 }
 

@@ -62,7 +62,10 @@ impl MirrorUpdate {
             };
             definition.starts.retain(is_in_force);
         }
-        !matches!(self, Self::Fence(..) | Self::AddLaterTopics { .. } | Self::Pause(_))
+        !matches!(
+            self,
+            Self::Fence(..) | Self::AddLaterTopics { .. } | Self::LeaveOut { .. } | Self::Pause(_)
+        )
     }
 }
 

@@ -141,6 +141,8 @@ pub struct Storage {
     pub hidden: SortedMap<TopicId, Hidden>,
     /// All tokens that this cluster has used.
     pub tokens: SortedSet<u64>,
+    /// Those that it has used before the URL last changed.
+    pub former_tokens: SortedSet<u64>,
     /// The current token, and the URL at which it was claimed.
     pub claim: Option<(u64, String)>,
     /// The starts of the partitions that have records in the tier.
@@ -216,21 +218,25 @@ impl Catalog {
             }
             StorageChange::Reveal { id, name } => {
                 let former = self.by_id(id).map(|topic| self.former_names(topic)).unwrap_or_default();
+                if self.trashed_at(id).is_some() {
+                    self.handle_undeleted(id, &name);
+                    self.storage.mirrors.displaced.remove(&id);
+                }
                 if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {
-                    let old = core::mem::replace(&mut topic.name, name.clone());
-                    self.names.insert(name.clone(), id);
-                    if matches!(hidden, Hidden::Trashed(_)) {
-                        for name in former.iter().filter(|&it| *it != name) {
-                            crate::config::originals::inherit(&mut topic.configs, name);
-                        }
-                        self.storage.mirrors.displaced.remove(&id);
-                        if old != name {
-                            self.handle_renamed(id, old, name);
-                        }
+                    for name in
+                        former.iter().filter(|&it| matches!(hidden, Hidden::Trashed(_)) && *it != name)
+                    {
+                        crate::config::originals::inherit(&mut topic.configs, name);
                     }
+                    topic.name.clone_from(&name);
+                    self.names.insert(name, id);
                 }
             }
             StorageChange::Claim { token, url } => {
+                if self.storage.claim.as_ref().is_some_and(|(_, before)| *before != url) {
+                    self.storage.former_tokens.clone_from(&self.storage.tokens);
+                }
+                self.storage.former_tokens.remove(&token);
                 self.storage.tokens.insert(token);
                 self.storage.claim = Some((token, url));
             }

@@ -7,7 +7,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
 
-use crate::catalog::{Catalog, Record, Topic};
+use crate::catalog::{Catalog, LaterName, Record, Topic};
 use crate::controller::storage::check_free;
 use crate::controller::{Decided, Refusal};
 use crate::mirror::MirrorChange;
@@ -85,6 +85,11 @@ impl Catalog {
         let names: Vec<String> =
             encrypted_names(topic).filter(|name| self.by_name(name).is_none()).map(str::to_owned).collect();
         self.remember_encrypted(names);
+        self.remember_names(topic.originals().map(|name| LaterName {
+            topic: topic.id,
+            former: None,
+            name: name.to_owned(),
+        }));
     }
 
     pub(crate) fn remember_encrypted(&mut self, names: impl IntoIterator<Item = String>) {

@@ -424,6 +424,13 @@ impl Service<'_> {
             if catalog.encrypts_new_topics() {
                 settings.insert(ENCRYPTION.to_owned(), "on".to_owned());
             }
+            // The source has renamed the original of an earlier copy.
+            let earlier = catalog
+                .topics_of_mirror(&mirror.spec.name)
+                .filter(|(_, it)| it.source == source.id && source.id != TopicId::default());
+            let earlier =
+                earlier.filter(|(copy, _)| copy.originals().all(|it| it != local_name(mirror, name)));
+            commands.extend(earlier.map(|(copy, _)| Command::Alter(copy.inherit(local_name(mirror, name)))));
             let id = TopicId::from_random([self.host.random(), self.host.random()]);
             let new = NewTopic {
                 name: local_name(mirror, name),

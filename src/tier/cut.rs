@@ -22,6 +22,9 @@ use crate::remote::{Remote, Result};
 /// The directory of cuts.
 pub const CUTS: &str = "cuts/";
 const VERSION: u8 = 1;
+/// The end of the warning about partitions that a cut lacks.
+pub const ABSENT: &str =
+    "unavailable or damaged, and not in the previous backup either, so none of their records can be restored";
 /// The number of partitions that one warning names.
 const NAMED_MAX: usize = 10;
 /// The size limit of a cut after decompression: enough for ten million partitions.
@@ -140,6 +143,12 @@ impl Cut {
         (crc32c::crc32c(body) == u32::from_be_bytes(*crc))
             .then(|| Codec::Zstd.decompress(body, BYTES_MAX, &mut archived).ok())??;
         frame::decode(&archived).ok()
+    }
+
+    /// Returns the warning about partitions that could not be backed up at all, if it concerns any of `partitions`.
+    pub(crate) fn absence(&self, mut partitions: impl Iterator<Item = PartitionId>) -> Option<String> {
+        let warning = self.warnings.iter().find(|warning| warning.ends_with(ABSENT))?;
+        partitions.any(|id| self.entry(id).is_none()).then(|| warning.clone())
     }
 
     /// Summarizes the partitions that `includes` accepts.

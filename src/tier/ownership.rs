@@ -226,8 +226,9 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
             owners.is_empty() && (has_tiered || partitions.any(|id| catalog.has_lost_sole_disk(id)))
         } else {
             // A prefix that the cluster has used before knows only earlier tokens.
-            let is_former =
-                |owner: &Owner| is_known(owner) && owner.token != latest.as_ref().map(|(token, _)| *token);
+            let is_former = |owner: &Owner| {
+                owner.token.is_some_and(|token| catalog.storage().former_tokens.contains(&token))
+            };
             has_tiered && owners.iter().all(is_former)
         }
     };

@@ -61,7 +61,9 @@ fn restored_topic(service: &Service, topic: &Topic, id: TopicId, name: &str, cut
             .filter(|&it| it != name)
             .for_each(|it| originals::inherit(&mut configs, it));
     }
-    for later in service.node.catalog().later_names(topic.id).filter(|&it| it != name && it != topic.name) {
+    for later in
+        service.node.catalog().later_names(topic).into_iter().filter(|&it| it != name && it != topic.name)
+    {
         originals::inherit(&mut configs, later);
     }
     StorageChange::CreateRestored(RestoredTopic {
@@ -195,6 +197,11 @@ async fn drive_cluster_restore(
             |ids: &[TopicId]| MirrorUpdate::AddLaterTopics { mirror: name.clone(), topics: ids.to_vec() };
         let later: Vec<TopicId> = mirror.later_topics.iter().copied().collect();
         changes.extend(later.chunks(TOPICS_MAX).map(|ids| Record::Mirror(add(ids).into())));
+        for topics in Vec::from_iter(mirror.left_out.iter().cloned()).chunks(NAMES_MAX) {
+            changes.push(Record::Mirror(
+                MirrorUpdate::LeaveOut { mirror: name.clone(), topics: topics.to_vec() }.into(),
+            ));
+        }
     }
     changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
     // The nodes are others, so only the overrides for all of them apply.
@@ -221,7 +228,9 @@ async fn drive_cluster_restore(
     }
     service.submit(StorageChange::EndRestore).await?;
     let report = cut.report(|id| topics.iter().any(|topic| topic.id == id.topic));
-    let losses: Vec<String> = topics.iter().flat_map(|topic| take_losses(service, topic.id)).collect();
+    let absence = cut.absence(topics.iter().flat_map(|topic| topic.partition_ids()));
+    let losses: Vec<String> =
+        topics.iter().flat_map(|topic| take_losses(service, topic.id)).chain(absence).collect();
     losses.iter().for_each(|loss| tracing::error!("the restore is incomplete: {loss}"));
     for topic in &topics {
         differences(&service.node.catalog(), topic, topic.id)
@@ -465,7 +474,9 @@ pub(crate) async fn restore_topic(
     };
     let mut report = cut.report(|partition| partition.topic == source.id);
     report.warnings.extend(differences(&service.node.catalog(), source, id));
+    report.warnings.retain(|warning| !warning.ends_with(cut::ABSENT));
     report.problems = take_losses(service, id);
+    report.problems.extend(cut.absence(source.partition_ids()));
     report
         .problems
         .extend((restored != name).then(|| format!("{name:?} was taken; the topic is {restored:?}")));

@@ -154,7 +154,9 @@ impl TokenRules {
         if let Some(delimiter) = &self.roles_delimiter {
             return text.split(&**delimiter).map(trim).collect();
         }
-        let parts = text.split(DELIMITERS).chain(text.split(&DELIMITERS[..3])).map(trim);
+        let parts = text.split(DELIMITERS).chain(text.split(&DELIMITERS[..3]));
+        // A role may contain one of the other delimiters, as a distinguished name does.
+        let parts = parts.chain(DELIMITERS.iter().flat_map(|&delimiter| text.split(delimiter))).map(trim);
         let parts = parts.filter(|part| part != text && !self.exceptions.unknown_roles);
         let mut roles: Vec<String> =
             parts.map(|part| format!("{DENY_ONLY}{part}")).chain([text.to_owned()]).collect();

@@ -246,6 +246,7 @@ fn the_parts_of_a_string_of_roles_only_deny_unless_there_is_a_delimiter() {
         everybody,
         acl("day guests", "open", false),
         acl("guests", "open", false),
+        acl("cn=guests2,ou=x", "open", false),
         acl("admins", "closed", true),
     ];
     permissions.alter(&AlterAcls { add, ..AlterAcls::default() });
@@ -253,6 +254,7 @@ fn the_parts_of_a_string_of_roles_only_deny_unless_there_is_a_delimiter() {
         ("admins", None, [true, true]),
         ("junior admins", None, [true, false]),
         ("admins guests", None, [false, false]),
+        ("cn=staff,ou=x;cn=guests2,ou=x", None, [false, false]),
         ("[admins, day guests]", None, [false, false]),
         ("admins, guests", Some(","), [false, true]),
     ] {

@@ -13,12 +13,13 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use ringmain_client::ErrorCode;
 
 use self::manifest::Manifest;
 use self::plan::{Plan, Removals};
 use self::state::{Section, State};
 use crate::common::{BrokerArguments, Format};
-use crate::failure::{EXIT_FAILED, Failure};
+use crate::failure::{EXIT_FAILED, Failure, note};
 use crate::output::{write_document, write_text};
 use crate::session::with_client;
 use crate::text_file::text_of;
@@ -80,6 +81,14 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let actual = State::read(&client, &sections).await?;
         actual.check_complete(&client, &desired, format).await?;
         let mut plan = Plan::new(&desired, &actual, &removals);
+        if plan.removes_denials() {
+            let topics = State::read(&client, &[Section::Topics]).await?.topics;
+            let trash = match client.list_deleted_topics().await {
+                Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
+                trash => trash?.into_iter().map(|it| it.topic.name).collect(),
+            };
+            plan.keep_denials(&topics, &trash).iter().for_each(|kept| note(format, "acl_kept", kept));
+        }
         execute::validate(&client, &mut plan, *dry_run).await?;
         let mut applied = 0;
         let outcome = if *dry_run {

@@ -1,7 +1,7 @@
 //! Compares a file with a cluster, and orders the changes that make them equal. No IO.
 
 use core::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::Entity;
@@ -89,7 +89,7 @@ impl Plan {
         for acl in removed {
             plan.remove(Change::RemoveAcl(acl.clone()), removals);
         }
-        plan.check_copies(actual);
+
         // An empty or wrong file must not empty the cluster.
         for section in removals.sections.iter().filter(|section| !removals.declared.contains(section)) {
             if plan.changes.iter().any(|change| change.section() == *section) {
@@ -101,24 +101,31 @@ impl Plan {
         plan
     }
 
-    /// Refuses to remove a deny ACL together with its topic, or after it, while a copy of that topic stays.
-    fn check_copies(&mut self, actual: &State) {
-        let is_deleted =
-            |name: &str| self.changes.iter().any(|it| matches!(it, Change::DeleteTopic(it) if it == name));
-        let stays = |name: &str| actual.topics.contains_key(name) && !is_deleted(name);
-        for (copy, topic) in &actual.topics {
-            for original in
-                originals::names(topic.config.get(ACL_INHERIT_FROM)).filter(|it| stays(copy) && !stays(it))
-            {
-                let removed = self.changes.iter().filter_map(|change| match change {
-                    Change::RemoveAcl(acl) if !acl.is_allowed && acl.is_for_topic(original) => Some(acl),
-                    _ => None,
-                });
-                self.conflicts.extend(removed.map(|acl| format!(
-                    "{acl} protects the copies of {original:?} in topic {copy:?}; keep it, delete that topic too, or use `ringmain acl remove`"
-                )));
-            }
-        }
+    /// Returns whether the plan removes a deny ACL.
+    pub(super) fn removes_denials(&self) -> bool {
+        self.changes.iter().any(|change| matches!(change, Change::RemoveAcl(acl) if !acl.is_allowed))
+    }
+
+    /// Keeps the deny ACLs of deleted topics whose records stay, in the `trash` or in copies among the `topics`. Returns a note for each.
+    pub(super) fn keep_denials(&mut self, topics: &BTreeMap<String, Topic>, trash: &[String]) -> Vec<String> {
+        let deleted = self
+            .changes
+            .iter()
+            .filter_map(|it| if let Change::DeleteTopic(name) = it { Some(name.clone()) } else { None });
+        let deleted: BTreeSet<String> = deleted.collect();
+        let originals =
+            topics.values().flat_map(|topic| originals::names(topic.config.get(ACL_INHERIT_FROM)));
+        let gone =
+            originals.chain(trash.iter().map(String::as_str)).filter(|name| !topics.contains_key(*name));
+        let names: BTreeSet<&str> = gone.chain(deleted.iter().map(String::as_str)).collect();
+        let mut notes = Vec::new();
+        self.changes.retain(|change| {
+            let Change::RemoveAcl(acl) = change else { return true };
+            let Some(name) = names.iter().find(|name| !acl.is_allowed && acl.is_for_topic(name)) else { return true };
+            notes.push(format!("{acl} is kept while the trash or a copy has records of {name:?}; `ringmain acl remove` removes it"));
+            false
+        });
+        notes
     }
 
     fn compare_topic(&mut self, name: &str, desired: &Topic, actual: &Topic, removals: &Removals<'_>) {

@@ -108,18 +108,3 @@ fn an_invalid_file_is_refused_with_the_place() {
         assert!(problem.contains(expected), "{problem}");
     }
 }
-
-#[test]
-fn a_denial_does_not_go_with_its_topic_while_a_copy_stays() {
-    let letters = "{ name = 'letters', config = { 'acl.inherit.from' = 'pay' } }";
-    let denial = "acls = [{ principal = 'User:eve', resource = 'topic', name = 'pay', deny = ['read'] }]";
-    let cluster = state(&format!("topics = [{{ name = 'pay' }}, {letters}]\n{denial}")).unwrap();
-    let conflicts = |topics: &str| {
-        let sections = &[Section::Topics, Section::Acls];
-        let file = state(&format!("topics = [{topics}]\nacls = []")).unwrap();
-        Plan::new(&file, &cluster, &Removals { sections, declared: sections, settings: false })
-            .conflicts
-            .len()
-    };
-    assert_eq!([letters, "", &format!("{{ name = 'pay' }}, {letters}")].map(conflicts), [1, 0, 0]);
-}

@@ -1,6 +1,6 @@
 //! The part of `mirror reverse` that takes rights away on the old primary, which the reverse mirror would not.
 
-use ringmain_access::permissions::{ANY, Acl, Kind, Operation, denials_to_keep, without_memberships};
+use ringmain_access::permissions::{ANY, Acl, Force, Kind, Operation, denials_to_keep, without_memberships};
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, TopicSummary};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
@@ -79,6 +79,12 @@ impl Reversal {
         format: Format,
     ) -> Result<(), Failure> {
         let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
+        // A cluster without authentication shows no mirror its ACLs, so their absence is no revocation.
+        if before.iter().all(|acl| !promoted.contains(acl))
+            && self.old.list_acls().await?.force == Force::Open.number()
+        {
+            return Ok(());
+        }
         let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
         let mut trashed: SortedSet<String> =
             self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic.name).collect();

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use ringmain_admin::documents::RecordDocument;
-use ringmain_client::{Client, Start};
+use ringmain_client::{Client, ErrorCode, Start};
 use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::TopicStatus;
@@ -33,6 +33,9 @@ pub(super) struct Gap {
     pub(super) to_offset: i64,
     /// It could not be shown to be what the mirror had copied, so all of it is saved.
     pub(super) diverged: bool,
+    /// The promoted cluster was restored without these records, and has the same ones after them.
+    #[serde(skip)]
+    pub(super) is_unrestored: bool,
     /// The number of committed records that were saved.
     pub(super) records: u64,
     pub(super) file: Option<String>,
@@ -73,11 +76,20 @@ pub(super) async fn find(
             from_offset,
             to_offset,
             diverged,
+            is_unrestored: false,
             records: 0,
             file: None,
         });
     }
     Ok(gaps)
+}
+
+async fn restore_gaps(client: &Client, topic: &str) -> Result<Vec<ringmain_client::Gap>, Failure> {
+    match client.list_gaps(Some(topic)).await {
+        // Release 0.3.0 records none.
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(Vec::new()),
+        gaps => Ok(gaps?),
+    }
 }
 
 /// Returns what the old primary has of the records that a restore of the promoted cluster has left out, before its `later` gaps.
@@ -88,7 +100,7 @@ pub(super) async fn find_unrestored(
     later: &[Gap],
 ) -> Result<Vec<Gap>, Failure> {
     let (ends, mut gaps) = (read::known_ends(old, topic).await?, Vec::new());
-    for missing in new.list_gaps(Some(topic)).await? {
+    for missing in restore_gaps(new, topic).await? {
         let partition = missing.index.get();
         let Some(own) = ends.get(partition as usize) else { continue };
         let end =
@@ -100,6 +112,7 @@ pub(super) async fn find_unrestored(
             from_offset,
             to_offset,
             diverged: false,
+            is_unrestored: true,
             records: 0,
             file: None,
         }));
@@ -107,13 +120,18 @@ pub(super) async fn find_unrestored(
     Ok(gaps)
 }
 
-/// Returns whether the promoted cluster encrypts a topic that the old primary does not. That cannot be changed in place.
-pub(super) async fn lacks_encryption(old: &Client, new: &Client, topic: &str) -> Result<bool, Failure> {
-    Ok(settings(new, topic).await?.is_encrypted && !settings(old, topic).await?.is_encrypted)
+/// Returns whether the old primary's topic cannot continue in place, even if it has no records of its own: it lacks first records, was
+/// restored with gaps, or is encrypted only on the promoted cluster.
+pub(super) async fn must_be_replaced(old: &Client, new: &Client, topic: &str) -> Result<bool, Failure> {
+    let lacks_encryption =
+        settings(new, topic).await?.is_encrypted && !settings(old, topic).await?.is_encrypted;
+    Ok(lacks_encryption
+        || !restore_gaps(old, topic).await?.is_empty()
+        || lacks_start(old, new, topic).await?)
 }
 
 /// Returns whether the old primary has deleted records that the promoted cluster has, and is to keep. A mirror only appends.
-pub(super) async fn lacks_start(old: &Client, new: &Client, topic: &str) -> Result<bool, Failure> {
+async fn lacks_start(old: &Client, new: &Client, topic: &str) -> Result<bool, Failure> {
     let (own, kept) = (settings(old, topic).await?.limits(), settings(new, topic).await?.limits());
     // Each cluster deletes whole segments of its own, so their starts differ even if both are at the same limit.
     if kept.retention_bytes.is_some_and(|bytes| own.retention_bytes.is_none_or(|own| own >= bytes)) {

@@ -42,7 +42,10 @@ impl<'a> Replacements<'a> {
             let mut offsets = groups::offsets_of(self.old, &listing.group).await?;
             offsets.retain(|it| it.topic == topic && it.offset >= Offset::ZERO);
             for it in &mut offsets {
-                let gap = gaps.into_iter().flatten().find(|gap| gap.partition == it.partition.get());
+                let gap = gaps
+                    .into_iter()
+                    .flatten()
+                    .find(|gap| gap.partition == it.partition.get() && !gap.is_unrestored);
                 it.offset = gap.map_or(it.offset, |gap| it.offset.min(Offset(gap.from_offset)));
             }
             // A repeated command would not find them.

@@ -493,9 +493,7 @@ impl Reversal {
                     note(format, "gap_saved", &format!("saved {} to {file}", counted(gap.records, "record")));
                 }
             }
-            let continues = gaps.is_empty()
-                && !gap::lacks_start(&self.old, &self.new, &name).await?
-                && !gap::lacks_encryption(&self.old, &self.new, &name).await?;
+            let continues = gaps.is_empty() && !gap::must_be_replaced(&self.old, &self.new, &name).await?;
             if continues {
                 adopt.push(id);
             } else {

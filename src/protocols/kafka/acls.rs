@@ -75,9 +75,7 @@ pub(super) fn kafka_describe_acls(
         operation: request.operation,
         permission_type: request.permission_type,
     };
-    // A mirror copies the ACLs that are not in force yet, which the native protocol lists too.
-    let is_mirror = incoming.header.client_id == ringmain_metadata::mirror::CLIENT_ID;
-    let filter = if host.authorizer().evaluator().is_authentication_off() && !is_mirror {
+    let filter = if host.authorizer().evaluator().is_authentication_off() {
         Err(Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured on the broker"))
     } else {
         read_filter(&filter)

@@ -7,10 +7,11 @@ use ringmain_access::audit::Description;
 use ringmain_access::permissions::{self, Operation};
 use ringmain_access::user_export;
 use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_metadata::config_descriptions::{self, DescribedSetting, Kind};
 use ringmain_metadata::controller::default_replication_factor;
 use ringmain_metadata::group_settings::GroupSetting;
-use ringmain_metadata::mirror::SOURCE_CLUSTER;
+use ringmain_metadata::mirror::{CLIENT_ID, SOURCE_CLUSTER};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::permissions::internal_topics::is_setting_visible;
@@ -80,6 +81,7 @@ struct PartialResponse {
     responded: SortedSet<(i8, String)>,
     synonyms: bool,
     documentation: bool,
+    is_mirror: bool,
 }
 
 impl LongList for PartialResponse {
@@ -99,7 +101,7 @@ impl LongList for PartialResponse {
         let visible_settings = if resource.kind == user_export::RESOURCE {
             describe_user(host.authorizer(), &self.from, &resource)
         } else if may() {
-            visible_settings(host, &self.from, &resource)
+            visible_settings(host, &self.from, &resource, self.is_mirror)
         } else {
             let refused = Refused::denied(acl_resource.kind);
             Err((refused.code, refused.message))
@@ -142,6 +144,7 @@ pub(super) fn kafka_describe_configs(
         responded: SortedSet::new(),
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
+        is_mirror: incoming.header.client_id == CLIENT_ID,
     };
     Ok(respond_with_list(host, incoming, reported))
 }
@@ -150,6 +153,7 @@ fn visible_settings<'a>(
     host: &'a ShardHost,
     from: &Requester,
     resource: &Resource,
+    is_mirror: bool,
 ) -> Result<Vec<DescribedSetting<'a>>, (KafkaError, String)> {
     let name = resource.name.as_str();
     match resource.kind {
@@ -159,6 +163,14 @@ fn visible_settings<'a>(
                 settings.retain(|setting| {
                     is_setting_visible(host.authorizer().evaluator(), from, name, &setting.key)
                 });
+                // A mirror of this topic alone would miss the names that it inherits through others.
+                if is_mirror && let Some(setting) = settings.iter_mut().find(|it| it.key == ACL_INHERIT_FROM)
+                {
+                    let mut names = host.state.catalog.inherited_names(name);
+                    names.retain(|&it| it != name);
+                    names.extend(topic.originals());
+                    setting.value = Vec::from_iter(names).join(",").into();
+                }
                 settings.extend(source_cluster(host.state.catalog.mirrors().source_of_topic(topic.id)));
                 Ok(settings)
             }

@@ -58,21 +58,43 @@ fn a_reversal_does_not_open_the_records_that_it_moves_to_the_trash() {
 }
 
 #[test]
-fn copies_follow_their_original_to_a_name_with_denials() {
-    let (deny, rename) = (
-        "acl deny --user cy --operation read --topic hr. --prefix",
-        "topic delete payroll\ntopic undelete payroll --as hr.pay",
-    );
-    for steps in [[deny, rename], [rename, deny]] {
-        let node = start("");
-        node.run(DEAD_LETTER);
-        assert_eq!(readers(&node, "dead"), ["cy"]);
-        node.run(steps[0]);
-        assert_eq!(readers(&node, "dead"), ["cy"]);
-        node.run(steps[1]);
-        assert_eq!(readers(&node, "dead"), [""; 0]);
-        node.wait_for_line(&["audit", r#"topic "dead" inherits the ACLs of "hr.pay""#]);
-    }
+fn copies_follow_their_original_to_a_new_name() {
+    let (node, standby) = (start(""), Served::start(""));
+    create_users(&standby);
+    node.run(DEAD_LETTER);
+    standby.run(&mirror_of(&node));
+    assert_eq!([readers(&node, "dead"), readers(&standby, "payroll")], [["cy"]; 2]);
+    node.run("topic delete payroll\ntopic undelete payroll --as hr\nacl deny --user cy --operation read --topic hr");
+    standby.run(&mirror_of(&node));
+    assert_eq!([readers(&node, "dead"), readers(&standby, "payroll")], [[""; 0]; 2]);
+    node.wait_for_line(&["audit", r#"topic "dead" inherits the ACLs of "hr""#]);
+    node.run("topic create payroll");
+    assert!(node.run("group redrive billing --topic payroll").contains("sent 0"));
+}
+
+#[test]
+fn a_mirror_of_a_copy_gets_the_names_that_it_inherits_indirectly() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run(&format!("{DEAD_LETTER}\ntopic alter payroll --set acl.inherit.from=hr"));
+    node.run(&format!("{} --topics dead", mirror_of(&source)));
+    assert!(node.run("topic describe dead").contains("original.hr"));
+}
+
+#[test]
+fn apply_keeps_the_denials_of_the_trash_and_of_copies() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    std::fs::write(node.files.path().join("file.toml"), "acls = []").unwrap();
+    let is_kept = || {
+        node.run("apply file.toml --delete acls").contains("is kept") && node.run("acl list").contains("ann")
+    };
+    node.run("topic delete payroll --now");
+    assert!(is_kept());
+    node.run("topic delete dead --now\ntopic create payroll\ntopic delete payroll");
+    assert!(is_kept());
+    node.run("topic create payroll\napply file.toml --delete acls");
+    assert!(!node.run("acl list").contains("ann"));
 }
 
 #[test]
