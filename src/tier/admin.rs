@@ -17,6 +17,7 @@ use ringmain_wire::native::storage::{
     BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse,
 };
 
+use crate::cleanup::CLOCK_SKEW_MS;
 use crate::leader::{self, Led};
 use crate::lineage::Backups;
 use crate::remote::{Error, Result};
@@ -29,11 +30,12 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Part of the problems that are consequences of others.
 const OVERDUE: &str = "overdue";
 const STUCK: &str = "the leader's replica is damaged, or the store does not return what it uploads, so backups have the partition as it was before; see `ringmain cluster health`";
+const AHEAD: &str = "ahead of this node's clock; until that time, new backups are dated after it and do not expire, so select them by the times in `ringmain backup list`";
 const DAMAGED_READS: &str = "objects were missing or corrupt when consumers read them; the log names them";
 
 /// Returns whether a problem in a node's status keeps that node from uploading.
 pub(crate) fn stops_uploads(problem: &str) -> bool {
-    ![OVERDUE, STUCK, DAMAGED_READS, check::INCOMPLETE, resume::RESUMING]
+    ![OVERDUE, STUCK, AHEAD, DAMAGED_READS, check::INCOMPLETE, resume::RESUMING]
         .iter()
         .any(|other| problem.contains(other))
 }
@@ -156,6 +158,7 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
     }
     let count = |metric: u64, problem: String| (metric > 0).then_some(problem);
     let overdue = stats.overdue_partitions.get();
+    let is_ahead = |at: &TimestampMs| at.get() > service.node.runtime.now().wall.get() + CLOCK_SKEW_MS;
     let problems = [
         service.tier().map_or_else(|error| Some(error.to_string()), |tier| tier.failure()),
         service.ownership.problem(),
@@ -176,6 +179,12 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
                 failure.as_ref().map(|failure| format!(": {failure}")).unwrap_or_default()
             )
         }),
+        service
+            .backup
+            .backed_up_at
+            .get()
+            .filter(is_ahead)
+            .map(|at| format!("the latest backup is dated {}, {AHEAD}", crate::cut::format_time(at))),
         count(stats.damaged_reads.get(), DAMAGED_READS.to_owned()),
         count(
             stats.backup_overdue.get(),

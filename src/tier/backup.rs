@@ -336,11 +336,16 @@ impl Backups {
                 Some(name) => format!("{name}/{}", id.index),
                 None => service.node.catalog().name_of(id),
             };
+            let (absent, stale) = pending
+                .stale
+                .iter()
+                .partition(|&&id| cut.entry(id).is_none() && service.node.catalog().topic_of(id).is_some());
             cut.warnings.extend(cut::warning_with_names(
                 name_of,
-                &pending.stale,
+                &stale,
                 "unavailable, damaged or deleted, and backed up as in the previous backup",
             ));
+            cut.warnings.extend(cut::warning_with_names(name_of, &absent, cut::ABSENT));
             cut.warnings.extend(cut::warning_with_names(
                 name_of,
                 &pending.shortened,

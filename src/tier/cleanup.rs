@@ -23,7 +23,7 @@ use crate::{backup, fill, ownership, scrub};
 /// The bucket is listed at least this often, for objects that arrived after their topic was deleted.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// How far the clocks of two nodes may differ.
-const CLOCK_SKEW_MS: i64 = 60 * 60 * 1_000;
+pub(crate) const CLOCK_SKEW_MS: i64 = 60 * 60 * 1_000;
 /// How long after a cut its records may be uploaded.
 const UPLOAD_DELAY_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 /// How soon a cleanup is repeated that an unavailable store or an election has interrupted.

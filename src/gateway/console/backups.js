@@ -1,6 +1,6 @@
 // The backups in the tier.
 
-import { ask, button, counted, duration, empty, h, heading, may, poll } from "./lib.js";
+import { ask, badge, button, counted, duration, empty, h, heading, may, poll } from "./lib.js";
 import { listing, nameCell } from "./listing.js";
 
 /** Each load lists objects in the bucket, which providers charge for. */
@@ -26,10 +26,10 @@ export async function backups(content, signal) {
   const list = listing({
     caption: "Backups",
     none: empty("There are no backups."),
-    columns: ["Time", ">Age"],
+    columns: ["Time", ">Age", "State"],
     fetch: async () => (await ask("/v1/backups", "GET", undefined, signal)).backups.reverse(),
     text: (backup) => backup.at,
-    cells: ({ at, at_ms }) => [nameCell(at), duration(Math.max(0, Date.now() - at_ms))],
+    cells: ({ at, at_ms, incomplete }) => [nameCell(at), duration(Math.max(0, Date.now() - at_ms)), incomplete ? badge("incomplete", "bad") : ""],
   });
   content.append(
     heading("Backups", may("alter") ? start : null),

@@ -340,6 +340,22 @@ fn a_group_is_set_back_to_the_end_of_a_partition_that_was_unavailable_for_its_ba
 }
 
 #[test]
+fn a_partition_that_no_backup_has_fails_its_verification_and_its_restore() {
+    let directory = directory();
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    let client = cluster.client(0);
+    write(&client, "orders", 0..2);
+    cluster.stop_node(2);
+    wait(|| client.back_up(), Result::is_ok).unwrap();
+    for command in ["backup verify", "backup restore orders --as copy"] {
+        let (succeeded, report, _) = run(Some(cluster.native(0)), command);
+        let problem = report["problems"][0].as_str().unwrap_or_default();
+        assert!(!succeeded && problem.contains("orders/0: unavailable or damaged, and not in"), "{report}");
+    }
+}
+
+#[test]
 fn a_replacement_without_the_tier_takes_no_records_unless_the_whole_cluster_has_given_that_up() {
     let (directory, has_tier) = (directory(), Arc::new(AtomicBool::new(true)));
     let (settings, uses_tier) = (quiet(directory.path()), Arc::clone(&has_tier));
