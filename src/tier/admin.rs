@@ -17,7 +17,6 @@ use ringmain_wire::native::storage::{
     BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse,
 };
 
-use crate::cleanup::CLOCK_SKEW_MS;
 use crate::leader::{self, Led};
 use crate::lineage::Backups;
 use crate::remote::{Error, Result};
@@ -157,8 +156,7 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
         service.node.within(DESCRIBE_TIMEOUT, ownership::check(service, &role)).await;
     }
     let count = |metric: u64, problem: String| (metric > 0).then_some(problem);
-    let overdue = stats.overdue_partitions.get();
-    let is_ahead = |at: &TimestampMs| at.get() > service.node.runtime.now().wall.get() + CLOCK_SKEW_MS;
+    let (overdue, ahead) = (stats.overdue_partitions.get(), backup::dated_ahead(service));
     let problems = [
         service.tier().map_or_else(|error| Some(error.to_string()), |tier| tier.failure()),
         service.ownership.problem(),
@@ -179,15 +177,10 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
                 failure.as_ref().map(|failure| format!(": {failure}")).unwrap_or_default()
             )
         }),
-        service
-            .backup
-            .backed_up_at
-            .get()
-            .filter(is_ahead)
-            .map(|at| format!("the latest backup is dated {}, {AHEAD}", crate::cut::format_time(at))),
+        ahead.map(|at| format!("the latest backup is dated {}, {AHEAD}", crate::cut::format_time(at))),
         count(stats.damaged_reads.get(), DAMAGED_READS.to_owned()),
         count(
-            stats.backup_overdue.get(),
+            stats.backup_overdue.get() * u64::from(ahead.is_none()),
             format!("the next backup is {OVERDUE}; the controller's log says why"),
         ),
     ];

@@ -16,6 +16,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs, TopicId};
 use ringmain_wire::native::storage::BackupReport;
 
+use crate::cleanup::CLOCK_SKEW_MS;
 use crate::cut::{self, Cut, CutName, Entry};
 use crate::leader::{self, Uploaded};
 use crate::remote::{Error, Result};
@@ -103,6 +104,15 @@ pub(crate) fn handle_backed_up(service: &Service, time: TimestampMs) {
     service.backup.backed_up_at.update(|known| known.max(Some(time)));
 }
 
+/// Returns the time of the last cut that this node has written, if that is ahead of its clock. The age of backups is then unknown.
+pub(crate) fn dated_ahead(service: &Service) -> Option<TimestampMs> {
+    service
+        .backup
+        .written_at
+        .get()
+        .filter(|at| at.get() > service.node.runtime.now().wall.get() + CLOCK_SKEW_MS)
+}
+
 /// Lists the cluster's own cuts, oldest first.
 pub(crate) async fn own_cuts(service: &Service) -> Result<Vec<CutName>> {
     let mut cuts = cut::list(service.tier()?).await?;
@@ -122,7 +132,10 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         if let Some(interval) = service.settings.backup_interval {
             let age = service.age_of(state.backed_up_at.get().unwrap_or(started));
             service.stats.backup_age_seconds.set(age.as_secs());
-            service.stats.backup_overdue.set(age > (3 * interval).max(CUT_INTERVAL));
+            service
+                .stats
+                .backup_overdue
+                .set(age > (3 * interval).max(CUT_INTERVAL) || dated_ahead(service).is_some());
         } else if !is_awaited && state.requests.borrow().is_empty() {
             // Another controller may make the next backup.
             backups = None;

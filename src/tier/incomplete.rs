@@ -7,7 +7,7 @@
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
-use crate::cut::{CutName, Selected, format_time};
+use crate::cut::{ABSENT, CutName, Selected, format_time};
 use crate::lineage::Backups;
 use crate::object::{ObjectName, TOPICS};
 use crate::remote::{Error, Partitions, Remote, Result};
@@ -63,7 +63,7 @@ impl Sampler {
     }
 }
 
-/// Returns the keys of those of `cuts` that are corrupt, or lack objects.
+/// Returns the keys of those of `cuts` that are corrupt, or lack partitions or objects.
 async fn find_incomplete(service: &Service, cuts: &[&CutName]) -> Result<SortedSet<String>> {
     let (mut incomplete, mut loaded) = (SortedSet::new(), Vec::<Selected>::new());
     if cuts.is_empty() {
@@ -76,6 +76,8 @@ async fn find_incomplete(service: &Service, cuts: &[&CutName]) -> Result<SortedS
             backup => loaded.push(backup?),
         }
     }
+    let lacks_partitions = |it: &&Selected| it.cut.warnings.iter().any(|warning| warning.ends_with(ABSENT));
+    incomplete.extend(loaded.iter().filter(lacks_partitions).map(|it| it.key.clone()));
     let damaged = scrub::marked(tier).await?;
     let mut unseen: SortedSet<PartitionId> =
         loaded.iter().flat_map(|it| &it.cut.entries).map(|entry| entry.partition).collect();

@@ -52,7 +52,7 @@ pub struct Stats {
     pub not_owner: Metric,
     /// A gauge: how long ago the latest backup was current. 0 without `--backup-interval`.
     pub backup_age_seconds: Metric,
-    /// A gauge: 1 if that is more than three backup intervals ago, and more than a minute.
+    /// A gauge: 1 if that is more than three backup intervals ago, and more than a minute, or if backups are dated ahead of the clock.
     pub backup_overdue: Metric,
     /// A gauge, on the controller: the ranges of records that the latest backup or the tier needs, and the bucket lacks.
     pub missing_ranges: Metric,

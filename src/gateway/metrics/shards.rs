@@ -253,7 +253,7 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     (
         "tier_backup_overdue",
         "tier_backup_overdue",
-        "1 if the backup's age exceeds three backup intervals and a minute.",
+        "1 if the backup's age exceeds three backup intervals and a minute, or it is dated ahead of the clock.",
     ),
     (
         "tier_missing_ranges",
