@@ -79,12 +79,6 @@ impl Reversal {
         format: Format,
     ) -> Result<(), Failure> {
         let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
-        // A cluster without authentication shows no mirror its ACLs, so their absence is no revocation.
-        if before.iter().all(|acl| !promoted.contains(acl))
-            && self.old.list_acls().await?.force == Force::Open.number()
-        {
-            return Ok(());
-        }
         let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
         let mut trashed: SortedSet<String> =
             self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic.name).collect();
@@ -125,7 +119,11 @@ impl Reversal {
                 (true, false) => is_mirrored(&acl.name) || acl.is_allowed && !own.contains(&acl.name),
                 (false, false) => true,
             };
-        let removed: SortedSet<Acl> = before.difference(&promoted).filter(is_removed).cloned().collect();
+        let mut removed: SortedSet<Acl> = before.difference(&promoted).filter(is_removed).cloned().collect();
+        // A cluster without authentication shows no mirror its ACLs, so the absence of a denial is no decision to lift it.
+        if self.old.list_acls().await?.force == Force::Open.number() {
+            removed.retain(|acl| acl.is_allowed);
+        }
         let names_own = |acl: &&Acl| acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name);
         let added = promoted.iter().filter(|acl| !is_limited && !names_own(acl));
         let after = before.difference(&removed).chain(added).cloned().collect();

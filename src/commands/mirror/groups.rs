@@ -124,9 +124,12 @@ async fn remove_stopped_members(
             let members = client.describe_group(&listing.group).await?.members.into_iter();
             let (stopped, others): (Vec<_>, Vec<_>) = members.partition(|it| it.silent_ms >= SILENCE_MAX_MS);
             if !stopped.is_empty() {
-                client
-                    .remove_members(&listing.group, stopped.into_iter().map(|it| it.member).collect())
-                    .await?;
+                let stopped = stopped.into_iter().map(|it| it.member).collect();
+                match client.remove_members(&listing.group, stopped).await {
+                    // The caller names a group that keeps its members.
+                    Err(error) if error.is_not_permitted() => return Ok(()),
+                    removed => removed?,
+                }
             }
             is_undecided = others.iter().any(|it| Duration::from_millis(it.silent_ms) >= waited);
         }

@@ -138,8 +138,11 @@ fn after_a_planned_promotion_topics_are_adopted() {
 }
 
 #[test]
-fn acls_that_are_not_in_force_survive_a_reversal() {
+fn denials_that_are_not_in_force_survive_a_reversal() {
     let (east, west) = mirrored();
+    for site in [&east, &west] {
+        site.run("acl allow --user ann --operation read --topic orders");
+    }
     east.run("acl deny --user eve --operation read --topic orders");
     west.run("mirror promote dr");
     west.run(&format!("mirror reverse dr {}", route(&east, &west)));
