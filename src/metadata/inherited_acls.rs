@@ -98,7 +98,11 @@ impl Catalog {
         name: &'a str,
     ) -> impl Iterator<Item = &'a Topic> {
         let others = self.stored_topics().filter(move |copy| copy.id != topic.id && topic.name != name);
-        others.filter(|copy| copy.originals().any(|it| it == topic.name))
+        // A topic that once had the same name is no copy.
+        let is_namesake = |copy: &Topic| {
+            self.later_names.iter().any(|it| it.topic == copy.id && it.former.as_ref() == Some(&topic.name))
+        };
+        others.filter(move |copy| copy.originals().any(|it| it == topic.name) && !is_namesake(copy))
     }
 
     /// Has the copies of a topic that is about to come back from the trash follow it to `name`. Another topic may take its former name.

@@ -81,13 +81,21 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let actual = State::read(&client, &sections).await?;
         actual.check_complete(&client, &desired, format).await?;
         let mut plan = Plan::new(&desired, &actual, &removals);
+        let mut has_kept_pattern = false;
         if plan.removes_denials() {
             let topics = State::read(&client, &[Section::Topics]).await?.topics;
             let trash = match client.list_deleted_topics().await {
                 Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
                 trash => trash?.into_iter().map(|it| it.topic.name).collect(),
             };
-            plan.keep_denials(&topics, &trash).iter().for_each(|kept| note(format, "acl_kept", kept));
+            for (acl, name) in plan.keep_denials(&topics, &trash) {
+                let message = format!(
+                    "{acl} is kept while the trash or a copy has records of {name:?}; `ringmain acl remove` removes it"
+                );
+                note(format, "acl_kept", &message);
+                // It may also apply to the file's topics.
+                has_kept_pattern |= acl.is_prefix || acl.name != name;
+            }
         }
         execute::validate(&client, &mut plan, *dry_run).await?;
         let mut applied = 0;
@@ -101,7 +109,11 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         // A closed stdout must not hide a failure or a difference from the exit code.
         let printed = report::print(&plan, (!dry_run).then_some(applied), format);
         outcome?;
-        if applied < plan.changes.len() || !plan.conflicts.is_empty() || !plan.extra_settings.is_empty() {
+        if has_kept_pattern
+            || applied < plan.changes.len()
+            || !plan.conflicts.is_empty()
+            || !plan.extra_settings.is_empty()
+        {
             return Err(Failure::with_exit(
                 EXIT_DRIFT,
                 "drift",

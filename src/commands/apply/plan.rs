@@ -3,7 +3,7 @@
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_access::permissions::Acl;
+use ringmain_access::permissions::{Acl, Operation};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, SettingsInForce, originals};
@@ -106,8 +106,12 @@ impl Plan {
         self.changes.iter().any(|change| matches!(change, Change::RemoveAcl(acl) if !acl.is_allowed))
     }
 
-    /// Keeps the deny ACLs of deleted topics whose records stay, in the `trash` or in copies among the `topics`. Returns a note for each.
-    pub(super) fn keep_denials(&mut self, topics: &BTreeMap<String, Topic>, trash: &[String]) -> Vec<String> {
+    /// Keeps the deny ACLs of deleted topics whose records stay, in the `trash` or in copies among the `topics`. Returns each with such a topic.
+    pub(super) fn keep_denials(
+        &mut self,
+        topics: &BTreeMap<String, Topic>,
+        trash: &[String],
+    ) -> Vec<(Acl, String)> {
         let deleted = self
             .changes
             .iter()
@@ -118,14 +122,19 @@ impl Plan {
         let gone =
             originals.chain(trash.iter().map(String::as_str)).filter(|name| !topics.contains_key(*name));
         let names: BTreeSet<&str> = gone.chain(deleted.iter().map(String::as_str)).collect();
-        let mut notes = Vec::new();
+        let protects = |acl: &Acl| {
+            !acl.is_allowed && matches!(acl.operation, Operation::Read | Operation::Describe | Operation::All)
+        };
+        let mut kept = Vec::new();
         self.changes.retain(|change| {
             let Change::RemoveAcl(acl) = change else { return true };
-            let Some(name) = names.iter().find(|name| !acl.is_allowed && acl.is_for_topic(name)) else { return true };
-            notes.push(format!("{acl} is kept while the trash or a copy has records of {name:?}; `ringmain acl remove` removes it"));
+            let Some(name) = names.iter().find(|name| protects(acl) && acl.is_for_topic(name)) else {
+                return true;
+            };
+            kept.push((acl.clone(), (*name).to_owned()));
             false
         });
-        notes
+        kept
     }
 
     fn compare_topic(&mut self, name: &str, desired: &Topic, actual: &Topic, removals: &Removals<'_>) {

@@ -73,6 +73,25 @@ fn copies_follow_their_original_to_a_new_name() {
 }
 
 #[test]
+fn an_undeleted_topic_is_no_copy_of_a_later_namesake() {
+    let node = start("");
+    node.run("topic create logs\ntopic delete logs\ntopic undelete logs --as first");
+    node.run("topic create logs\ntopic delete logs\ntopic undelete logs --as second");
+    assert!(!node.run("topic describe first").contains("second"));
+}
+
+#[test]
+fn apply_removes_a_write_denial_and_reports_a_kept_wildcard_as_drift() {
+    let node = start("");
+    node.run("topic create logs\ntopic delete logs\nacl deny --user cy --operation write --topic *");
+    node.run("acl deny --user cy --operation read --topic *");
+    std::fs::write(node.files.path().join("file.toml"), "acls = []").unwrap();
+    let output = node.run_as("root", "apply file.toml --delete acls").unwrap_err();
+    assert!(output.contains("is kept") && output.contains("differs from the file"), "{output}");
+    assert!(!node.run("acl list").contains("write"));
+}
+
+#[test]
 fn a_mirror_of_a_copy_gets_the_names_that_it_inherits_indirectly() {
     let (source, node) = (start(""), Served::start(""));
     source.run(&format!("{DEAD_LETTER}\ntopic alter payroll --set acl.inherit.from=hr"));

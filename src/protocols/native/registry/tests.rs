@@ -66,7 +66,11 @@ impl Audited {
             r#"topic "old" deleted"#,
         );
         let undelete = UndeleteTopicRequest { id, name: "new".to_owned() };
-        self.expect(Api::UndeleteTopic, &undelete, &format!(r#"topic "old" ({id}) undeleted as "new""#));
+        self.expect(
+            Api::UndeleteTopic,
+            &undelete,
+            &format!(r#"topic "old" ({id}) undeleted as "new"; it inherits the ACLs of "old""#),
+        );
         self.lines(Api::DeleteTopic, &DeleteTopicRequest { name: "new".to_owned() });
         self.expect(
             Api::PurgeTopic,
