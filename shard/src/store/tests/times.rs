@@ -118,8 +118,11 @@ fn record_with_a_future_timestamp_expires_with_those_that_arrived_with_it() {
 fn a_clock_jump_before_the_first_retention_check_is_not_trusted() {
     let mut node = Node::new(flush_config(), 9);
     node.produce(appended(), 2, 10).unwrap();
+    node.pass(0);
+    node.rest(0);
     node.set_clock(30 * 24 * 3_600_000);
     assert_eq!(log_start_after(&mut node, appended(), 40_000), Offset(0));
+    assert_eq!(node.store.held_back().map(|held_back| held_back.partitions), Some(1));
 }
 
 #[test]
