@@ -22,7 +22,7 @@ use crate::lineage::Backups;
 use crate::remote::{Error, Result};
 use crate::service::Service;
 use crate::verify::{self, CONCURRENT_PARTITIONS};
-use crate::{backup, check, ownership, restore, resume, scrub, upload};
+use crate::{backup, check, outdated, ownership, restore, resume, scrub, upload};
 
 /// How long a leader may take to describe a topic.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,6 +78,7 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
         }
         StorageRequest::Claim => {
             resume::check_may_claim(service).await?;
+            outdated::report_divergence(service).await?;
             ownership::take_over(service).await?;
             // A restore would pass over the later backups, whose records the cluster may have adopted.
             if Backups::of_cluster(service).await?.ends_with_other() {

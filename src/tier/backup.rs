@@ -19,7 +19,7 @@ use ringmain_wire::native::storage::BackupReport;
 use crate::cleanup::CLOCK_SKEW_MS;
 use crate::cut::{self, Cut, CutName, Entry};
 use crate::leader::{self, Uploaded};
-use crate::remote::{Error, Result};
+use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
 use crate::{admin, freeze, ownership};
 
@@ -53,6 +53,8 @@ pub(crate) struct State {
     pub(crate) last_chain: Cell<TimestampMs>,
     /// The time of the last cut that this node has written.
     pub(crate) written_at: Cell<Option<TimestampMs>>,
+    /// The topics in the cuts that wait for their uploads, or are being written.
+    pub(crate) pending_topics: RefCell<SortedSet<TopicId>>,
     /// Partitions for which the next cut must not use the objects of the last one.
     pub(crate) relocated: RefCell<SortedSet<PartitionId>>,
 }
@@ -124,6 +126,8 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     let (state, started) = (&service.backup, service.node.runtime.now().wall);
     let (mut backups, mut failing_since) = (None::<Backups>, None);
     loop {
+        let pending = backups.iter().flat_map(|backups| &backups.pending);
+        state.pending_topics.borrow_mut().retain(|id| pending.clone().any(|cut| cut.names.contains_key(id)));
         let is_awaited =
             backups.as_ref().is_some_and(Backups::is_urgent) || !state.requests.borrow().is_empty();
         let pause =
@@ -164,6 +168,11 @@ pub(crate) async fn run(service: &Service) -> Infallible {
                 let _ = waiter.send(Err(error.clone()));
             }
             backups.take_if(|_| service.settings.backup_interval.is_none());
+            if let Some(backups) =
+                backups.as_mut().filter(|_| service.tier().is_ok_and(Remote::fails_uploads))
+            {
+                backups.drop_cuts_of_purged_topics(service);
+            }
         }
     }
 }
@@ -231,6 +240,15 @@ impl Backups {
         self.pending.iter().any(|pending| pending.is_urgent)
     }
 
+    /// Lets the cleanup free a store that is too full for these cuts to be written.
+    fn drop_cuts_of_purged_topics(&mut self, service: &Service) {
+        let (catalog, count) = (service.node.catalog(), self.pending.len());
+        self.pending.retain(|cut| cut.names.keys().all(|&id| catalog.by_id(id).is_some()));
+        if self.pending.len() < count {
+            self.fingerprints.clear();
+        }
+    }
+
     async fn take_cut(&mut self, service: &Service, role: &Role, is_requested: bool) -> Result<()> {
         let began = service.node.runtime.now().wall;
         let fingerprints = freeze::fingerprints(service).await;
@@ -265,8 +283,9 @@ impl Backups {
         let (waiters, stale) = (service.backup.requests.take(), unknown.into_iter().collect());
         let is_urgent = !waiters.is_empty();
         self.pending.iter_mut().for_each(|earlier| earlier.is_urgent |= is_urgent);
-        let names =
+        let names: SortedMap<_, _> =
             service.node.catalog().stored_topics().map(|topic| (topic.id, topic.name.clone())).collect();
+        service.backup.pending_topics.borrow_mut().extend(names.keys());
         let shortened = SortedSet::new();
         self.pending.push_back(PendingCut { cut, stale, shortened, names, waiters, is_urgent });
         Ok(())

@@ -55,6 +55,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
                 kept.count,
                 kept.oldest.as_ref().map(|cut| cut.at),
                 kept.last_foreign,
+                service.backup.pending_topics.borrow().len(),
             );
             if swept.is_none_or(|(at, before)| before != state || service.node.now() >= at + SWEEP_INTERVAL)
                 && sweep(service, &kept, keep_from).await?
@@ -158,9 +159,16 @@ async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result
         },
         None => None,
     };
+    // A full store takes no further cut, so a purged topic must not have to wait for one.
+    let only = oldest.filter(|_| kept.count == 1);
     let is_needed = |object: &ObjectName| {
-        let catalog = service.node.catalog();
-        let oldest = oldest.filter(|_| last.as_ref().is_none_or(|last| !is_after_cut(object, last)));
+        let (catalog, id) = (service.node.catalog(), object.partition);
+        let is_purged = id != PartitionId::METADATA
+            && catalog.by_id(id.topic).is_none()
+            && !service.backup.pending_topics.borrow().contains(&id.topic);
+        let is_in_no_cut = is_purged && only.is_some_and(|only| is_beyond(object, only))
+            || last.as_ref().is_some_and(|last| is_after_cut(object, last));
+        let oldest = oldest.filter(|_| !is_in_no_cut);
         // A cut with an unknown token may need any object of its time, also of topics that this cluster does not know.
         let is_unknown = !catalog.storage().tokens.contains(&object.token) || oldest.is_none();
         is_unknown && kept.last_foreign.is_some_and(|at| object.uploaded.get() < at.get() + UPLOAD_DELAY_MS)
@@ -185,11 +193,14 @@ async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result
         if count >= ROUND_OBJECTS || is_last && count > 0 {
             // The catalog may have been older than the listing. After this it is not.
             ownership::confirm(service).await?;
-            if !is_active && last_key().await? != last_key_before {
-                return Ok(false);
-            }
+
             let objects = unneeded.drain(..).filter(|object| !is_needed(object)).chain(replaced.drain(..));
             let keys: SortedSet<String> = objects.map(|object| object.key()).collect();
+            if !is_active && last_key().await? != last_key_before
+                || only.is_some() && last_key().await? != kept.latest
+            {
+                return Ok(false);
+            }
             let delete = async |key: &String| {
                 service.ownership.token()?;
                 match tier.delete(key).await {
@@ -243,10 +254,14 @@ fn find_replaced(mut objects: Vec<ObjectName>, damaged: &SortedSet<String>) -> V
     replaced
 }
 
-/// Returns whether an object has only records that were written after a cut.
+/// Returns whether an object has only records that were written after a cut, and after all earlier ones.
 fn is_after_cut(object: &ObjectName, cut: &Cut) -> bool {
-    object.uploaded.get() > cut.at.get() + CLOCK_SKEW_MS
-        && cut.entry(object.partition).is_none_or(|entry| object.offsets.start >= entry.end)
+    object.uploaded.get() > cut.at.get() + CLOCK_SKEW_MS && is_beyond(object, cut)
+}
+
+/// Returns whether an object has none of a cut's offsets.
+fn is_beyond(object: &ObjectName, cut: &Cut) -> bool {
+    cut.entry(object.partition).is_none_or(|entry| object.offsets.start >= entry.end)
 }
 
 /// Decides on an object, given the oldest and the latest cut. Starts and chains only advance, so no cut needs what lies before the oldest.

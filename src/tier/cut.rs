@@ -145,10 +145,19 @@ impl Cut {
         frame::decode(&archived).ok()
     }
 
-    /// Returns the warning about partitions that could not be backed up at all, if it concerns any of `partitions`.
-    pub(crate) fn absence(&self, mut partitions: impl Iterator<Item = PartitionId>) -> Option<String> {
-        let warning = self.warnings.iter().find(|warning| warning.ends_with(ABSENT))?;
-        partitions.any(|id| self.entry(id).is_none()).then(|| warning.clone())
+    /// Returns those of `partitions` that could not be backed up at all. If the warning does not name them all, that may include empty ones.
+    pub(crate) fn absent(
+        &self,
+        catalog: &Catalog,
+        partitions: impl Iterator<Item = PartitionId>,
+    ) -> SortedSet<PartitionId> {
+        let Some(names) = self.warnings.iter().find_map(|warning| warning.strip_suffix(ABSENT)) else {
+            return SortedSet::new();
+        };
+        let is_named = |id| {
+            names.ends_with(" more: ") || names.split([',', ':']).any(|it| it.trim() == catalog.name_of(id))
+        };
+        partitions.filter(|&id| self.entry(id).is_none() && is_named(id)).collect()
     }
 
     /// Summarizes the partitions that `includes` accepts.

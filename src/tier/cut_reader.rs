@@ -186,8 +186,11 @@ pub(crate) fn no_object(remote: &Remote) -> String {
     format!("no object in {} has them", remote.bucket.url())
 }
 
-/// Describes lost offsets of the partition `name`.
+/// Describes lost offsets of the partition `name`. An empty range stands for all that it had, whose number is unknown.
 pub(crate) fn describe_loss(name: &str, offsets: &Range<Offset>, problem: &str) -> String {
+    if offsets.is_empty() {
+        return format!("{name}: all its records are lost: {problem}");
+    }
     format!("{name}: offsets {} to {} are lost: {problem}", offsets.start, offsets.end.get() - 1)
 }
 

@@ -220,6 +220,12 @@ impl<'a> Backups<'a> {
         }
     }
 
+    /// Returns the tokens that the prefix's owners have, and `catalog` lacks.
+    pub(crate) fn unknown_tokens(&self, catalog: &Catalog) -> SortedSet<u64> {
+        let tokens = self.lineages.iter().flat_map(|lineage| &lineage.tokens);
+        tokens.copied().filter(|token| !catalog.storage().tokens.contains(token)).collect()
+    }
+
     /// Returns the last cut that has one of the cluster's tokens.
     pub(crate) fn last_own(&self) -> Option<&CutName> {
         self.cuts.iter().rfind(|cut| self.lineages.iter().all(|lineage| lineage.knows(cut.token)))

@@ -2,10 +2,12 @@
 
 use core::cell::RefCell;
 use core::convert::Infallible;
+use core::ops::Range;
 use core::time::Duration;
 
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TopicId};
 
@@ -19,6 +21,7 @@ use crate::{adoption, cut, restore};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const UNKNOWN: &str = "the prefix has records of these partitions, which were created after this cluster's metadata; restore their topics from a backup, or add partitions with one replica again on nodes with --adopt-later-records, before `ringmain tier claim` gives them up";
+const DIVERGED: &str = "the claim gives up the records that a copy of this cluster has uploaded; `ringmain backup list --from` names its backups";
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -77,6 +80,29 @@ async fn examine(service: &Service) -> Result<()> {
     problem.iter().for_each(|problem| tracing::error!("{problem}"));
     service.outdated.problem.replace(problem);
     adopted
+}
+
+/// Reports the records that a claim is about to give up, if their history has diverged from this cluster's, so that they cannot be adopted.
+/// They are gaps for an operator who has asked for later records, and otherwise those of an unwanted copy.
+pub(crate) async fn report_divergence(service: &Service) -> Result<()> {
+    let owner = Backups::of_prefix(service.tier()?).await?;
+    let tokens = owner.unknown_tokens(&service.node.catalog());
+    if tokens.is_empty() || !owner.tokens_after(&service.node.catalog()).is_empty() {
+        return Ok(());
+    }
+    let (mut partitions, mut diverged) = (Partitions::new(service.tier()?, TOPICS), SortedSet::new());
+    while let Some((partition, objects)) = partitions.next().await? {
+        let offsets = objects.iter().filter(|it| tokens.contains(&it.token)).map(|it| it.offsets.clone());
+        let offsets = offsets.reduce(|all, next| all.start.min(next.start)..all.end.max(next.end));
+        let is_known = service.node.catalog().topic_of(partition).is_some_and(|topic| !topic.is_internal());
+        let Some(Range { start, end }) = offsets.filter(|_| is_known) else { continue };
+        diverged.insert(partition);
+        if service.settings.adopts_later_records {
+            service.submit_restore(RestoreChange::AddGap { partition, start, end }).await?;
+        }
+    }
+    cut::warning(&service.node.catalog(), &diverged, DIVERGED).iter().for_each(|it| tracing::warn!("{it}"));
+    Ok(())
 }
 
 /// Keeps outdated metadata from deleting records of `topics`.

@@ -262,7 +262,12 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
             );
             service.check.request();
         }
-        return claim(service, cluster, &owners).await;
+        return match (claim(service, cluster, &owners).await, owners.last().and_then(|owner| owner.token)) {
+            (Err(Error::Store(_)), Some(token)) if is_same_url && tier.fails_uploads() => {
+                renew(service, token).await
+            }
+            (claimed, _) => claimed,
+        };
     } else if let Some((token, _)) =
         latest.filter(|(token, _)| owners.iter().any(|owner| owner.token == Some(*token)))
     {
@@ -320,6 +325,14 @@ async fn claim(service: &Service, cluster: [u8; 16], replaced: &[Owner]) -> Resu
     Ok(())
 }
 
+/// Commits a token again that the prefix has, because a full store takes no new one and must still be cleaned up. No copy can claim it either.
+async fn renew(service: &Service, token: u64) -> Result<()> {
+    service.submit(StorageChange::Claim { token, url: service.tier()?.bucket.url().to_owned() }).await?;
+    service.ownership.claimed_at.set(Some(service.node.now()));
+    set_owner(service, token);
+    Ok(())
+}
+
 /// Returns the token for the uploads of a leader that was elected when this node had begun `claims_before` claims.
 pub(crate) async fn upload_token(service: &Service, claims_before: u64) -> Result<u64> {
     let state = &service.ownership;
@@ -356,15 +369,8 @@ async fn cluster_id(service: &Service) -> Result<[u8; 16]> {
 
 /// Proves that this node's catalog is current and its cluster owns the prefix, by committing a new token.
 pub(crate) async fn confirm(service: &Service) -> Result<()> {
-    let (role, latest) = (service.node.role().await, service.node.catalog().storage().claim.clone());
-    match latest.filter(|_| service.ownership.claimed_at.get().is_some()) {
-        // A full store must still be cleaned up. No copy can claim it either, so committing the last token again is proof enough.
-        Some((token, url)) if service.tier()?.fails_uploads() => {
-            service.submit(StorageChange::Claim { token, url }).await?;
-        }
-        _ => service.ownership.claimed_at.set(None),
-    }
-    check(service, &role).await?;
+    service.ownership.claimed_at.set(None);
+    check(service, &service.node.role().await).await?;
     service.ownership.token()?;
     service
         .ownership

@@ -11,6 +11,7 @@ use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, Topic};
 use ringmain_metadata::config::originals;
+use ringmain_metadata::controller::Command;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
@@ -19,11 +20,11 @@ use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{PartitionId, ProducerId, TimestampMs, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::storage::BackupReport;
 
-use crate::cut::{CutName, Selected};
+use crate::cut::{Cut, CutName, Selected};
 use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
@@ -170,7 +171,11 @@ async fn drive_cluster_restore(
         selected.filter(|_| service.node.catalog().storage().restore == ClusterRestore::None)
     {
         // A damaged backup must fail before the cluster is bound to it.
-        cut_reader::read_commits(source, backup, &cut_reader::read_metadata(source, backup).await?.0).await?;
+        let (catalog, _) = cut_reader::read_metadata(source, backup).await?;
+        cut_reader::read_commits(source, backup, &catalog).await?;
+        if service.settings.restore.as_ref().is_some_and(|settings| !settings.accepts_gaps) {
+            check_present(&backup.cut, &catalog, catalog.topics().flat_map(Topic::partition_ids))?;
+        }
         service.submit(StorageChange::BeginRestore(backup.key.clone())).await?;
     }
     let ClusterRestore::Running(key) = service.node.catalog().storage().restore.clone() else {
@@ -228,9 +233,8 @@ async fn drive_cluster_restore(
     }
     service.submit(StorageChange::EndRestore).await?;
     let report = cut.report(|id| topics.iter().any(|topic| topic.id == id.topic));
-    let absence = cut.absence(topics.iter().flat_map(|topic| topic.partition_ids()));
-    let losses: Vec<String> =
-        topics.iter().flat_map(|topic| take_losses(service, topic.id)).chain(absence).collect();
+
+    let losses: Vec<String> = topics.iter().flat_map(|topic| take_losses(service, topic.id)).collect();
     losses.iter().for_each(|loss| tracing::error!("the restore is incomplete: {loss}"));
     for topic in &topics {
         differences(&service.node.catalog(), topic, topic.id)
@@ -285,8 +289,22 @@ fn adapt_mirror_change(catalog: &Catalog, change: &mut Record) -> bool {
     }
 }
 
-/// Gives the topic `id` the gaps that the backup's topic `source` had from an earlier restore.
+/// Fails if any of `partitions` could not be backed up at all.
+fn check_present(cut: &Cut, catalog: &Catalog, partitions: impl Iterator<Item = PartitionId>) -> Result<()> {
+    cut::warning(catalog, &cut.absent(catalog, partitions), cut::ABSENT).map_or(Ok(()), |problem| {
+        Err(Error::Invalid(format!(
+            "{problem}; choose another backup with --at, or restore the rest with --accept-missing-records"
+        )))
+    })
+}
+
+/// Gives the topic `id` a gap for each partition of `source` that the backup lacks, and those that `source` had from an earlier restore.
 async fn inherit_gaps(service: &Service, backup: &fill::Backup, source: TopicId, id: TopicId) -> Result<()> {
+    let partitions = backup.catalog.by_id(source).into_iter().flat_map(Topic::partition_ids);
+    for of in backup.selected.cut.absent(&backup.catalog, partitions) {
+        let (partition, start, end) = (PartitionId::new(id, of.index), Offset::ZERO, Offset::ZERO);
+        service.submit_restore(RestoreChange::AddGap { partition, start, end }).await?;
+    }
     for (&of, gaps) in backup.catalog.restores().gaps.iter().filter(|(of, _)| of.topic == source) {
         let Some(entry) = backup.selected.cut.entry(of) else { continue };
         for gap in gaps.iter().filter(|gap| gap.offsets.end > entry.start && gap.offsets.start < entry.end) {
@@ -454,9 +472,14 @@ pub(crate) async fn restore_topic(
     };
     if accepts_gaps && service.node.role().await.level >= Level::RESTORES {
         service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
+    } else {
+        check_present(&cut, &backup.catalog, source.partition_ids())?;
     }
     if running.is_none() {
-        service.submit(restored_topic(service, source, id, name, &key)).await?;
+        let change = restored_topic(service, source, id, name, &key);
+        let description = Command::Storage(change.clone()).describe(&service.node.catalog());
+        service.submit(change).await?;
+        description.into_iter().for_each(|it| it.log_as("(restore)", "changed"));
     }
     inherit_gaps(service, &backup, source.id, id).await?;
     while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
@@ -476,7 +499,7 @@ pub(crate) async fn restore_topic(
     report.warnings.extend(differences(&service.node.catalog(), source, id));
     report.warnings.retain(|warning| !warning.ends_with(cut::ABSENT));
     report.problems = take_losses(service, id);
-    report.problems.extend(cut.absence(source.partition_ids()));
+
     report
         .problems
         .extend((restored != name).then(|| format!("{name:?} was taken; the topic is {restored:?}")));

@@ -5,6 +5,8 @@ use core::convert::Infallible;
 use core::time::Duration;
 
 use futures_channel::oneshot;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::{StartUpdate, StorageChange, TierStart};
 use ringmain_service::Notify;
 use ringmain_service::port::{Request, Status};
@@ -85,6 +87,8 @@ pub(crate) async fn advance(service: &Service, status: Status, offset: Offset) -
 enum Due {
     /// Set it to this offset.
     Set(Offset),
+    /// Record that the offsets up to the log start have been used.
+    Reserve,
     /// Find out how far the partition is uploaded.
     List,
     /// Apply retention, with these limits on the age and the size.
@@ -115,6 +119,9 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
         None if !uploads => return Some(Due::List),
         _ => {}
     }
+    if led.unreserved_end.get() < status.log_start && needs_reservation(service, status) {
+        return Some(Due::Reserve);
+    }
     let limits = service.node.catalog().topic_of(status.partition)?.settings_in_force().limits();
     let is_held = status.trusted_time < service.node.catalog().retention_from(status.partition.topic);
     let age_ms = limits.retention_ms.filter(|_| !is_held);
@@ -132,6 +139,15 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
         led.remote_bytes.get().map_or(led.uploaded.get().is_some(), exceeds) && has_rested(0)
     });
     (is_old || is_large).then_some(Due::Trim(age_ms, limits.retention_bytes))
+}
+
+/// Returns whether only one disk, and the objects themselves, show how far the records in the tier reach. A single node would lose its
+/// metadata with that disk.
+fn needs_reservation(service: &Service, status: Status) -> bool {
+    let catalog = service.node.catalog();
+    catalog.restores().reserved_end(status.partition) < status.log_start
+        && !catalog.is_replicated(status.partition)
+        && catalog.members().len() > 1
 }
 
 fn is_expired(time: TimestampMs, now: TimestampMs, age_ms: u64) -> bool {
@@ -160,6 +176,18 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
             }
             led.remote_bytes.set(None);
             set(service, status, before, offset, TimestampMs(0)).await
+        }
+        (Some(Due::Reserve), _) => {
+            let (partition, end) = (status.partition, status.log_start);
+            if service.node.role().await.level < Level::RESTORES {
+                led.unreserved_end.set(end);
+            } else if let Err(error) =
+                service.submit_restore(RestoreChange::ReserveOffsets { partition, end }).await
+            {
+                // Uploads continue without a quorum.
+                tracing::debug!("the offsets in the tier are recorded later: {error}");
+            }
+            Ok(())
         }
         (Some(Due::List), _) => upload::find_uploaded(service, led).await,
         (Some(Due::Trim(age_ms, bytes_max)), Some(start)) => {

@@ -34,7 +34,7 @@ responses! {
         topic: String,
         partition: u32,
         start_offset: i64,
-        /// The offset after the last missing one.
+        /// The offset after the last missing one. Both are 0 if the backup lacked the whole partition.
         end_offset: i64,
         /// Whether the cluster's health has stopped reporting it.
         acknowledged: bool,
@@ -56,6 +56,9 @@ impl GapDocument {
     /// Returns the gap as a line of text.
     pub fn line(&self) -> String {
         let Self { topic, partition, start_offset, end_offset, .. } = self;
+        if start_offset == end_offset {
+            return format!("{topic}/{partition} was restored without any of its records");
+        }
         format!("{topic}/{partition} was restored without offsets {start_offset} to {}", end_offset - 1)
     }
 }
@@ -92,7 +95,7 @@ impl TopicDocument {
         let is_current = |gap: &GapDocument| {
             self.partitions
                 .get(gap.partition as usize)
-                .is_some_and(|it| it.start_offset < Some(gap.end_offset))
+                .is_some_and(|it| it.start_offset < Some(gap.end_offset.max(1)))
         };
         self.gaps = gaps.into_iter().map(GapDocument::new).filter(is_current).collect();
         Ok(self)

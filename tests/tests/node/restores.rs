@@ -33,7 +33,7 @@ pub(super) fn restoring(tier: &Path) -> Settings {
 }
 
 /// Returns why a node does not start.
-fn refusal(data: &Path, settings: Settings) -> String {
+pub(super) fn refusal(data: &Path, settings: Settings) -> String {
     let started = Setup::new(ServeOptions::small(data.to_owned(), 1)).with_tier(settings).start();
     started.map(|node: Beside| node.stop().unwrap()).unwrap_err().to_string()
 }

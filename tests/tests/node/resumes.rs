@@ -17,7 +17,7 @@ use ringmain_tier::settings::Settings;
 use super::backups::{objects, problems, quiet};
 use super::cluster::{Cluster, wait};
 use super::directory;
-use super::restores::{restoring, run};
+use super::restores::{refusal, restoring, run};
 use super::tier::{TIERED, read, settings, write};
 
 pub(super) fn start(tier: &Path) -> Cluster {
@@ -341,6 +341,7 @@ fn a_group_is_set_back_to_the_end_of_a_partition_that_was_unavailable_for_its_ba
 
 #[test]
 fn a_partition_that_no_backup_has_fails_its_verification_and_its_restore() {
+    const ABSENT: &str = "orders/0: unavailable or damaged, and not in";
     let directory = directory();
     let mut cluster = start(directory.path());
     create(&cluster, "orders", "3", "retention.ms=-1");
@@ -348,11 +349,50 @@ fn a_partition_that_no_backup_has_fails_its_verification_and_its_restore() {
     write(&client, "orders", 0..2);
     cluster.stop_node(2);
     wait(|| client.back_up(), Result::is_ok).unwrap();
-    for command in ["backup verify", "backup restore orders --as copy"] {
-        let (succeeded, report, _) = run(Some(cluster.native(0)), command);
-        let problem = report["problems"][0].as_str().unwrap_or_default();
-        assert!(!succeeded && problem.contains("orders/0: unavailable or damaged, and not in"), "{report}");
-    }
+    let (is_verified, report, _) = run(Some(cluster.native(0)), "backup verify");
+    assert!(!is_verified && report["problems"].to_string().contains(ABSENT), "{report}");
+    let refused = client.restore_whole_topic("orders", "copy", None).unwrap_err().to_string();
+    assert!(refused.contains(ABSENT), "{refused}");
+
+    let new = super::directory();
+    let refused = refusal(new.path(), restoring(directory.path()));
+    assert!(refused.contains(ABSENT) && refused.contains("--accept-missing-records"), "{refused}");
+    let mut settings = restoring(directory.path());
+    settings.restore.as_mut().unwrap().accepts_gaps = true;
+    let (node, _) = super::tier::start(new.path().to_owned(), settings);
+    let (is_healthy, health, _) = run(Some(node.native()), "cluster health");
+    assert!(!is_healthy && health.to_string().contains("orders/0 was restored without any"), "{health}");
+    node.stop().unwrap();
+}
+
+#[test]
+fn offsets_whose_objects_are_lost_together_with_their_only_replica_are_not_used_again() {
+    let directory = directory();
+    let (tier, aside) = (directory.path().join("tier"), directory.path().join("aside"));
+    let mut cluster = start(&tier);
+    create(&cluster, "orders", "3", TIERED);
+    let client = cluster.client(0);
+    write(&client, "orders", 0..40);
+    // A start flushes the records to segments.
+    cluster.stop_node(2);
+    cluster.start_node(2);
+    let local_start = || client.describe_topic_tier("orders").ok()?.first().map(|it| it.local_start.get());
+    let removed = wait(local_start, |&start| start > Some(20)).unwrap();
+    // The leader does one job at a time, so this upload follows the reservation.
+    write(&client, "orders", 40..41);
+    client.back_up().unwrap();
+    cluster.stop_node(2);
+    let objects = objects(&tier, &client, "orders")[0].parent().unwrap().to_owned();
+    fs::rename(&objects, &aside).unwrap();
+    fs::remove_dir_all(tier.join("cuts")).unwrap();
+    empty_disk(&cluster, 2);
+    cluster.start_node(2);
+
+    let end =
+        wait(|| client.offset_of("orders", PartitionIndex(0), Start::End), Result::is_ok).unwrap().get();
+    assert!(end >= removed, "{end}");
+    fs::rename(&aside, &objects).unwrap();
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..end));
 }
 
 #[test]

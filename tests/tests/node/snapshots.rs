@@ -277,3 +277,21 @@ fn records_that_overtake_the_later_history_before_a_comparison_leave_a_gap() {
     wait(|| client.list_gaps(Some("orders")).unwrap().len(), |&count| count == 1);
     node.stop().unwrap();
 }
+
+#[test]
+fn a_claim_leaves_a_gap_for_later_records_that_have_diverged() {
+    let directory = directory();
+    let (node, client) = return_to_snapshot(directory.path(), "retention.ms=-1", |_, _| {});
+    write(&client, "orders", 4..6);
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    wait(|| client.back_up(), Result::is_ok).unwrap();
+    assert_eq!(client.list_gaps(None).unwrap(), []);
+    node.stop().unwrap();
+
+    let settings = Settings { adopts_later_records: true, ..quiet(&directory.path().join("tier")) };
+    let (node, client) = start(directory.path().join("data"), settings);
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    let gaps = client.list_gaps(None).unwrap();
+    assert_eq!(Vec::from_iter(gaps.iter().map(|gap| gap.offsets.end.get())), [6]);
+    node.stop().unwrap();
+}

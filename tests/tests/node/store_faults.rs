@@ -281,3 +281,30 @@ fn a_full_store_is_reported_and_cleaned_up() {
     wait(|| mock.paths(&old), Vec::is_empty);
     node.stop().unwrap();
 }
+
+#[test]
+fn a_full_store_is_freed_of_a_purged_topic_that_its_only_backup_lacks() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let cleanup_interval = Duration::from_millis(200);
+    let settings =
+        Settings { tier: Some(bucket), cleanup_interval, object_bytes: 1 << 20, ..Settings::default() };
+    let (node, client) = start(directory.path().join("data"), settings.clone());
+    let [kept, junk] = ["kept", "junk"].map(|name| {
+        create(&client, name, TIERED);
+        write(&client, name, 0..30);
+        if name == "kept" {
+            wait(|| client.back_up(), Result::is_ok).unwrap();
+        }
+        format!("/bucket/p/topics/{}", client.describe_topic(name).unwrap().id)
+    });
+    wait(|| mock.paths(&junk), |paths| !paths.is_empty());
+    mock.set_rule(|request| (request.method == "PUT").then(|| Response::error(403, "QuotaExceeded", "")));
+    node.stop().unwrap();
+    let (node, client) = start(directory.path().join("data"), settings);
+    for name in ["kept", "junk"] {
+        assert!(super::restores::run(Some(node.native()), &format!("topic delete {name} --now")).0);
+    }
+    wait(|| mock.paths(&junk), Vec::is_empty);
+    assert!(!mock.paths(&kept).is_empty() && client.verify_backup(None, true).unwrap().problems.is_empty());
+    node.stop().unwrap();
+}
