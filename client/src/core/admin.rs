@@ -110,6 +110,7 @@ struct Pending {
     attempts: u32,
     sent: bool,
     tries: AttemptTracker,
+    last_error: Option<ClientError>,
 }
 
 impl Pending {
@@ -134,6 +135,7 @@ impl AdminRequests {
             attempts: 0,
             sent: false,
             tries: AttemptTracker::default(),
+            last_error: None,
         };
         self.pending.insert(id, pending);
     }
@@ -190,6 +192,7 @@ impl AdminRequests {
             pending.sent = false;
             pending.retry_at = now + jitter.delay(pending.attempts);
             pending.attempts += 1;
+            pending.last_error = body.err();
         } else {
             self.finish(id, body.map_err(Failure::from));
         }
@@ -209,7 +212,8 @@ impl AdminRequests {
     pub(super) fn handle_timeout(&mut self, now: Duration) {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         for (id, api) in overdue.map(|(&id, pending)| (id, pending.request.api)).collect::<Vec<_>>() {
-            self.finish(id, Err(Failure::Timeout { waited_for: api.to_string(), last_error: None }));
+            let last_error = self.pending.get_mut(&id).and_then(|pending| pending.last_error.take());
+            self.finish(id, Err(Failure::Timeout { waited_for: api.to_string(), last_error }));
         }
     }
 
