@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, ClientError, GroupListing, GroupOffset, Start};
 use ringmain_metadata::mirror::COPIED_EPOCH;
+use ringmain_wire::consumer_protocol::decode_assignment;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 
@@ -106,6 +107,19 @@ pub(super) async fn set_back(
             Err(error) => return Err(error.into()),
         };
         note(format, "group_ahead", &printable(&message));
+    }
+    Ok(())
+}
+
+/// Removes the stopped members of the consumer groups that read `topics`, which would keep those from getting the source's offsets.
+pub(super) async fn remove_stopped_readers(client: &Client, topics: &[&str]) -> Result<(), Failure> {
+    let started = crate::clock::instant();
+    for listing in client.list_groups("").await?.iter().filter(|it| it.members > 0 && !is_queue(it)) {
+        let members = client.describe_group(&listing.group).await?.members;
+        let assignments = members.iter().filter_map(|it| decode_assignment(&it.assignment));
+        if assignments.flatten().any(|(topic, _)| topics.contains(&&*topic)) {
+            remove_stopped_members(client, listing, started, false).await?;
+        }
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use ringmain_wire::native::mirror::{DENIED_WRITES, FENCED, MirrorRequest, Mirror
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::plural::counted;
 
+use super::groups::remove_stopped_readers;
 use super::{labelled, or_dash, request};
 use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
@@ -68,6 +69,11 @@ pub async fn promote(
         MirrorRequest::Promote { name: name.to_owned(), topics: topics.map(str::to_owned), is_forced };
     let mut waiting_for = vec!["the broker's response".to_owned()];
     let attempts = reporting_silence(client, format, async {
+        if !is_forced {
+            let status = request(client, MirrorRequest::Status(Some(name.to_owned()))).await?;
+            let mirrored = status.topics.iter().filter(|topic| topic.state == TopicState::Mirroring);
+            remove_stopped_readers(client, &Vec::from_iter(mirrored.map(|topic| &*topic.name))).await?;
+        }
         let (mut reported, mut next_report) = (Vec::new(), instant());
         loop {
             let status = request(client, attempt.clone()).await?;

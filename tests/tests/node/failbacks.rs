@@ -191,6 +191,18 @@ fn a_group_with_a_dead_member_on_the_old_primary_repeats_nothing_after_a_failbac
     assert_eq!(consume(&east, "--group billing -e"), [5]);
 }
 
+#[test]
+fn a_member_that_dies_after_the_reversal_keeps_no_offsets_from_the_promotion() {
+    let (east, west) = start();
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    reverse(&west, &east, "").unwrap();
+    kill_a_member(&east);
+    ["4", "5"].iter().for_each(|value| west.produce("orders", value));
+    west.run("group seek billing --topic orders --to 4");
+    east.run("mirror promote dr");
+    assert_eq!(consume(&east, "--group billing -e"), [5]);
+}
+
 fn consume(node: &Served, flags: &str) -> Vec<u32> {
     node.run(&format!("topic consume orders {flags}")).lines().filter_map(|line| line.parse().ok()).collect()
 }
