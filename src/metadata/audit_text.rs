@@ -27,7 +27,11 @@ impl Command {
             Self::Create(create) => describe_creation(&create.name, &create.configs),
             Self::Alter(alter) => describe_settings_change(alter),
             Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.name, add.partitions),
-            Self::Delete(delete) => format!("topic {:?} deleted", delete.name),
+            Self::Delete(delete) => {
+                let rights = catalog.by_name(&delete.name).map(|topic| describe_deletion(catalog, topic));
+                format!("topic {:?} deleted{}", delete.name, rights.unwrap_or_default())
+            }
+            Self::Storage(StorageChange::CreateRestored(new)) => describe_creation(&new.name, &new.configs),
             Self::AlterUser(alter) => describe_user_change(catalog, alter),
             Self::AlterAcls(alter) => return Some(describe_permissions(alter)),
             Self::AlterQuota(alter) => describe_quota_change(alter),
@@ -98,6 +102,13 @@ fn describe_permissions(alter: &AlterAcls) -> Description {
     let removed = alter.remove.iter().map(|acl| format!("removed {acl}"));
     let trial = alter.trial.map(|is_on| format!("trial {}", if is_on { "on" } else { "off" }));
     Description::list("permissions".to_owned(), trial.into_iter().chain(added).chain(removed))
+}
+
+fn describe_deletion(catalog: &Catalog, topic: &Topic) -> String {
+    let (copies, names) = catalog.passed_on(topic);
+    let names = names.join(",");
+    let changes = copies.iter().map(|copy| format!("topic {:?} inherits the ACLs of {names:?}", copy.name));
+    changes.flat_map(|change| ["; ".to_owned(), change]).collect()
 }
 
 fn describe_undeletion(catalog: &Catalog, topic: &Topic, name: &str) -> String {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::storage::Storage;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
@@ -54,6 +55,10 @@ pub struct Topic {
     settings: SettingsInForce,
     /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
+    /// It has gained originals after records were copied from it.
+    pub(super) has_later_originals: bool,
+    /// Topics in the trash whose names it inherits from only because later topics have them.
+    pub(super) unrelated: SortedSet<TopicId>,
     /// In the offsets topic, the share groups whose settings differ from the defaults.
     pub(super) share_groups: SortedMap<String, ShareSettings>,
     /// The placement of the partitions' replicas.
@@ -296,6 +301,8 @@ impl Catalog {
                     configs: BTreeMap::new(),
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
+                    has_later_originals: false,
+                    unrelated: SortedSet::new(),
                     share_groups: SortedMap::new(),
                     wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT
                         && usize::from(*replication_factor) >= self.staying().count(),
@@ -324,6 +331,7 @@ impl Catalog {
                 self.layout.availability.protocols.extend(versions.iter().copied());
             }
             Record::AlterTopic { id, configs } => {
+                self.handle_new_originals(*id, configs);
                 if let Some(topic) = self.topics.get_mut(id) {
                     let retention_ms = topic.settings.records.retention_ms;
                     topic.configure(configs);

@@ -4,6 +4,7 @@
 use ringmain_access::permissions::Acl;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
+use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 use crate::catalog::{Catalog, LaterName, Record, Topic};
@@ -82,12 +83,49 @@ impl Catalog {
         found
     }
 
+    /// Handles the `configs` that a topic is about to get.
+    pub(crate) fn handle_new_originals(&mut self, id: TopicId, configs: &[ConfigEntry]) {
+        let Some(topic) = self.by_id(id) else { return };
+        let list = configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM).map(|entry| &entry.value);
+        let new = Vec::from_iter(names(list).filter(|&name| topic.originals().all(|it| it != name)));
+        if new.is_empty() {
+            return;
+        }
+        let has_copies = self.copies_of(topic).next().is_some();
+        let is_replaced = |it: &&Topic| {
+            new.contains(&&*it.name) && self.trashed_at(it.id).is_some() && self.by_name(&it.name).is_some()
+        };
+        let unrelated = Vec::from_iter(self.stored_topics().filter(is_replaced).map(|it| it.id));
+        self.topics.entry(id).and_modify(|topic| {
+            topic.has_later_originals |= has_copies;
+            topic.unrelated.extend(unrelated);
+        });
+    }
+
+    /// Returns the topics that have copies of a topic's records.
+    fn copies_of<'a>(&'a self, topic: &'a Topic) -> impl Iterator<Item = &'a Topic> {
+        self.stored_topics().filter(|copy| {
+            copy.id != topic.id
+                && copy.originals().any(|it| it == topic.name)
+                && !copy.unrelated.contains(&topic.id)
+        })
+    }
+
+    /// Returns the copies of a topic, and the names that they inherit directly once it is deleted. If it has gained originals, dead letters
+    /// may not list those, so the qualified name keeps them from being sent to a later namesake.
+    pub(crate) fn passed_on<'a>(&'a self, topic: &'a Topic) -> (Vec<&'a Topic>, Vec<String>) {
+        let qualified = topic.has_later_originals.then(|| qualified(&topic.name));
+        let names = Vec::from_iter(topic.originals().map(str::to_owned).chain(qualified));
+        (if names.is_empty() { Vec::new() } else { self.copies_of(topic).collect() }, names)
+    }
+
     /// Has the copies of a topic that is about to lose its name inherit directly what they have inherited through it.
     pub(crate) fn pass_on_originals(&mut self, id: TopicId) {
-        let Some(topic) = self.visible(id).filter(|topic| topic.originals().next().is_some()) else { return };
-        let (name, originals) = (topic.name.clone(), Vec::from_iter(topic.originals().map(str::to_owned)));
-        for copy in self.topics.values_mut().filter(|copy| copy.originals().any(|it| it == name)) {
-            originals.iter().filter(|&it| *it != copy.name).for_each(|it| inherit(&mut copy.configs, it));
+        let Some((copies, names)) = self.visible(id).map(|topic| self.passed_on(topic)) else { return };
+        for id in Vec::from_iter(copies.iter().map(|copy| copy.id)) {
+            self.topics.entry(id).and_modify(|copy| {
+                names.iter().filter(|&it| *it != copy.name).for_each(|it| inherit(&mut copy.configs, it));
+            });
         }
     }
 
@@ -97,17 +135,17 @@ impl Catalog {
         topic: &'a Topic,
         name: &'a str,
     ) -> impl Iterator<Item = &'a Topic> {
-        let others = self.stored_topics().filter(move |copy| copy.id != topic.id && topic.name != name);
         // A topic that once had the same name is no copy.
         let is_namesake = |copy: &Topic| {
             self.later_names.iter().any(|it| it.topic == copy.id && it.former.as_ref() == Some(&topic.name))
         };
-        others.filter(move |copy| copy.originals().any(|it| it == topic.name) && !is_namesake(copy))
+        self.copies_of(topic).filter(move |copy| topic.name != name && !is_namesake(copy))
     }
 
     /// Has the copies of a topic that is about to come back from the trash follow it to `name`. Another topic may take its former name.
     pub(crate) fn handle_undeleted(&mut self, id: TopicId, name: &str) {
         let Some(topic) = self.by_id(id).filter(|topic| topic.name != name) else { return };
+
         let (former, copies) =
             (topic.name.clone(), Vec::from_iter(self.copies_of_renamed(topic, name).map(|copy| copy.id)));
         for copy in copies {

@@ -220,6 +220,7 @@ impl Catalog {
                 let former = self.by_id(id).map(|topic| self.former_names(topic)).unwrap_or_default();
                 if self.trashed_at(id).is_some() {
                     self.handle_undeleted(id, &name);
+                    self.topics.values_mut().for_each(|copy| _ = copy.unrelated.remove(&id));
                     self.storage.mirrors.displaced.remove(&id);
                 }
                 if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {

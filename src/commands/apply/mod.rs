@@ -83,12 +83,12 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let mut plan = Plan::new(&desired, &actual, &removals);
         let mut has_kept_pattern = false;
         if plan.removes_denials() {
-            let topics = State::read(&client, &[Section::Topics]).await?.topics;
+            let State { topics, acls, .. } = State::read(&client, &[Section::Topics, Section::Acls]).await?;
             let trash = match client.list_deleted_topics().await {
                 Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
                 trash => trash?.into_iter().map(|it| it.topic.name).collect(),
             };
-            for (acl, name) in plan.keep_denials(&topics, &trash) {
+            for (acl, name) in plan.keep_denials(&topics, &trash, &acls) {
                 let message = format!(
                     "{acl} is kept while the trash or a copy has records of {name:?}; `ringmain acl remove` removes it"
                 );

@@ -3,7 +3,7 @@
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_access::permissions::{Acl, Operation};
+use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, SettingsInForce, originals};
@@ -101,16 +101,19 @@ impl Plan {
         plan
     }
 
-    /// Returns whether the plan removes a deny ACL.
+    /// Returns whether the plan removes a deny ACL, or a member of a role, which may have some.
     pub(super) fn removes_denials(&self) -> bool {
-        self.changes.iter().any(|change| matches!(change, Change::RemoveAcl(acl) if !acl.is_allowed))
+        let denies = |acl: &Acl| !acl.is_allowed || acl.membership().is_some();
+        self.changes.iter().any(|change| matches!(change, Change::RemoveAcl(acl) if denies(acl)))
     }
 
     /// Keeps the deny ACLs of deleted topics whose records stay, in the `trash` or in copies among the `topics`. Returns each with such a topic.
+    /// A user who leaves a role gets those of its denials among `acls`.
     pub(super) fn keep_denials(
         &mut self,
         topics: &BTreeMap<String, Topic>,
         trash: &[String],
+        acls: &BTreeSet<Acl>,
     ) -> Vec<(Acl, String)> {
         let deleted = self
             .changes
@@ -125,6 +128,22 @@ impl Plan {
         let protects = |acl: &Acl| {
             !acl.is_allowed && matches!(acl.operation, Operation::Read | Operation::Describe | Operation::All)
         };
+        let mut inherited = BTreeSet::new();
+        for change in &self.changes {
+            let Change::RemoveAcl(acl) = change else { continue };
+            let Some((_, user)) = acl.membership() else { continue };
+            for denial in acls.iter().filter(|it| it.principal == acl.principal && protects(it)) {
+                inherited.extend(names.iter().filter(|name| denial.is_for_topic(name)).map(|&name| Acl {
+                    principal: format!("{USER}{user}"),
+                    name: name.to_owned(),
+                    is_prefix: false,
+                    ..denial.clone()
+                }));
+            }
+        }
+        let first = self.changes.iter().position(|it| matches!(it.section(), Section::Acls | Section::Roles));
+        let first = first.unwrap_or_default();
+        self.changes.splice(first..first, inherited.difference(acls).cloned().map(Change::AddAcl));
         let mut kept = Vec::new();
         self.changes.retain(|change| {
             let Change::RemoveAcl(acl) = change else { return true };

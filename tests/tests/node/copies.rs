@@ -9,7 +9,7 @@ use super::served::Served;
 use super::tokens::seconds;
 use super::{directory, exchange};
 
-const SECRET: &str = "salary";
+pub(super) const SECRET: &str = "salary";
 const KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 
 /// Starts a node with the topic `payroll`. `ann` may do everything with all other topics and all groups, `bob` only with topics that

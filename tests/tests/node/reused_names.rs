@@ -1,7 +1,7 @@
 //! Copies of records whose original has another name by now, or whose name another topic has taken.
 
 use super::cluster::wait;
-use super::copies::{mirror_of, readers, start};
+use super::copies::{SECRET, mirror_of, readers, start};
 use super::directory;
 use super::served::Served;
 
@@ -145,4 +145,50 @@ fn dead_letters_that_return_to_their_region_are_not_opened_by_the_prefix() {
     .unwrap();
     west.run(&format!("{} --prefix east.", mirror_of(&east)));
     assert!(!readers(&west, "east.dead").contains(&"bob"));
+}
+
+#[test]
+fn the_dead_letters_of_a_later_namesake_are_no_copies_of_an_undeleted_topic() {
+    let node = start("");
+    node.run("topic delete payroll\ntopic create payroll");
+    node.produce("payroll", SECRET);
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("topic undelete payroll --as hr\nacl deny --user cy --operation read --topic hr");
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+}
+
+#[test]
+fn letters_do_not_return_to_a_namesake_that_lacks_the_later_originals_of_their_topic() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run(
+        "topic alter payroll --set acl.inherit.from=hr\ntopic delete payroll --now\ntopic create payroll",
+    );
+    assert!(node.run("group redrive billing --topic payroll").contains("sent 0"));
+    node.wait_for_line(&["audit", r#"topic "dead" inherits the ACLs of "hr,original.payroll""#]);
+}
+
+#[test]
+fn apply_keeps_the_denials_of_a_role_for_a_member_that_it_removes() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    node.run("role add temps cy\nacl deny --role temps --operation read --topic pay --prefix");
+    assert_eq!(readers(&node, "dead"), [""; 0]);
+    std::fs::write(node.files.path().join("file.toml"), "roles = []").unwrap();
+    node.run(
+        "topic delete payroll\napply file.toml --delete roles\napply file.toml --delete roles --dry-run",
+    );
+    assert_eq!(readers(&node, "dead"), [""; 0]);
+    assert!(!node.run("role list").contains("cy"));
+}
+
+#[test]
+fn the_audit_log_names_the_originals_of_a_restored_topic() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.run("backup restore payroll --as restored");
+    node.wait_for_line(&["audit", r#"topic "restored" created with acl.inherit.from="payroll""#]);
 }
