@@ -223,6 +223,7 @@ impl Links {
     }
 
     /// Whether a connection belongs to these links.
+    #[inline]
     pub fn has(&self, connection: ConnectionId) -> bool {
         self.outgoing.contains_key(&connection)
             || self.incoming.contains_key(&connection)

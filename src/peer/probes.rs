@@ -65,6 +65,7 @@ impl Probes {
         self.dialling.contains_key(&dial)
     }
 
+    #[inline]
     pub(super) fn has(&self, connection: ConnectionId) -> bool {
         self.connected.contains_key(&connection)
     }

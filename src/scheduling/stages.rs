@@ -37,6 +37,7 @@ pub struct Stages {
 
 impl Stages {
     /// Records the time at which the next event, or the end of the iteration, is handled.
+    #[inline]
     pub fn handle_time(&mut self, now: Mono) {
         if self.batches_validated > 0 {
             let latency = now.since(self.event_began);

@@ -98,6 +98,7 @@ impl<M> Mailbox<M> {
 
     /// Returns the next shard that must be woken because it was asleep when its message was sent. Call this until it returns `None`, after
     /// the last [`send`](Self::send) of an iteration. A shard is returned only once per sleep.
+    #[inline]
     pub fn next_wake(&mut self) -> Option<ShardId> {
         while let Some(to) = self.wake_candidates.pop() {
             if self.flags[usize::from(to.get())].should_wake() {

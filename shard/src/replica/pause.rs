@@ -31,6 +31,7 @@ fn is_considered_lost(span: Duration) -> bool {
 impl Replicas {
     /// Detects a pause before an event is handled. Other replicas may lead after a pause. Until they have confirmed this one as leader, it
     /// accepts no records, and does not tell a client that has read from a newer leader that those records do not exist.
+    #[inline]
     pub fn handle_time(&mut self, now: Mono, store: &mut Store) {
         self.forget_pause(now);
         let span = now.since(self.checked_at);

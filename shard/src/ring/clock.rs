@@ -15,6 +15,7 @@ pub(super) fn now() -> Now {
 }
 
 /// Reads the monotonic clock, which is the same for all threads of the machine.
+#[inline]
 pub(crate) fn monotonic() -> Mono {
     let time = read(libc::CLOCK_MONOTONIC);
     let seconds = u64::try_from(time.tv_sec).expect("the monotonic clock starts at boot");

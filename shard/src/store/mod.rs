@@ -279,6 +279,7 @@ impl Store {
     }
 
     /// Returns a partition of this shard.
+    #[inline]
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
         let slot = *self.slots.get(&id)?;
         self.partition_entries[slot.0].as_ref().map(|resident| &resident.partition)
@@ -443,6 +444,7 @@ impl Store {
     }
 
     /// Advances the time: entries appended since the last call are queued as of `now`. This affects only latency metrics.
+    #[inline]
     pub fn handle_time(&mut self, now: Mono) {
         self.pending.handle_time(now);
     }

@@ -71,6 +71,7 @@ impl Store {
     }
 
     /// Returns the next replicated partition whose durable end has moved.
+    #[inline]
     pub fn poll_advanced(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.advanced.pop()?;
@@ -81,6 +82,7 @@ impl Store {
     }
 
     /// Returns the next replicated partition with batches whose log write has started since the last call.
+    #[inline]
     pub fn poll_frozen(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.frozen.pop()?;

@@ -245,9 +245,9 @@ impl Mail {
                 Self::AskStats { request, question: convert_question!(query, internal::ShardQuery => Question) }
             }
             internal::Mail::Stats { request, report } => {
-                Self::Stats { request, report: convert_report!(report, internal::ShardReport => ShardReport) }
+                Self::Stats { request, report: convert_report!(*report, internal::ShardReport => ShardReport) }
             }
-            internal::Mail::Command { request, ref command } if let Some(command) = Command::of(command.clone()) => {
+            internal::Mail::Command { request, ref command } if let Some(command) = Command::of((**command).clone()) => {
                 Self::Command { request, command }
             }
             mail @ internal::Mail::Metadata { .. } => Self::Metadata { letter: Envelope(mail) },
@@ -264,9 +264,9 @@ impl Mail {
                 internal::Mail::StatsRequest { request, query: convert_question!(question, Question => internal::ShardQuery) }
             }
             Self::Stats { request, report } => {
-                internal::Mail::Stats { request, report: convert_report!(report, ShardReport => internal::ShardReport) }
+                internal::Mail::Stats { request, report: Box::new(convert_report!(report, ShardReport => internal::ShardReport)) }
             }
-            Self::Command { request, command } => internal::Mail::Command { request, command: command.into_internal() },
+            Self::Command { request, command } => internal::Mail::Command { request, command: Box::new(command.into_internal()) },
             Self::Fetches { letter } | Self::Metadata { letter } | Self::Groups { letter } | Self::Transactions { letter }
             | Self::Quotas { letter } => letter.0,
         }

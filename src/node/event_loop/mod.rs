@@ -151,15 +151,15 @@ impl ShardHost {
                 self.handle_tasks_done(request, parts);
             }
             Mail::StatsRequest { request, query: operation } => {
-                let mail = Mail::Stats { request, report: self.report(operation) };
+                let mail = Mail::Stats { request, report: Box::new(self.report(operation)) };
                 effects.push(Effect::Mail { to: from, mail });
             }
             Mail::Stats { request, report } => {
                 self.peers.handle_request_completed(from, RequestKind::Request);
-                self.handle_report(request, report);
+                self.handle_report(request, *report);
             }
             Mail::Command { request, command } => {
-                self.state.handle_command(controller::Origin { shard: from, request }, command);
+                self.state.handle_command(controller::Origin { shard: from, request }, *command);
             }
             Mail::Metadata { letter: envelope } => {
                 self.handle_metadata_messages(now.mono, from, envelope, effects);

@@ -192,14 +192,14 @@ pub enum Mail {
         /// The request.
         request: RequestNumber,
         /// The report.
-        report: ShardReport,
+        report: Box<ShardReport>,
     },
     /// Submits a command to the controller. The response is a message in `Metadata`.
     Command {
         /// The sender's request.
         request: RequestNumber,
         /// The command.
-        command: Command,
+        command: Box<Command>,
     },
     /// Controller decisions and leadership changes.
     Metadata {

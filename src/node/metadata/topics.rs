@@ -251,7 +251,10 @@ impl ShardHost {
             self.state.handle_command(Origin { shard: here, request: number }, command);
         } else {
             self.peers.handle_request_sent(ShardId(0), RequestKind::Request);
-            effects.push(Effect::Mail { to: ShardId(0), mail: Mail::Command { request: number, command } });
+            effects.push(Effect::Mail {
+                to: ShardId(0),
+                mail: Mail::Command { request: number, command: Box::new(command) },
+            });
         }
     }
 

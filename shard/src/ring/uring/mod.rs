@@ -127,6 +127,7 @@ impl Engine for Uring {
         id
     }
 
+    #[inline]
     fn finish(&mut self, id: OperationId) -> Operation {
         self.slots.finish(id)
     }
@@ -156,6 +157,7 @@ impl Engine for Uring {
         self.buffers.give_back(buffer);
     }
 
+    #[inline]
     fn completion(&mut self) -> Option<Completion> {
         let entry = self.ring.completion().next()?;
         self.counters.completions += 1;
@@ -168,6 +170,7 @@ impl Engine for Uring {
         })
     }
 
+    #[inline]
     fn has_completions(&mut self) -> bool {
         !self.ring.completion().is_empty()
     }

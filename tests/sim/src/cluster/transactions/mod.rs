@@ -179,8 +179,9 @@ impl World {
     /// them, so the count is changed in the cross-shard request. It stays at 50 in the few runs that start with one shard on every node.
     pub(super) fn lessen_partitions(&self, mail: &mut Mail) {
         let partitions = self.plan.transactions.map(|habits| habits.internal_partitions);
-        if let (Some(partitions), Mail::Command { command: Command::Create(topic), .. }) =
+        if let (Some(partitions), Mail::Command { command, .. }) =
             (partitions.or(self.queues.is_enabled().then_some(1)), mail)
+            && let Command::Create(topic) = &mut **command
             && [TRANSACTIONS_TOPIC, OFFSETS_TOPIC].contains(&topic.name.as_str())
         {
             topic.partitions = partitions;
