@@ -11,6 +11,7 @@ use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
+use ringmain_wire::native::mirror::GROUPS_IN_USE;
 
 use crate::acls::AclMemory;
 use crate::connection::Settings;
@@ -109,9 +110,7 @@ impl Report {
 
     pub(crate) fn describe_groups_in_use(&self) -> Option<String> {
         let groups = self.groups_with(&Committed::InUse);
-        (!groups.is_empty()).then(|| {
-            format!("groups that are used here keep their own offsets ({})", crate::admin::some_of(&groups))
-        })
+        (!groups.is_empty()).then(|| format!("{GROUPS_IN_USE} ({})", crate::admin::some_of(&groups)))
     }
 }
 

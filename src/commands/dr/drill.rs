@@ -6,7 +6,7 @@ use std::time::Duration;
 use ringmain_client::{Client, CreateTopicRequest, GroupOffset};
 use ringmain_metadata::controller::check_name;
 use ringmain_wire::ids::TimestampMs;
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, Scratch, TopicState};
+use ringmain_wire::native::mirror::{GROUPS_IN_USE, MirrorRequest, MirrorStatus, Scratch, TopicState};
 use ringmain_wire::plural::counted;
 use uuid::Uuid;
 
@@ -199,6 +199,9 @@ impl<'a> Drill<'a> {
                 topic.name
             );
             self.recorder.report.advise(&advice);
+        }
+        for note in self.mirror.notes.iter().filter(|note| note.starts_with(GROUPS_IN_USE)) {
+            self.recorder.report.advise(&format!("on the standby, {note}; the drill does not check those"));
         }
         self.mirror.topics.retain(|topic| topic.state == TopicState::Mirroring);
         let baseline = self.baseline(&standby, false).await?;

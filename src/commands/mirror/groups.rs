@@ -1,25 +1,19 @@
 //! Compares the progress of groups and queues on two clusters.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, ClientError, GroupListing, GroupOffset, Start};
 use ringmain_metadata::mirror::COPIED_EPOCH;
-use ringmain_wire::consumer_protocol::decode_assignment;
+
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
 
+use super::members::{self, Until, has_members};
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
-/// How long members on the old primary get to stop, and those of queues to expire. Kafka's default session lasts 45 s.
-const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// A member that is silent for this long has stopped. Kafka's clients send a heartbeat every 3 to 5 s.
-const SILENCE_MAX_MS: u64 = 12_000;
-const EXPIRY_POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-fn is_queue(listing: &GroupListing) -> bool {
+pub(super) fn is_queue(listing: &GroupListing) -> bool {
     listing.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE)
 }
 
@@ -48,8 +42,10 @@ pub(super) async fn set_back(
     (is_mirrored, is_copied): (impl Fn(&String) -> bool, impl Fn(&String) -> bool),
     format: Format,
 ) -> Result<(), Failure> {
-    let started = crate::clock::instant();
-    for listing in old.list_groups("").await?.iter().filter(|it| is_mirrored(&it.group)) {
+    let (started, mut listings) = (crate::clock::instant(), old.list_groups("").await?);
+    listings.retain(|it| is_mirrored(&it.group));
+    members::remove_stopped(old, &listings, started, Until::Heard).await?;
+    for listing in &listings {
         let group = &listing.group;
         let promoted = if is_copied(group) { offsets_of(new, group).await? } else { Vec::new() };
         let promoted = promoted.into_iter().filter(|it| it.offset >= Offset::ZERO);
@@ -78,7 +74,9 @@ pub(super) async fn set_back(
         }
         // Members keep both this command and the mirror from setting offsets, and without those the group would skip or repeat records.
         let needs_offsets = is_behind || !promoted.is_empty() || has_gaps && is_ahead;
-        remove_stopped_members(old, listing, started, needs_offsets).await?;
+        if needs_offsets {
+            members::remove_stopped(old, core::slice::from_ref(listing), started, Until::Empty).await?;
+        }
         if needs_offsets && !is_ahead && has_members(old, listing).await? {
             let message = format!(
                 "group {group:?} still runs on the old primary, and gets the promoted cluster's offsets only once it has no members there"
@@ -111,51 +109,6 @@ pub(super) async fn set_back(
     Ok(())
 }
 
-/// Removes the stopped members of the consumer groups that read `topics`, which would keep those from getting the source's offsets.
-pub(super) async fn remove_stopped_readers(client: &Client, topics: &[&str]) -> Result<(), Failure> {
-    let started = crate::clock::instant();
-    for listing in client.list_groups("").await?.iter().filter(|it| it.members > 0 && !is_queue(it)) {
-        let members = client.describe_group(&listing.group).await?.members;
-        let assignments = members.iter().filter_map(|it| decode_assignment(&it.assignment));
-        if assignments.flatten().any(|(topic, _)| topics.contains(&&*topic)) {
-            remove_stopped_members(client, listing, started, false).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Removes the members that have stopped without leaving, as static ones do. Waits until the others have been heard from since `started`,
-/// or if the group `must_be_empty`, until they have stopped too.
-async fn remove_stopped_members(
-    client: &Client,
-    listing: &GroupListing,
-    started: Instant,
-    must_be_empty: bool,
-) -> Result<(), Failure> {
-    loop {
-        let (waited, mut is_undecided) = (started.elapsed(), false);
-        if !is_queue(listing) {
-            let members = client.describe_group(&listing.group).await?.members.into_iter();
-            let (stopped, others): (Vec<_>, Vec<_>) = members.partition(|it| it.silent_ms >= SILENCE_MAX_MS);
-            if !stopped.is_empty() {
-                let stopped = stopped.into_iter().map(|it| it.member).collect();
-                match client.remove_members(&listing.group, stopped).await {
-                    // The caller names a group that keeps its members.
-                    Err(error) if error.is_not_permitted() => return Ok(()),
-                    removed => removed?,
-                }
-            }
-            is_undecided = others.iter().any(|it| Duration::from_millis(it.silent_ms) >= waited);
-        }
-        if waited >= EXPIRY_TIMEOUT
-            || !(is_undecided || must_be_empty && has_members(client, listing).await?)
-        {
-            return Ok(());
-        }
-        tokio::time::sleep(EXPIRY_POLL_INTERVAL).await;
-    }
-}
-
 /// Sets the offsets of a consumer group, or the start offsets of a queue, in some of `topics`.
 pub(super) async fn set_offsets(
     client: &Client,
@@ -170,12 +123,4 @@ pub(super) async fn set_offsets(
         let offsets = offsets.into_iter().map(|it| GroupOffset { leader_epoch: COPIED_EPOCH, ..it });
         client.commit_offsets(&listing.group, offsets.collect()).await
     }
-}
-
-async fn has_members(client: &Client, listing: &GroupListing) -> Result<bool, Failure> {
-    Ok(if is_queue(listing) {
-        !client.describe_queue(&listing.group).await?.members.is_empty()
-    } else {
-        !client.describe_group(&listing.group).await?.members.is_empty()
-    })
 }

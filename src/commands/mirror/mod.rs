@@ -5,6 +5,7 @@ mod create;
 mod fence;
 mod gap;
 pub(crate) mod groups;
+mod members;
 pub mod promote;
 pub(crate) mod read;
 mod replace;

@@ -10,7 +10,7 @@ use ringmain_wire::native::mirror::{DENIED_WRITES, FENCED, MirrorRequest, Mirror
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::plural::counted;
 
-use super::groups::remove_stopped_readers;
+use super::members::remove_stopped_readers;
 use super::{labelled, or_dash, request};
 use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};

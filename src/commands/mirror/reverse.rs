@@ -478,6 +478,12 @@ impl Reversal {
         }
         let names: Vec<_> = present.iter().map(|topic| topic.name.as_str()).collect();
         fence(&self.old, &self.security, &names, timeout, format).await?;
+        let mut all_gaps = BTreeMap::new();
+        for topic in &present {
+            all_gaps.insert(&*topic.name, self.gaps(topic, is_original(topic), replaces_diverged).await?);
+        }
+        all_gaps.retain(|_, gaps| !gaps.is_empty());
+        super::members::require_no_readers(&self.old, &Vec::from_iter(all_gaps.keys().copied())).await?;
         let (mut topics, mut adopt) = (Vec::new(), Vec::new());
         for topic in promoted {
             let name = topic.name.clone();
@@ -485,7 +491,7 @@ impl Reversal {
                 topics.push(TopicDocument { name, action: "absent", gaps: Vec::new() });
                 continue;
             };
-            let mut gaps = self.gaps(topic, is_original(topic), replaces_diverged).await?;
+            let mut gaps = all_gaps.remove(&*name).unwrap_or_default();
             for gap in &mut gaps {
                 gap::save(&self.old, &name, id, gap, &self.save_to).await?;
                 // The final report may never be printed.

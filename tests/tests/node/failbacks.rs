@@ -155,12 +155,17 @@ fn a_queue_keeps_its_unmirrored_dead_letter_topic_through_a_failback() {
     );
 }
 
-/// Leaves a member of the group `billing` behind whose session has not expired.
-fn kill_a_member(node: &Served) {
+fn start_a_member(node: &Served) -> std::process::Child {
     let mut member = node.command("topic consume orders --group billing");
     member.envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
-    let mut member = member.stdout(Stdio::null()).spawn().unwrap();
+    let member = member.stdout(Stdio::null()).spawn().unwrap();
     wait(|| node.run_as("root", "group describe billing").unwrap_or_default(), |it| it.contains("orders"));
+    member
+}
+
+/// Leaves a member of the group `billing` behind whose session has not expired.
+fn kill_a_member(node: &Served) {
+    let mut member = start_a_member(node);
     member.kill().unwrap();
     member.wait().unwrap();
 }
@@ -201,6 +206,19 @@ fn a_member_that_dies_after_the_reversal_keeps_no_offsets_from_the_promotion() {
     west.run("group seek billing --topic orders --to 4");
     east.run("mirror promote dr");
     assert_eq!(consume(&east, "--group billing -e"), [5]);
+}
+
+#[test]
+fn a_reversal_replaces_no_records_under_a_running_group() {
+    let (east, west) = start();
+    west.run(&format!("{}\nmirror promote dr --force", mirror_as("root", &east)));
+    east.produce("orders", "9");
+    let mut member = start_a_member(&east);
+    let refused = reverse(&west, &east, "");
+    member.kill().unwrap();
+    member.wait().unwrap();
+    assert!(refused.unwrap_err().contains("would skip the records"));
+    reverse(&west, &east, "").unwrap();
 }
 
 fn consume(node: &Served, flags: &str) -> Vec<u32> {

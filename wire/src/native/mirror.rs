@@ -146,6 +146,9 @@ pub const MISSING_USERS: &str = "passwords are not copied; create these users he
 /// Begins a promotion's note on the ACLs that keep producers from its topics.
 pub const DENIED_WRITES: &str = "these ACLs deny writes to the promoted topics";
 
+/// Begins the note on groups whose offsets are not copied.
+pub const GROUPS_IN_USE: &str = "groups that are used here keep their own offsets";
+
 /// The note of a mirror that has [`MirrorOptions::copies_all_acls`].
 pub const ALL_ACLS: &str = "all ACLs of the source are copied, also those beyond the mirror's topics";
 
