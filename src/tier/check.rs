@@ -15,7 +15,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::storage::BackupReport;
 
-use crate::cut::{Entry, Selected};
+use crate::cut::{ABSENT, Entry, Selected};
 use crate::cut_reader::{self, describe_loss};
 use crate::incomplete::Sampler;
 use crate::lineage::Backups;
@@ -199,7 +199,9 @@ pub(crate) async fn back_up(service: &Service, is_full: bool) -> Result<BackupRe
     if is_full || is_damaged || service.node.now() >= service.check.valid_until.get() {
         report = check(service, true).await?.unwrap_or(report);
     }
-    Ok(BackupReport { problems: service.check.problems.borrow().clone(), ..report })
+    report.problems = service.check.problems.borrow().clone();
+    report.problems.extend(report.warnings.extract_if(.., |warning| warning.ends_with(ABSENT)));
+    Ok(report)
 }
 
 /// Checks and repairs the bucket. Returns the backup that has replaced an incomplete one, if `may_back_up` and that was needed.

@@ -56,6 +56,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
                 kept.oldest.as_ref().map(|cut| cut.at),
                 kept.last_foreign,
                 service.backup.pending_topics.borrow().len(),
+                is_backing_up(service),
             );
             if swept.is_none_or(|(at, before)| before != state || service.node.now() >= at + SWEEP_INTERVAL)
                 && sweep(service, &kept, keep_from).await?
@@ -133,13 +134,17 @@ async fn expire_cuts(service: &Service, keep_from: TimestampMs) -> Result<Kept> 
     })
 }
 
+/// Returns whether leaders may count on what they have uploaded for a backup, as they do until their lease ends.
+fn is_backing_up(service: &Service) -> bool {
+    leader::backs_up(service)
+        || service.backup.active_at.get().is_some_and(|at| service.node.now() < at + 2 * BACKUP_LEASE)
+}
+
 /// Deletes the objects that are not needed. Returns false if it has to wait for the first backup.
 async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result<bool> {
     let oldest = kept.oldest.as_ref();
     let tier = service.tier()?;
-    // Leaders count on what they have uploaded for a backup until their lease ends.
-    let is_active = leader::backs_up(service)
-        || service.backup.active_at.get().is_some_and(|at| service.node.now() < at + 2 * BACKUP_LEASE);
+    let is_active = is_backing_up(service);
     if is_active && oldest.is_none() {
         return Ok(false);
     }
@@ -159,14 +164,14 @@ async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result
         },
         None => None,
     };
-    // A full store takes no further cut, so a purged topic must not have to wait for one.
+    // Objects must not have to wait for a further cut: a full store takes none, and without an interval none may be made.
     let only = oldest.filter(|_| kept.count == 1);
     let is_needed = |object: &ObjectName| {
         let (catalog, id) = (service.node.catalog(), object.partition);
         let is_purged = id != PartitionId::METADATA
             && catalog.by_id(id.topic).is_none()
             && !service.backup.pending_topics.borrow().contains(&id.topic);
-        let is_in_no_cut = is_purged && only.is_some_and(|only| is_beyond(object, only))
+        let is_in_no_cut = (is_purged || !is_active) && only.is_some_and(|only| is_beyond(object, only))
             || last.as_ref().is_some_and(|last| is_after_cut(object, last));
         let oldest = oldest.filter(|_| !is_in_no_cut);
         // A cut with an unknown token may need any object of its time, also of topics that this cluster does not know.

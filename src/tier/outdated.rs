@@ -21,7 +21,7 @@ use crate::{adoption, cut, restore};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const UNKNOWN: &str = "the prefix has records of these partitions, which were created after this cluster's metadata; restore their topics from a backup, or add partitions with one replica again on nodes with --adopt-later-records, before `ringmain tier claim` gives them up";
-const DIVERGED: &str = "the claim gives up the records that a copy of this cluster has uploaded; `ringmain backup list --from` names its backups";
+const DIVERGED: &str = "the claim gives up what a copy of this cluster has uploaded, unless that has been adopted; `ringmain backup list --from` names its backups";
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -82,14 +82,16 @@ async fn examine(service: &Service) -> Result<()> {
     adopted
 }
 
-/// Reports the records that a claim is about to give up, if their history has diverged from this cluster's, so that they cannot be adopted.
-/// They are gaps for an operator who has asked for later records, and otherwise those of an unwanted copy.
+/// Names the partitions with records that a claim may give up. If the owner's history does not continue this cluster's, those cannot be adopted,
+/// and become gaps for an operator who has asked for later records.
 pub(crate) async fn report_divergence(service: &Service) -> Result<()> {
     let owner = Backups::of_prefix(service.tier()?).await?;
     let tokens = owner.unknown_tokens(&service.node.catalog());
-    if tokens.is_empty() || !owner.tokens_after(&service.node.catalog()).is_empty() {
+    if tokens.is_empty() {
         return Ok(());
     }
+    let adds_gaps =
+        service.settings.adopts_later_records && owner.tokens_after(&service.node.catalog()).is_empty();
     let (mut partitions, mut diverged) = (Partitions::new(service.tier()?, TOPICS), SortedSet::new());
     while let Some((partition, objects)) = partitions.next().await? {
         let offsets = objects.iter().filter(|it| tokens.contains(&it.token)).map(|it| it.offsets.clone());
@@ -97,7 +99,7 @@ pub(crate) async fn report_divergence(service: &Service) -> Result<()> {
         let is_known = service.node.catalog().topic_of(partition).is_some_and(|topic| !topic.is_internal());
         let Some(Range { start, end }) = offsets.filter(|_| is_known) else { continue };
         diverged.insert(partition);
-        if service.settings.adopts_later_records {
+        if adds_gaps {
             service.submit_restore(RestoreChange::AddGap { partition, start, end }).await?;
         }
     }

@@ -322,3 +322,20 @@ fn many_small_backups_leave_few_objects_and_each_can_be_restored() {
     }
     node.stop().unwrap();
 }
+
+#[test]
+fn a_single_backup_keeps_no_later_objects_of_the_tier() {
+    let directory = directory();
+    let (data, tier) = (directory.path().join("data"), directory.path().join("tier"));
+    let (node, client) = start(data.clone(), quiet(&tier));
+    wait(|| client.back_up(), Result::is_ok).unwrap();
+    // This ends the time in which leaders count on their uploads for a backup.
+    node.stop().unwrap();
+    let (node, client) = start(data, Settings { object_bytes: 1 << 20, ..settings(&tier) });
+    create(&client, "orders", TIERED);
+    write(&client, "orders", 0..30);
+    wait(|| objects(&tier, &client, "orders"), |objects| !objects.is_empty());
+    super::tier::delete_records(&node, 30);
+    wait(|| objects(&tier, &client, "orders"), Vec::is_empty);
+    node.stop().unwrap();
+}

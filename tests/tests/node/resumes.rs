@@ -348,7 +348,7 @@ fn a_partition_that_no_backup_has_fails_its_verification_and_its_restore() {
     let client = cluster.client(0);
     write(&client, "orders", 0..2);
     cluster.stop_node(2);
-    wait(|| client.back_up(), Result::is_ok).unwrap();
+    assert!(wait(|| client.back_up(), Result::is_ok).unwrap().problems.concat().contains(ABSENT));
     let (is_verified, report, _) = run(Some(cluster.native(0)), "backup verify");
     assert!(!is_verified && report["problems"].to_string().contains(ABSENT), "{report}");
     let refused = client.restore_whole_topic("orders", "copy", None).unwrap_err().to_string();
