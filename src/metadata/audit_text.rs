@@ -9,7 +9,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::{Catalog, Topic};
 use super::config::ACL_INHERIT_FROM;
-use super::config::originals::qualified;
+
 use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
 use super::mirror::MirrorChange;
@@ -116,9 +116,7 @@ fn describe_undeletion(catalog: &Catalog, topic: &Topic, name: &str) -> String {
         catalog.former_names(topic).into_iter().filter(|former| former != name).collect();
     let own = (!inherited.is_empty()).then(|| format!("it inherits the ACLs of {:?}", inherited.join(",")));
     let copies = catalog.copies_of_renamed(topic, name);
-    let copies = copies.map(|copy| {
-        format!("topic {:?} inherits the ACLs of {name:?} and {:?}", copy.name, qualified(&topic.name))
-    });
+    let copies = copies.map(|copy| format!("topic {:?} inherits the ACLs of {name:?}", copy.name));
     own.into_iter().chain(copies).flat_map(|change| ["; ".to_owned(), change]).collect()
 }
 

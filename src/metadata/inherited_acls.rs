@@ -83,6 +83,11 @@ impl Catalog {
         found
     }
 
+    /// Returns the names that no topic has, and whose ACLs protect records in the trash or in copies.
+    pub fn unused_acl_names(&self) -> SortedSet<&str> {
+        self.stored_topics().flat_map(Topic::acl_names).filter(|name| self.by_name(name).is_none()).collect()
+    }
+
     /// Handles the `configs` that a topic is about to get.
     pub(crate) fn handle_new_originals(&mut self, id: TopicId, configs: &[ConfigEntry]) {
         let Some(topic) = self.by_id(id) else { return };
@@ -149,10 +154,7 @@ impl Catalog {
         let (former, copies) =
             (topic.name.clone(), Vec::from_iter(self.copies_of_renamed(topic, name).map(|copy| copy.id)));
         for copy in copies {
-            self.topics.entry(copy).and_modify(|copy| {
-                inherit(&mut copy.configs, name);
-                inherit(&mut copy.configs, &qualified(&former));
-            });
+            self.topics.entry(copy).and_modify(|copy| inherit(&mut copy.configs, name));
         }
         self.remember_names([LaterName { topic: id, former: Some(former), name: name.to_owned() }]);
     }

@@ -338,7 +338,25 @@ impl Service<'_> {
                 plan.problems.extend(planned.err().map(|problem| (Rc::clone(name), problem)));
             }
         }
+        self.plan_renamed(mirror, metadata, &names, &mut plan);
         Ok(plan)
+    }
+
+    /// Has the topics that the source has undeleted under names beyond the `copied` ones inherit from those, which brings their denials.
+    fn plan_renamed(&self, mirror: &Mirror, metadata: &Metadata, copied: &[&Rc<str>], plan: &mut Plan) {
+        let others = metadata.topics.iter().filter(|(name, _)| copied.binary_search(name).is_err());
+        let others: SortedMap<TopicId, &Rc<str>> = others.map(|(name, topic)| (topic.id, name)).collect();
+        for (topic, mirrored) in self.host.catalog().topics_of_mirror(&mirror.spec.name) {
+            let is_followed =
+                mirrored.state == TopicState::Mirroring && mirrored.source != TopicId::default();
+            let Some(&renamed) = others.get(&mirrored.source).filter(|_| is_followed) else { continue };
+            let name = local_name(mirror, renamed);
+            if topic.originals().all(|it| it != name) {
+                let command = Command::Alter(topic.inherit(name.clone()));
+                plan.commands.push((source_name(mirror, &topic.name).into(), command));
+            }
+            plan.originals.insert(name);
+        }
     }
 
     fn plan_topic(

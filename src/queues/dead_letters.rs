@@ -182,7 +182,9 @@ impl LetterBatch {
             (dead_letter::MESSAGE, message),
         ];
         // The topic may be another by the time the letter is sent back.
+        let id = source.partition.topic.to_string();
         let protection = [
+            (dead_letter::TOPIC_ID, Some(&*id)),
             (dead_letter::INHERITED, cx.log.originals),
             (dead_letter::ENCRYPTED, cx.log.is_encrypted.then_some("on")),
         ];

@@ -128,6 +128,9 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
             service.submit_command(MirrorUpdate::Disconnect { of, name }.into_command()).await?;
             BackupResponse::Done
         }
+        BackupRequest::ListFormerNames => BackupResponse::Names(
+            service.node.catalog().unused_acl_names().into_iter().map(str::to_owned).collect(),
+        ),
         BackupRequest::FindRecords(partitions) => {
             BackupResponse::Found(resume::find_records(service, &partitions).await?)
         }

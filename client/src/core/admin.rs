@@ -76,7 +76,10 @@ impl AdminRequest {
             request.alters(),
             !matches!(
                 request,
-                BackupRequest::ListGaps(_) | BackupRequest::ListBackups | BackupRequest::DescribeMirror(_)
+                BackupRequest::ListGaps(_)
+                    | BackupRequest::ListBackups
+                    | BackupRequest::DescribeMirror(_)
+                    | BackupRequest::ListFormerNames
             ),
         );
         let api = if changes { Api::AlterBackups } else { Api::DescribeBackups };

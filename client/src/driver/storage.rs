@@ -292,6 +292,18 @@ impl Client {
         }
     }
 
+    /// Returns the names of deleted topics whose records are in the trash or in copies, for the command line. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn list_former_names(&self) -> Result<Vec<String>, ClientError> {
+        match self.send_admin(AdminRequest::backup(BackupRequest::ListFormerNames)).await? {
+            BackupResponse::Names(names) => Ok(names),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
     /// Sends a request about mirrors, for the command line. May change with any release.
     ///
     /// # Errors

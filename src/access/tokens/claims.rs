@@ -68,9 +68,15 @@ impl TokenRules {
         if !audiences(claims).chain(client).any(|name| alternatives(&self.audience).any(|own| own == name)) {
             return Err(TokenError::Audience);
         }
-        // RFC 9068 and others use the header, Keycloak `typ`, and Cognito `token_use`.
-        let types = [&header["typ"], &claims["typ"], &claims["token_use"]]
-            .map(|name| name.as_str().unwrap_or_default().to_ascii_lowercase());
+        // RFC 9068 and others use the header, Keycloak `typ`, Cognito `token_use`, ForgeRock `tokenName` and Casdoor `tokenType`.
+        let types = [
+            &header["typ"],
+            &claims["typ"],
+            &claims["token_use"],
+            &claims["tokenName"],
+            &claims["tokenType"],
+        ]
+        .map(|name| name.as_str().unwrap_or_default().to_ascii_lowercase());
         let is_any =
             |names: &[&str]| types.iter().any(|it| names.contains(&it.trim_start_matches("application/")));
         if claims["events"].is_object() || is_any(&["logout+jwt", "secevent+jwt", "logout"]) {
@@ -80,10 +86,19 @@ impl TokenRules {
         if !claims["cnf"].is_null() && !self.exceptions.bound_tokens {
             return Err(TokenError::Bound);
         }
-        let is_access = is_any(&["at+jwt", "bearer", "access"])
+        let is_access = is_any(&["at+jwt", "bearer", "access_token", "access-token", "access"])
             || ["scope", "scp"].iter().any(|name| claims.get(name).is_some());
         let is_of_login = ["nonce", "at_hash", "c_hash"].iter().any(|name| claims.get(name).is_some());
-        let is_id = is_any(&["id_token+jwt", "id", "refresh", "offline"]) || is_of_login && !is_access;
+        let is_id = is_any(&[
+            "id_token+jwt",
+            "id_token",
+            "id-token",
+            "id",
+            "refresh_token",
+            "refresh-token",
+            "refresh",
+            "offline",
+        ]) || is_of_login && !is_access;
         if is_id && !self.exceptions.id_tokens { Err(TokenError::IdToken) } else { Ok(()) }
     }
 

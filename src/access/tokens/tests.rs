@@ -179,6 +179,8 @@ fn doubtful_tokens_are_refused_unless_there_is_an_exception() {
         (json!({ "at_hash": "h" }), IdToken, "id-tokens"),
         (json!({ "typ": "ID" }), IdToken, "id-tokens"),
         (json!({ "token_use": "id" }), IdToken, "id-tokens"),
+        (json!({ "tokenName": "id_token" }), IdToken, "id-tokens"),
+        (json!({ "tokenType": "refresh-token", "scope": "openid" }), IdToken, "id-tokens"),
     ] {
         let accepting = |names| {
             verify(changes.clone(), |rules| {

@@ -30,8 +30,10 @@ const NOT_SHOWN: &str =
 
 /// A letter's partition, offset and timestamp. The timestamp tells letters apart if a recreated topic reuses offsets.
 type LetterId = (u32, i64, i64);
-/// The topics to which letters may be sent, with their settings.
-type Targets = BTreeMap<String, BTreeMap<String, String>>;
+/// The topics to which letters may be sent, with their ids and settings.
+type Targets = BTreeMap<String, (String, BTreeMap<String, String>)>;
+/// The names that a dead-letter topic inherits from, each with the originals of the topic that has it, if any does.
+type Sources = BTreeMap<String, Option<String>>;
 
 /// The letters to send back.
 #[derive(Clone, Debug)]
@@ -73,12 +75,14 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     };
     let mut targets = Targets::new();
     for name in names {
-        let configs = client.describe_topic(&name).await?.configs;
-        targets.insert(name, configs.into_iter().map(|entry| (entry.key, entry.value)).collect());
+        let topic = client.describe_topic(&name).await?;
+        let settings = topic.configs.into_iter().map(|entry| (entry.key, entry.value)).collect();
+        targets.insert(name, (topic.id.to_string(), settings));
     }
-    let mut configs = client.describe_topic(request.dead_letter_topic).await?.configs.into_iter();
-    let sources = configs.find(|entry| entry.key == ACL_INHERIT_FROM).map(|entry| entry.value);
-    let sources: Vec<&str> = originals::names(sources.as_ref()).collect();
+    let mut sources = Sources::new();
+    for name in originals::names(originals_of(client, request.dead_letter_topic).await?.as_ref()) {
+        sources.insert(name.to_owned(), originals_of(client, name).await?);
+    }
     let journal = format!("{}.redriven", request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
@@ -189,6 +193,30 @@ impl Redrive<'_> {
     }
 }
 
+/// Returns a topic's value of [`ACL_INHERIT_FROM`], unless there is no such topic for this client.
+async fn originals_of(client: &Client, topic: &str) -> Result<Option<String>, ClientError> {
+    let configs = match client.describe_topic(topic).await {
+        Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition || error.is_not_permitted() => {
+            return Ok(None);
+        }
+        described => described?.configs,
+    };
+    Ok(Some(configs.into_iter().find(|it| it.key == ACL_INHERIT_FROM).map(|it| it.value).unwrap_or_default()))
+}
+
+/// Returns whether the letters from `topic` may come from an earlier one of that name. That has got another name, or has had other
+/// originals, so `sources` has a name that inherits from `topic`, or one that no other source accounts for.
+fn may_be_namesake(topic: &str, sources: &Sources) -> bool {
+    let inherits = |list: &Option<String>, name: &str| originals::names(list.as_ref()).any(|it| it == name);
+    sources.iter().filter(|(name, _)| *name != topic).any(|(name, list)| {
+        *name == originals::qualified(topic)
+            || inherits(list, topic)
+            || list.is_none()
+                && !originals::is_qualified(name)
+                && !sources.values().any(|it| inherits(it, name))
+    })
+}
+
 async fn read(client: &Client, topic: &str, from: Start) -> Result<Records, ClientError> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_range(topic, from..Start::End).await?;
@@ -205,11 +233,11 @@ fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
     headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())).collect()
 }
 
-/// Returns why a letter cannot be sent. `sources` are the topics that its own inherits from.
+/// Returns why a letter cannot be sent.
 fn obstacle(
     letter: &Record,
     origin: &Provenance,
-    (sources, targets): (&[&str], &Targets),
+    (sources, targets): (&Sources, &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
     let header = |name: &str| {
@@ -222,10 +250,11 @@ fn obstacle(
         // Kafka omits the record without saying so.
         return Some("its letter lacks the record".to_owned());
     }
-    let Some(settings) = targets.get(&origin.topic) else {
+    let Some((id, settings)) = targets.get(&origin.topic) else {
         return Some("the queue does not read that topic; name it with --topic".to_owned());
     };
-    let inherited = header(dead_letter::INHERITED);
+    let (inherited, is_same) =
+        (header(dead_letter::INHERITED), header(dead_letter::TOPIC_ID).as_ref() == Some(id));
     let is_inherited = |name: &str| {
         name == origin.topic || originals::names(settings.get(ACL_INHERIT_FROM)).any(|it| it == name)
     };
@@ -236,13 +265,13 @@ fn obstacle(
     } else if request.unprotected {
         None
     } else if let Some(source) =
-        sources.iter().find(|it| it.ends_with(&origin.topic) && !sources.contains(&&*origin.topic))
+        sources.keys().find(|it| it.ends_with(&origin.topic) && !sources.contains_key(&origin.topic))
     {
         Some(format!(
             "a mirror has renamed its topic to {source}; --unprotected sends it to this cluster's {}",
             origin.topic
         ))
-    } else if sources.contains(&&*originals::qualified(&origin.topic)) {
+    } else if !is_same && may_be_namesake(&origin.topic, sources) {
         Some(format!(
             "it may come from another topic named {}; --unprotected sends it to this cluster's",
             origin.topic

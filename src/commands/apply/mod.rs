@@ -83,12 +83,13 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let mut plan = Plan::new(&desired, &actual, &removals);
         let mut has_kept_pattern = false;
         if plan.removes_denials() {
-            let State { topics, acls, .. } = State::read(&client, &[Section::Topics, Section::Acls]).await?;
-            let trash = match client.list_deleted_topics().await {
+            let acls = State::read(&client, &[Section::Acls]).await?.acls;
+            // The broker names them, because the caller may not see all topics. Release 0.3.0 does not.
+            let former = match client.list_former_names().await {
                 Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
-                trash => trash?.into_iter().map(|it| it.topic.name).collect(),
+                former => former?,
             };
-            for (acl, name) in plan.keep_denials(&topics, &trash, &acls) {
+            for (acl, name) in plan.keep_denials(&former, &acls) {
                 let message = format!(
                     "{acl} is kept while the trash or a copy has records of {name:?}; `ringmain acl remove` removes it"
                 );

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
-use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, SettingsInForce, originals};
+use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
 use serde::Serialize;
 
 use super::state::{Section, Settings, State, Topic, is_operational};
@@ -107,24 +107,15 @@ impl Plan {
         self.changes.iter().any(|change| matches!(change, Change::RemoveAcl(acl) if denies(acl)))
     }
 
-    /// Keeps the deny ACLs of deleted topics whose records stay, in the `trash` or in copies among the `topics`. Returns each with such a topic.
+    /// Keeps the deny ACLs of the topics that this deletes, and of `former` ones whose records stay. Returns each with such a topic.
     /// A user who leaves a role gets those of its denials among `acls`.
-    pub(super) fn keep_denials(
-        &mut self,
-        topics: &BTreeMap<String, Topic>,
-        trash: &[String],
-        acls: &BTreeSet<Acl>,
-    ) -> Vec<(Acl, String)> {
+    pub(super) fn keep_denials(&mut self, former: &[String], acls: &BTreeSet<Acl>) -> Vec<(Acl, String)> {
         let deleted = self
             .changes
             .iter()
             .filter_map(|it| if let Change::DeleteTopic(name) = it { Some(name.clone()) } else { None });
         let deleted: BTreeSet<String> = deleted.collect();
-        let originals =
-            topics.values().flat_map(|topic| originals::names(topic.config.get(ACL_INHERIT_FROM)));
-        let gone =
-            originals.chain(trash.iter().map(String::as_str)).filter(|name| !topics.contains_key(*name));
-        let names: BTreeSet<&str> = gone.chain(deleted.iter().map(String::as_str)).collect();
+        let names: BTreeSet<&str> = former.iter().chain(&deleted).map(String::as_str).collect();
         let protects = |acl: &Acl| {
             !acl.is_allowed && matches!(acl.operation, Operation::Read | Operation::Describe | Operation::All)
         };

@@ -192,3 +192,44 @@ fn the_audit_log_names_the_originals_of_a_restored_topic() {
     node.run("backup restore payroll --as restored");
     node.wait_for_line(&["audit", r#"topic "restored" created with acl.inherit.from="payroll""#]);
 }
+
+#[test]
+fn apply_keeps_denials_for_copies_in_the_trash_although_its_user_sees_no_topic() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("user create ci --password-file password\nacl allow --user ci --operation alter --cluster");
+    node.run("topic delete payroll --now\ntopic delete dead");
+    std::fs::write(node.files.path().join("file.toml"), "acls = []").unwrap();
+    assert!(node.run_as("ci", "apply file.toml --delete acls").unwrap().contains("is kept"));
+    assert!(node.run("acl list").contains("ann"));
+}
+
+#[test]
+fn a_partial_mirror_gets_the_denials_of_a_new_name_beyond_its_pattern() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    node.run(&format!("{} --topics payroll", mirror_of(&source)));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    node.run("acl allow --user cy --operation read --topic hr");
+    source.run("topic delete payroll\ntopic undelete payroll --as hr\nacl deny --user cy --operation read --topic hr");
+    wait(|| readers(&node, "payroll"), Vec::is_empty);
+}
+
+#[test]
+fn an_undeletion_spares_the_readers_and_the_later_letters_of_a_shared_dead_letter_topic() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("topic delete payroll\ntopic create payroll\ntopic undelete payroll --as old");
+    for topic in ["payroll", "old", "dead"] {
+        node.run(&format!("acl allow --user bob --operation read --topic {topic}"));
+    }
+    assert_eq!(readers(&node, "dead"), ["bob", "cy"]);
+    node.produce("payroll", "later");
+    node.run(&DEAD_LETTER.replace("billing", "audit"));
+    wait(|| node.run("topic consume dead -e"), |letters| letters.contains("later"));
+    node.run("topic delete old --now");
+    assert!(node.run("group redrive billing --topic payroll").contains("sent 0"));
+    assert!(node.run("group redrive audit").contains("sent 1"));
+}

@@ -33,6 +33,8 @@ pub enum BackupRequest {
     /// Makes the source of a drill's mirror `name` seem to be lost. If there is no such mirror, it is created without topics, with the
     /// source of the mirror `of`. Returns [`BackupResponse::Done`].
     DisconnectMirror { of: String, name: String },
+    /// Returns [`BackupResponse::Names`] with those that no topic has, and whose ACLs still protect records in the trash or in copies.
+    ListFormerNames,
 }
 
 impl BackupRequest {
@@ -40,7 +42,11 @@ impl BackupRequest {
     pub const fn alters(&self) -> bool {
         !matches!(
             self,
-            Self::ListGaps(_) | Self::FindRecords(_) | Self::ListBackups | Self::DescribeMirror(_)
+            Self::ListGaps(_)
+                | Self::FindRecords(_)
+                | Self::ListBackups
+                | Self::DescribeMirror(_)
+                | Self::ListFormerNames
         )
     }
 }
@@ -54,6 +60,7 @@ pub enum BackupResponse {
     Found(FoundRecords),
     List(BackupList),
     Mirror(Box<MirrorDetails>),
+    Names(Vec<String>),
 }
 
 bodies! {

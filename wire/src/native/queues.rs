@@ -34,6 +34,8 @@ pub mod dead_letter {
     pub const OMITTED: &str = "__dlq.errors.record.omitted";
     /// Present if the record's topic inherited ACLs; has the value of that setting. Kafka has no such header.
     pub const INHERITED: &str = "__dlq.errors.acl.inherit.from";
+    /// The id of the record's topic. Kafka has no such header.
+    pub const TOPIC_ID: &str = "__dlq.errors.topic.id";
     /// Present if the record's topic was encrypted. Kafka has no such header.
     pub const ENCRYPTED: &str = "__dlq.errors.encryption";
 }
