@@ -20,7 +20,9 @@ use crate::Provider;
 use crate::http::{parse_url, send};
 
 /// Scopes that providers require before they put the usual claims for names and roles into an ID token.
-const OPTIONAL_SCOPES: [&str; 3] = ["profile", "email", "groups"];
+const OPTIONAL_SCOPES: [&str; 4] = ["profile", "email", "groups", "roles"];
+/// Those that OpenID Connect defines, for a provider that lists none.
+const STANDARD_SCOPES: [&str; 2] = ["profile", "email"];
 
 /// How long a login lasts at least if the provider gives no refresh token. An ID token's own lifetime is often only minutes.
 const UNRENEWABLE_LIFETIME_MS: i64 = 60 * 60 * 1_000;
@@ -107,9 +109,13 @@ impl Provider {
         let mut url =
             parse_url(metadata.authorization_endpoint.as_deref().ok_or("the provider has no login page")?)?;
         let (state, verifier) = (random()?, random()?);
-        let optional = OPTIONAL_SCOPES
-            .into_iter()
-            .filter(|scope| metadata.scopes_supported.iter().any(|known| known == scope));
+        let is_wanted = |scope: &&str| {
+            OPTIONAL_SCOPES.contains(scope)
+                || self.settings.rules.roles_claim.split('.').next() == Some(scope)
+        };
+        let listed = metadata.scopes_supported.iter().map(String::as_str).filter(is_wanted);
+        let optional =
+            listed.chain(STANDARD_SCOPES.into_iter().filter(|_| metadata.scopes_supported.is_empty()));
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("client_id", &client.id),

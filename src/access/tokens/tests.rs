@@ -130,6 +130,10 @@ fn the_access_token_of_a_login_adds_denials_and_must_not_omit_roles() {
         |changes| verifier.add_denials(&mut identity, &signer.sign(&claims(changes))).map_err(|it| it.error);
     assert_eq!(add(json!({ "hasgroups": true })), Err(TokenError::RolesOmitted));
     assert_eq!(add(json!({ "groups": [{ "name": "temps" }] })), Err(TokenError::RolesFormat));
+    assert_eq!(
+        add(json!({ "hasgroups": true, "padding": "x".repeat(20_000) })),
+        Err(TokenError::RolesOmitted)
+    );
     assert_eq!([(); 2].map(|()| add(json!({ "groups": ["temps"] }))), [Ok(()); 2]);
     assert_eq!(*identity.roles, [format!("{DENY_ONLY}temps")]);
 }
