@@ -86,11 +86,14 @@ pub(super) async fn has_members(client: &Client, listing: &GroupListing) -> Resu
 }
 
 /// Returns the consumer groups with members that read any of `topics`.
-async fn readers(client: &Client, topics: &[&str]) -> Result<Vec<GroupListing>, Failure> {
+async fn readers(client: &Client, topics: &[&str], skips_hidden: bool) -> Result<Vec<GroupListing>, Failure> {
     let mut readers = Vec::new();
     let listings = if topics.is_empty() { Vec::new() } else { client.list_groups("").await? };
     for listing in listings.into_iter().filter(|it| it.members > 0 && !is_queue(it)) {
-        let members = client.describe_group(&listing.group).await?.members;
+        let members = match client.describe_group(&listing.group).await {
+            Err(error) if error.is_not_permitted() && skips_hidden => continue,
+            described => described?.members,
+        };
         let mut assigned = members.iter().filter_map(|it| decode_assignment(&it.assignment)).flatten();
         let mut subscribed = members.iter().filter_map(|it| decode_subscription(&it.metadata)).flatten();
         if assigned.any(|(topic, _)| topics.contains(&&*topic)) || subscribed.any(|it| topics.contains(&it)) {
@@ -100,15 +103,15 @@ async fn readers(client: &Client, topics: &[&str]) -> Result<Vec<GroupListing>, 
     Ok(readers)
 }
 
-/// Removes the stopped members of the consumer groups that read `topics`.
+/// Removes the stopped members of the consumer groups that read `topics`, as far as the client may see those.
 pub(super) async fn remove_stopped_readers(client: &Client, topics: &[&str]) -> Result<(), Failure> {
-    remove_stopped(client, &readers(client, topics).await?, instant(), Until::Heard).await
+    remove_stopped(client, &readers(client, topics, true).await?, instant(), Until::Heard).await
 }
 
 /// Fails if groups still read `topics`, whose last offsets are about to get other records. Their members would pass over those.
 pub(super) async fn require_no_readers(client: &Client, topics: &[&str]) -> Result<(), Failure> {
     remove_stopped_readers(client, topics).await?;
-    let names = Vec::from_iter(readers(client, topics).await?.into_iter().map(|it| it.group));
+    let names = Vec::from_iter(readers(client, topics, false).await?.into_iter().map(|it| it.group));
     if names.is_empty() {
         return Ok(());
     }

@@ -6,6 +6,7 @@ use clap::Args;
 use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_admin::documents::mirror::{MirrorDocument, PromotedDocument, printable};
 use ringmain_client::Client;
+use ringmain_metadata::mirror_pattern;
 use ringmain_wire::native::mirror::{DENIED_WRITES, FENCED, MirrorRequest, MirrorStatus, TopicState};
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::plural::counted;
@@ -71,7 +72,14 @@ pub async fn promote(
     let attempts = reporting_silence(client, format, async {
         if !is_forced {
             let status = request(client, MirrorRequest::Status(Some(name.to_owned()))).await?;
-            let mirrored = status.topics.iter().filter(|topic| topic.state == TopicState::Mirroring);
+            // The first attempt reports an invalid pattern.
+            let pattern = mirror_pattern::compile(topics.unwrap_or("*")).ok();
+            let prefix = client.mirror_details(name).await?.options.prefix;
+            let is_selected = |name: &str| {
+                pattern.as_ref().is_some_and(|it| it.is_match(name.strip_prefix(&prefix).unwrap_or(name)))
+            };
+            let mirrored =
+                status.topics.iter().filter(|it| it.state == TopicState::Mirroring && is_selected(&it.name));
             remove_stopped_readers(client, &Vec::from_iter(mirrored.map(|topic| &*topic.name))).await?;
         }
         let (mut reported, mut next_report) = (Vec::new(), instant());

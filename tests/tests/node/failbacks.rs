@@ -221,6 +221,15 @@ fn a_reversal_replaces_no_records_under_a_running_group() {
     reverse(&west, &east, "").unwrap();
 }
 
+#[test]
+fn a_promotion_needs_no_rights_on_groups() {
+    let (east, west) = start();
+    west.run(&mirror_as("root", &east));
+    west.run("user create ops --password-file password\nacl allow --user ops --operation alter --cluster");
+    kill_a_member(&west);
+    west.run_as("ops", "mirror promote dr").unwrap();
+}
+
 fn consume(node: &Served, flags: &str) -> Vec<u32> {
     node.run(&format!("topic consume orders {flags}")).lines().filter_map(|line| line.parse().ok()).collect()
 }
