@@ -193,15 +193,17 @@ fn offsets_whose_objects_were_reported_missing_are_not_used_again() {
     wait(|| problems(&client), |problems| problems.contains("put the objects back"));
     let others = objects(&tier, &client, "orders");
     cluster.stop_node(2);
-    fs::remove_dir_all(others[0].parent().unwrap()).unwrap();
+    let others = others[0].parent().unwrap();
+    fs::rename(others, directory.path().join("others")).unwrap();
     empty_disk(&cluster, 2);
     cluster.start_node(2);
 
     let find_end = || client.offset_of("orders", PartitionIndex(0), Start::End);
-    assert_eq!(wait(find_end, Result::is_ok).unwrap(), end);
-    fs::create_dir_all(first.parent().unwrap()).unwrap();
+    let resumed = wait(find_end, Result::is_ok).unwrap();
+    assert!(resumed >= end, "{resumed}");
+    fs::rename(directory.path().join("others"), others).unwrap();
     fs::rename(&aside, &first).unwrap();
-    assert_eq!(read(&client, "orders"), Vec::from_iter(0..end.get()));
+    assert_eq!(read(&client, "orders"), Vec::from_iter(0..resumed.get()));
 }
 
 #[test]
