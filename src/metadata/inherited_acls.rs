@@ -144,7 +144,10 @@ impl Catalog {
         let is_namesake = |copy: &Topic| {
             self.later_names.iter().any(|it| it.topic == copy.id && it.former.as_ref() == Some(&topic.name))
         };
-        self.copies_of(topic).filter(move |copy| topic.name != name && !is_namesake(copy))
+        // The originals of a mirrored topic are at its source.
+        let is_mirrored = |copy: &Topic| self.mirrors().unpromoted(copy.id).is_some();
+        self.copies_of(topic)
+            .filter(move |copy| topic.name != name && !is_namesake(copy) && !is_mirrored(copy))
     }
 
     /// Has the copies of a topic that is about to come back from the trash follow it to `name`. Another topic may take its former name.

@@ -69,6 +69,8 @@ pub struct NewTopic {
 /// The mirrors of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mirrors {
+    /// For each source cluster, the [users](Mirror::users) of mirrors that were deleted before their promotion. A new mirror follows them.
+    pub left_users: SortedMap<String, SortedMap<String, Vec<String>>>,
     pub by_name: SortedMap<String, Mirror>,
     pub topics: SortedMap<TopicId, MirroredTopic>,
     /// The ACLs that mirrors have added or adopted. They remove no others.
@@ -215,7 +217,7 @@ impl Catalog {
     }
 
     pub(crate) fn apply_mirror(&mut self, change: MirrorChange) -> PartitionChanges {
-        let Mirrors { by_name, topics, .. } = &mut self.storage.mirrors;
+        let Mirrors { by_name, topics, left_users, .. } = &mut self.storage.mirrors;
         match change {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
                 let mirror = by_name.entry(spec.name.clone()).or_default();
@@ -302,7 +304,9 @@ impl Catalog {
                     .and_modify(|topic| (topic.state, topic.promoted) = (TopicState::Promoted, partitions));
             }
             MirrorChange::Delete(name) => {
-                by_name.remove(&name);
+                if let Some(deleted) = by_name.remove(&name).filter(|it| !it.is_promoted) {
+                    left_users.entry(deleted.cluster).or_default().extend(deleted.users);
+                }
                 topics.retain(|_, topic| topic.mirror != name);
             }
         }

@@ -87,6 +87,7 @@ impl Catalog {
                 }
             }
             MirrorUpdate::TrackUser { mirror, user, fingerprints } => {
+                mirrors.left_users.values_mut().for_each(|left| drop(left.remove(&user)));
                 match mirrors.by_name.get_mut(&mirror) {
                     Some(mirror) if fingerprints.is_empty() => drop(mirror.users.remove(&user)),
                     Some(mirror) => drop(mirror.users.insert(user, fingerprints)),

@@ -55,8 +55,12 @@ fn plan(
     wanted: &SortedMap<String, String>,
 ) -> (Plan, Vec<String>) {
     let none = Mirror::default();
-    let Mirror { users: tracked, acls, .. } =
-        catalog.mirrors().by_name.get(&mirror.spec.name).unwrap_or(&none);
+    let Mirror { users: own, acls, .. } = catalog.mirrors().by_name.get(&mirror.spec.name).unwrap_or(&none);
+    let left = catalog.mirrors().left_users.get(&mirror.cluster).into_iter().flatten();
+    let left = left.filter(|(name, known)| {
+        filter.matches(name) && known.contains(&fingerprint(catalog.users().get(name)))
+    });
+    let tracked: SortedMap<&String, &Vec<String>> = left.chain(own).collect();
     // Somebody may log in under such a name with a token or a certificate.
     let own_grants = catalog
         .permissions()
@@ -66,8 +70,8 @@ fn plan(
         .filter_map(|acl| acl.membership().map(|(_, user)| user).or(acl.principal.strip_prefix(USER)))
         .collect();
     let (mut plan, mut kept) = (Plan::default(), Vec::new());
-    for name in wanted.keys().chain(tracked.keys()).collect::<SortedSet<_>>() {
-        let (local, recorded) = (fingerprint(catalog.users().get(name)), tracked.get(name));
+    for name in wanted.keys().chain(tracked.keys().copied()).collect::<SortedSet<_>>() {
+        let (local, recorded) = (fingerprint(catalog.users().get(name)), tracked.get(&name).copied());
         let is_copy = recorded.is_some_and(|recorded| recorded.contains(&local));
         let is_free = recorded.is_none()
             && local.is_empty()
@@ -75,7 +79,7 @@ fn plan(
         match wanted.get(name) {
             Some(source) if *source == local && (is_copy || mirror.options.adopts_acls) => {
                 let settled = vec![local];
-                plan.track.extend((recorded != Some(&settled)).then(|| (name.clone(), settled)));
+                plan.track.extend((own.get(name) != Some(&settled)).then(|| (name.clone(), settled)));
             }
             Some(_) if is_copy || is_free => drop(plan.copy.insert(name.clone(), local)),
             Some(_) => kept.push(name.clone()),

@@ -30,10 +30,28 @@ const NOT_SHOWN: &str =
 
 /// A letter's partition, offset and timestamp. The timestamp tells letters apart if a recreated topic reuses offsets.
 type LetterId = (u32, i64, i64);
-/// The topics to which letters may be sent, with their ids and settings.
-type Targets = BTreeMap<String, (String, BTreeMap<String, String>)>;
-/// The names that a dead-letter topic inherits from, each with the originals of the topic that has it, if any does.
-type Sources = BTreeMap<String, Option<String>>;
+/// The topics to which letters may be sent.
+type Targets = BTreeMap<String, Topic>;
+/// The names that a dead-letter topic inherits from, each with the topic that has it, if any does.
+type Sources = BTreeMap<String, Option<Topic>>;
+
+struct Topic {
+    id: String,
+    /// Empty without `describe-configs`.
+    settings: BTreeMap<String, String>,
+}
+
+impl Topic {
+    async fn describe(client: &Client, name: &str) -> Result<Self, ClientError> {
+        let topic = client.describe_topic(name).await?;
+        let settings = topic.configs.into_iter().map(|entry| (entry.key, entry.value)).collect();
+        Ok(Self { id: topic.id.to_string(), settings })
+    }
+
+    fn originals(&self) -> impl Iterator<Item = &str> {
+        originals::names(self.settings.get(ACL_INHERIT_FROM))
+    }
+}
 
 /// The letters to send back.
 #[derive(Clone, Debug)]
@@ -75,13 +93,17 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     };
     let mut targets = Targets::new();
     for name in names {
-        let topic = client.describe_topic(&name).await?;
-        let settings = topic.configs.into_iter().map(|entry| (entry.key, entry.value)).collect();
-        targets.insert(name, (topic.id.to_string(), settings));
+        targets.insert(name.clone(), Topic::describe(client, &name).await?);
     }
     let mut sources = Sources::new();
-    for name in originals::names(originals_of(client, request.dead_letter_topic).await?.as_ref()) {
-        sources.insert(name.to_owned(), originals_of(client, name).await?);
+    for name in Topic::describe(client, request.dead_letter_topic).await?.originals() {
+        let topic = match Topic::describe(client, name).await {
+            Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition || error.is_not_permitted() => {
+                None
+            }
+            topic => Some(topic?),
+        };
+        sources.insert(name.to_owned(), topic);
     }
     let journal = format!("{}.redriven", request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
@@ -193,27 +215,14 @@ impl Redrive<'_> {
     }
 }
 
-/// Returns a topic's value of [`ACL_INHERIT_FROM`], unless there is no such topic for this client.
-async fn originals_of(client: &Client, topic: &str) -> Result<Option<String>, ClientError> {
-    let configs = match client.describe_topic(topic).await {
-        Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition || error.is_not_permitted() => {
-            return Ok(None);
-        }
-        described => described?.configs,
-    };
-    Ok(Some(configs.into_iter().find(|it| it.key == ACL_INHERIT_FROM).map(|it| it.value).unwrap_or_default()))
-}
-
-/// Returns whether the letters from `topic` may come from an earlier one of that name. That has got another name, or has had other
-/// originals, so `sources` has a name that inherits from `topic`, or one that no other source accounts for.
-fn may_be_namesake(topic: &str, sources: &Sources) -> bool {
-    let inherits = |list: &Option<String>, name: &str| originals::names(list.as_ref()).any(|it| it == name);
-    sources.iter().filter(|(name, _)| *name != topic).any(|(name, list)| {
-        *name == originals::qualified(topic)
-            || inherits(list, topic)
-            || list.is_none()
-                && !originals::is_qualified(name)
-                && !sources.values().any(|it| inherits(it, name))
+/// Returns whether a letter from the topic `name` with this `id` may come from an earlier topic of that name. That has got another name, or
+/// has had other originals, so one of `sources` has its id or inherits from `name`, or no other source accounts for it.
+fn may_be_namesake(name: &str, id: Option<&String>, sources: &Sources) -> bool {
+    let inherits = |topic: &Topic, name: &str| topic.originals().any(|it| it == name);
+    sources.iter().filter(|(other, _)| *other != name).any(|(other, topic)| match topic {
+        _ if originals::is_qualified(other) => *other == originals::qualified(name),
+        Some(topic) => Some(&topic.id) == id || inherits(topic, name),
+        None => !sources.values().flatten().any(|it| inherits(it, other)),
     })
 }
 
@@ -250,14 +259,11 @@ fn obstacle(
         // Kafka omits the record without saying so.
         return Some("its letter lacks the record".to_owned());
     }
-    let Some((id, settings)) = targets.get(&origin.topic) else {
+    let Some(target @ Topic { settings, .. }) = targets.get(&origin.topic) else {
         return Some("the queue does not read that topic; name it with --topic".to_owned());
     };
-    let (inherited, is_same) =
-        (header(dead_letter::INHERITED), header(dead_letter::TOPIC_ID).as_ref() == Some(id));
-    let is_inherited = |name: &str| {
-        name == origin.topic || originals::names(settings.get(ACL_INHERIT_FROM)).any(|it| it == name)
-    };
+    let (inherited, id) = (header(dead_letter::INHERITED), header(dead_letter::TOPIC_ID));
+    let is_inherited = |name: &str| name == origin.topic || target.originals().any(|it| it == name);
     if request.topic.is_none()
         && settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
     {
@@ -271,18 +277,18 @@ fn obstacle(
             "a mirror has renamed its topic to {source}; --unprotected sends it to this cluster's {}",
             origin.topic
         ))
-    } else if !is_same && may_be_namesake(&origin.topic, sources) {
+    } else if header(dead_letter::ENCRYPTED).is_some() && settings.get(ENCRYPTION).is_none_or(|it| it != "on")
+    {
+        Some(format!("it had {ENCRYPTION}=on, {NOT_SHOWN}"))
+    } else if !originals::names(inherited.as_ref()).all(is_inherited) {
+        inherited.map(|names| format!("it had {ACL_INHERIT_FROM}={names}, {NOT_SHOWN}"))
+    } else if id.as_ref() != Some(&target.id) && may_be_namesake(&origin.topic, id.as_ref(), sources) {
         Some(format!(
             "it may come from another topic named {}; --unprotected sends it to this cluster's",
             origin.topic
         ))
-    } else if header(dead_letter::ENCRYPTED).is_some() && settings.get(ENCRYPTION).is_none_or(|it| it != "on")
-    {
-        Some(format!("it had {ENCRYPTION}=on, {NOT_SHOWN}"))
-    } else if originals::names(inherited.as_ref()).all(is_inherited) {
-        None
     } else {
-        inherited.map(|names| format!("it had {ACL_INHERIT_FROM}={names}, {NOT_SHOWN}"))
+        None
     }
 }
 

@@ -84,9 +84,14 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let mut has_kept_pattern = false;
         if plan.removes_denials() {
             let acls = State::read(&client, &[Section::Acls]).await?.acls;
-            // The broker names them, because the caller may not see all topics. Release 0.3.0 does not.
+            // The broker names them, because the caller may not see all topics. Release 0.3.0 does not, and has no copies that inherit.
             let former = match client.list_former_names().await {
-                Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
+                Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
+                    match client.list_deleted_topics().await {
+                        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
+                        trash => trash?.into_iter().map(|it| it.topic.name).collect(),
+                    }
+                }
                 former => former?,
             };
             for (acl, name) in plan.keep_denials(&former, &acls) {

@@ -68,8 +68,10 @@ fn copies_follow_their_original_to_a_new_name() {
     standby.run(&mirror_of(&node));
     assert_eq!([readers(&node, "dead"), readers(&standby, "payroll")], [[""; 0]; 2]);
     node.wait_for_line(&["audit", r#"topic "dead" inherits the ACLs of "hr""#]);
-    node.run("topic create payroll");
-    assert!(node.run("group redrive billing --topic payroll").contains("sent 0"));
+    for change in ["topic create payroll", "topic alter hr --unset acl.inherit.from"] {
+        node.run(change);
+        assert!(node.run("group redrive billing --topic payroll").contains("sent 0"));
+    }
 }
 
 #[test]
@@ -221,15 +223,39 @@ fn an_undeletion_spares_the_readers_and_the_later_letters_of_a_shared_dead_lette
     let node = start("");
     node.run(DEAD_LETTER);
     assert_eq!(readers(&node, "dead"), ["cy"]);
-    node.run("topic delete payroll\ntopic create payroll\ntopic undelete payroll --as old");
+    node.run("topic delete payroll\ntopic create payroll");
+    node.produce("payroll", "later");
+    node.run("topic undelete payroll --as old");
     for topic in ["payroll", "old", "dead"] {
         node.run(&format!("acl allow --user bob --operation read --topic {topic}"));
     }
     assert_eq!(readers(&node, "dead"), ["bob", "cy"]);
-    node.produce("payroll", "later");
     node.run(&DEAD_LETTER.replace("billing", "audit"));
     wait(|| node.run("topic consume dead -e"), |letters| letters.contains("later"));
     node.run("topic delete old --now");
     assert!(node.run("group redrive billing --topic payroll").contains("sent 0"));
     assert!(node.run("group redrive audit").contains("sent 1"));
+}
+
+#[test]
+fn an_undeletion_on_a_standby_spares_the_readers_of_mirrored_letters() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(DEAD_LETTER);
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("topic delete payroll\ntopic undelete payroll --as old");
+    assert!(!node.run("topic describe dead --format json").contains("old,"));
+}
+
+#[test]
+fn a_new_mirror_follows_the_users_of_a_deleted_one() {
+    let (source, node) = (start(""), Served::start(""));
+    let create = format!("{} --users * --topics none", mirror_of(&source));
+    node.run(&create);
+    wait(|| node.run("user list"), |users| users.contains("bob"));
+    node.run("mirror delete m");
+    source.run("user delete bob");
+    node.run(&create);
+    wait(|| node.run("user list"), |users| !users.contains("bob") && users.contains("ann"));
 }
