@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 use std::collections::VecDeque;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
 use bytes::Bytes;
 
@@ -67,12 +67,6 @@ impl Connection {
     pub(super) fn shut_down(&self) {
         // This fails if the peer is already gone, in which case in-flight operations complete anyway.
         let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
-    }
-}
-
-impl AsFd for Connection {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
     }
 }
 
@@ -159,7 +153,6 @@ impl Connections {
     }
 
     /// Returns the connection `id`, unless it is gone.
-    #[inline]
     pub(super) fn find(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         let entry = self.slots.get_mut(id.slot as usize)?;
         if entry.generation == id.generation { entry.connection.as_mut() } else { None }
@@ -169,7 +162,6 @@ impl Connections {
     ///
     /// # Panics
     /// Panics if it is gone, which means that an operation was requested or in flight after its `Closed` event.
-    #[inline]
     pub(super) fn get(&mut self, id: ConnectionId) -> &mut Connection {
         self.find(id).unwrap_or_else(|| panic!("{id:?} was closed before"))
     }

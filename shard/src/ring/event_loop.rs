@@ -62,8 +62,6 @@ pub(super) struct EventLoop<H: Host, N: Engine> {
     last_event_at: Mono,
     /// The end of the last iteration, unless the loop has run out of work since.
     working_since: Option<Mono>,
-    /// Whether a direct send has been reported since the host last finished an iteration.
-    pub(super) has_sent: bool,
     pub(super) stopping: Option<StopReason>,
 }
 
@@ -102,7 +100,6 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             now,
             last_event_at: now.mono,
             working_since: None,
-            has_sent: false,
             stopping: None,
         }
     }
@@ -129,7 +126,6 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             self.submit_urgent_work()?;
             self.last_event_at = self.now.mono;
         }
-        self.has_sent = false;
         self.host.finish_turn(self.now, &mut self.effects);
         self.start_effects();
         self.start_starved();
@@ -248,10 +244,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
 
     /// Returns whether the next iteration has anything to handle.
     fn has_work(&mut self) -> bool {
-        self.has_sent
-            || self.connections.any_closed()
-            || self.mailbox.has_mail()
-            || self.engine.has_completions()
+        self.connections.any_closed() || self.mailbox.has_mail() || self.engine.has_completions()
     }
 
     /// Returns when an iteration is due even without events.

@@ -4,24 +4,18 @@ use std::os::fd::AsRawFd;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_wire::ids::ShardId;
-use rustix::net::SendFlags;
 
-use super::clock;
 use super::connections::{Phase, Receive};
 use super::engine::Engine;
 use super::event_loop::EventLoop;
 use super::operations::Operation;
 use super::outgoing::Outgoing;
-use super::pacing::SMALL_BYTES;
 use crate::compaction::{Compacted, CompactionError, CompactionEvent, CompactionRequest};
 use crate::effect::{Effect, Effects};
 use crate::event::{ConnectionId, Event};
 use crate::host::Host;
 use crate::inspection::{Inspected, InspectionRequest, Unsound};
 use crate::mailbox::SendError;
-
-/// Up to this many sends at once get a system call each, which spares them the engine and a completion. More share one submission.
-const DIRECT_SENDS_MAX: usize = 4;
 
 impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Starts the host's effects in order. Effects after `Stop` are dropped.
@@ -31,24 +25,22 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
         let mut effects: Effects<H::Mail> = core::mem::take(&mut self.effects);
         while !effects.is_empty() {
-            let is_direct =
-                effects.iter().filter(|it| matches!(it, Effect::Send { .. })).count() <= DIRECT_SENDS_MAX;
             for effect in effects.drain(..) {
                 if self.stopping.is_none() {
-                    self.start(effect, is_direct);
+                    self.start(effect);
                 }
             }
-            // An effect that has ended at once was reported immediately, and the host may have responded with more effects.
+            // An effect that could not start was reported immediately, and the host may have responded with more effects.
             effects.append(&mut self.effects);
         }
         // Reuse the allocation in the next iteration.
         self.effects = effects;
     }
 
-    fn start(&mut self, effect: Effect<H::Mail>, is_direct: bool) {
+    fn start(&mut self, effect: Effect<H::Mail>) {
         match effect {
             Effect::Receive { connection, into } => self.receive(connection, into),
-            Effect::Send { connection, segments } => self.send(connection, segments, is_direct),
+            Effect::Send { connection, segments } => self.send(connection, segments),
             Effect::Close { connection } => self.close(connection),
             Effect::Connect { dial, address, within } => self.dial(dial, &address, within),
             Effect::StopAccepting => {
@@ -102,7 +94,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         connection.receive = Receive::UnderWay(self.engine.start(operation));
     }
 
-    fn send(&mut self, id: ConnectionId, segments: Vec<Bytes>, is_direct: bool) {
+    fn send(&mut self, id: ConnectionId, segments: Vec<Bytes>) {
         let connection = self.connections.get(id);
         match connection.phase {
             Phase::Open => {}
@@ -114,19 +106,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
         assert!(connection.send.is_none(), "one send at a time on {id:?}");
         let socket = connection.as_raw_fd();
-        let sent = match &segments[..] {
-            // After an error, the engine waits for room in the socket or reports why there is none.
-            [only] if is_direct && only.len() <= SMALL_BYTES => {
-                rustix::net::send(&*connection, only, SendFlags::DONTWAIT | SendFlags::NOSIGNAL).unwrap_or(0)
-            }
-            _ => 0,
-        };
-        if sent > 0 && sent == segments[0].len() {
-            (self.now.mono, self.has_sent) = (clock::monotonic(), true);
-            return self.event(Event::Sent { connection: id, segments });
-        }
-        let mut outgoing = Outgoing::whole(segments);
-        outgoing.advance(sent);
+        let outgoing = Outgoing::whole(segments);
         connection.send = Some(self.engine.start(Operation::Send { connection: id, socket, outgoing }));
     }
 
