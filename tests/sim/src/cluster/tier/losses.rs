@@ -60,6 +60,8 @@ const PLAIN: &str = "events";
 /// What a run has committed and lost.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
+    /// Only disks are lost, so every backup must be restored whole.
+    spares_objects: bool,
     /// The records that each offset has had, each with the time of its commit. There are several only if disks were lost.
     records: BTreeMap<PartitionId, BTreeMap<Offset, Vec<(u64, Content)>>>,
     /// How far each partition's current replica has been recorded.
@@ -89,7 +91,8 @@ pub(in super::super) fn run(seed: u64) -> ClusterOutcome {
     let failures = *random.pick(&[0, 20]);
     let bucket = SimBucket::new(random, 2 * QUIET, failures);
     bucket.state().page_keys = 50;
-    world.tier = Some(Tier { losses: Some(Losses::default()), ..Tier::new(bucket, settings) });
+    let losses = Losses { spares_objects: seed % 4 == 3, ..Losses::default() };
+    world.tier = Some(Tier { losses: Some(losses), ..Tier::new(bucket, settings) });
     finish(world)
 }
 
@@ -268,7 +271,7 @@ impl World {
             bucket.state(),
         );
         let what = match (kind, objects.get(draw % objects.len().max(1))) {
-            (0..=4, Some(key)) => {
+            (0..=4, Some(key)) if !losses.spares_objects => {
                 let Some(mut bytes) = state.objects.remove(key).map(Vec::from) else { return };
                 losses.stored.remove(key);
                 losses.harmed.extend(ObjectName::parse(key));
@@ -281,7 +284,7 @@ impl World {
                     OBJECT_DAMAGED
                 }
             }
-            (5, _) if may_empty => {
+            (5, _) if may_empty && !losses.spares_objects => {
                 losses.harmed.extend(
                     core::mem::take(&mut state.objects).keys().filter_map(|key| ObjectName::parse(key)),
                 );
