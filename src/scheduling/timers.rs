@@ -18,6 +18,8 @@ pub enum Task {
     PartitionUpdates,
     /// Removes the partitions of deleted topics.
     PartitionRemovals,
+    /// Serves renamed topics again.
+    Renames,
     /// Continues large offset lookups.
     OffsetLookups,
     /// Disconnects clients that do not read their responses.

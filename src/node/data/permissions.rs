@@ -18,7 +18,7 @@ pub fn refuse_records(
     operation: Operation,
     partition: PartitionId,
 ) -> Option<PartError> {
-    if authorizer.withholds_records(from) {
+    if authorizer.withholds_records(from) || authorizer.access.renames.contains(partition.topic) {
         return Some(Reason::NotLeader.into());
     }
     if authorizer.evaluator().is_open() {

@@ -16,7 +16,7 @@ pub(super) const BEFORE_WRITE: &[Task] =
     &[Task::OldLogRemoval, Task::PartitionUpdates, Task::PartitionRemovals, Task::OffsetLookups];
 /// Tasks that must not delay the write.
 pub(super) const AFTER_WRITE: &[Task] =
-    &[Task::SlowClients, Task::Logins, Task::Audit, Task::IncrementalResponses];
+    &[Task::Renames, Task::SlowClients, Task::Logins, Task::Audit, Task::IncrementalResponses];
 
 fn all() -> impl Iterator<Item = Task> {
     [BEFORE_REQUESTS, BEFORE_WRITE, AFTER_WRITE].into_iter().flatten().copied()
@@ -49,6 +49,7 @@ fn run(host: &mut ShardHost, task: Task, now: Mono, effects: &mut Effects<Mail>)
         Task::OldLogRemoval => host.retry_old_log_removal(now, effects),
         Task::PartitionUpdates => host.poll_adjusting(effects),
         Task::PartitionRemovals => host.poll_partition_removals(effects),
+        Task::Renames => host.access.renames.poll(now),
         Task::OffsetLookups => host.poll_offset_lookups(effects),
         Task::SlowClients => host.clients.disconnect_slow_readers(now, effects),
         Task::Logins => host.disconnect_unauthenticated(now, effects),
@@ -68,6 +69,7 @@ fn next_run(host: &ShardHost, task: Task) -> Option<Mono> {
             .and_then(OldLogRemoval::deadline),
         Task::PartitionUpdates => host.metadata_work.adjustments.deadline(),
         Task::PartitionRemovals => host.metadata_work.leaving.deadline(),
+        Task::Renames => host.access.renames.deadline(),
         Task::OffsetLookups => host.data.offset_lookups.deadline(),
         // Connections schedule it while they are sending.
         Task::SlowClients => None,

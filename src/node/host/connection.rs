@@ -113,6 +113,8 @@ pub struct Connection {
     pub fetch_session: Option<Box<FetchSession>>,
     /// The Kafka client was sent the API versions that applied before all nodes supported transactions.
     pub has_older_versions: bool,
+    /// The native client has asked for the ids of topics, which it caches.
+    pub has_resolved_topics: bool,
     /// The group and member of the last share fetch for which ACLs kept partitions out of the session, and those partitions.
     pub denied_shares: Option<Box<(String, String, Vec<PartitionId>)>>,
     /// The client's authentication progress.
@@ -155,6 +157,7 @@ impl Connection {
             fetch_order: FetchOrder::default(),
             fetch_session: None,
             has_older_versions: false,
+            has_resolved_topics: false,
             denied_shares: None,
             admission: Admission::default(),
             partial_request: None,

@@ -282,23 +282,6 @@ impl ShardHost {
         false
     }
 
-    /// Closes the password-authenticated connections of a user whose password was changed or removed.
-    pub(crate) fn disconnect_user(&mut self, name: &str, effects: &mut Effects<Mail>) {
-        if let Some(impersonation) = &self.access.login_manager.logins.impersonation {
-            impersonation.note_password_change();
-        }
-        // Certificate authentication does not depend on the stored user record.
-        let is_its = |connection: &Connection| {
-            connection.admission.session.is_some() && connection.client().user.as_deref() == Some(name)
-        };
-        let connections = self.clients.connections.iter().filter(|(_, connection)| is_its(connection));
-        for id in connections.map(|(&id, _)| id).collect::<Vec<_>>() {
-            // Outstanding requests still get responses: one of them may be this very change.
-            self.handle_eof(id, effects);
-            self.clients.touched.push(id);
-        }
-    }
-
     /// Handles the result of a password check.
     pub(crate) fn handle_password_checked(
         &mut self,

@@ -8,6 +8,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
+use super::connection::Connection;
 use super::mail::Mail;
 use super::peers::RequestKind;
 use crate::data::fetch_messages::FetchMail;
@@ -35,6 +36,19 @@ impl ShardHost {
             self.expedite_fetch(fetch, effects);
         }
         crate::queues::handle_disconnect(self, id);
+    }
+
+    /// Closes some connections. Their outstanding requests still get responses: one of them may be the cause.
+    pub(crate) fn disconnect(
+        &mut self,
+        is_selected: impl Fn(&Connection) -> bool,
+        effects: &mut Effects<Mail>,
+    ) {
+        let selected = self.clients.connections.iter().filter(|(_, connection)| is_selected(connection));
+        for id in selected.map(|(&id, _)| id).collect::<Vec<_>>() {
+            self.handle_eof(id, effects);
+            self.clients.touched.push(id);
+        }
     }
 
     pub(crate) fn handle_closed(

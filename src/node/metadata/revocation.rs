@@ -1,22 +1,39 @@
-//! Ends the sessions and waiting fetches that rely on rights which a metadata change revokes.
+//! Ends the sessions and waiting fetches that rely on rights or names which a metadata change revokes.
 
 use ringmain_access::login::Demand;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::runtime_settings::Update;
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
 
 use crate::host::ShardHost;
+use crate::host::connection::Connection;
 use crate::host::mail::Mail;
 
 /// Call this just before `change` is applied to the catalog.
 pub(super) fn revoke(host: &mut ShardHost, change: &Record, effects: &mut Effects<Mail>) {
+    if host.access.renames.handle_change(&host.state.catalog, change) {
+        host.state.timers.wake(Task::Renames);
+        host.disconnect(|connection| connection.has_resolved_topics, effects);
+    }
     match change {
         Record::SetUser { name, user, .. } => {
             let Some(before) = host.state.catalog.users().get(name) else { return };
             let has_other_password = before.logins != user.logins;
             cancel_fetches(host, Some(name), effects);
             if has_other_password {
-                host.disconnect_user(name, effects);
+                host.access
+                    .login_manager
+                    .logins
+                    .impersonation
+                    .iter()
+                    .for_each(|it| it.note_password_change());
+                // Certificate authentication does not depend on the stored user record.
+                let is_its = |connection: &Connection| {
+                    connection.admission.session.is_some()
+                        && connection.client().user.as_deref() == Some(name)
+                };
+                host.disconnect(is_its, effects);
             }
         }
         Record::AlterAcls(alter) => {

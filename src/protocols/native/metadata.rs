@@ -71,6 +71,7 @@ fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) ->
     {
         return Flow::Next;
     }
+    host.clients.connections.entry(from.connection).and_modify(|it| it.has_resolved_topics = true);
     let left = match request.topics {
         None => RemainingTopics::All(TopicCursor::new()),
         Some(names) => RemainingTopics::Named(names.into_iter().collect()),
