@@ -13,11 +13,12 @@ use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::native::impersonation::Hidden;
 use serde::Serialize;
 use serde_json::Value;
+use tokio::time::timeout;
 use url::Url;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
-use crate::Provider;
 use crate::http::{parse_url, send};
+use crate::{Provider, REFRESH_INTERVAL_MIN};
 
 /// Scopes that providers require before they put the usual claims for names and roles into an ID token.
 const OPTIONAL_SCOPES: [&str; 4] = ["profile", "email", "groups", "roles"];
@@ -147,7 +148,7 @@ impl Provider {
             ("code_verifier", verifier),
         ];
         let tokens = self.request_tokens(&grant).await?;
-        let identity = self.identify(&tokens, Some(&challenge(verifier)), now())?;
+        let identity = self.identify(&tokens, Some(&challenge(verifier)), now()).await?;
         let mut identity =
             identity.ok_or_else(|| LoginError::Refused("the provider has sent no ID token".to_owned()))?;
         let refresh_token = refresh_token(&tokens);
@@ -176,7 +177,7 @@ impl Provider {
             self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", &token)]).await?;
         // The old one may be valid only once.
         login.refresh_token = refresh_token(&tokens).or(login.refresh_token.take());
-        match self.identify(&tokens, None, now())? {
+        match self.identify(&tokens, None, now()).await? {
             Some(identity) if identity.user != login.identity.user => {
                 return Err(LoginError::Token(TokenError::OtherUser.into()));
             }
@@ -239,7 +240,7 @@ impl Provider {
     }
 
     /// Returns the user of a token response, if that has an ID token.
-    fn identify(
+    async fn identify(
         &self,
         tokens: &Value,
         nonce: Option<&str>,
@@ -247,8 +248,16 @@ impl Provider {
     ) -> Result<Option<Identity>, LoginError> {
         let Some(token) = tokens["id_token"].as_str() else { return Ok(None) };
         let client = self.console_client().map_err(LoginError::Refused)?;
-        let mut identity =
-            self.verifier.verify_id_token(token, &client.id, nonce, now).map_err(LoginError::Token)?;
+        let verify = || self.verifier.verify_id_token(token, &client.id, nonce, now);
+        let refreshed = self.has_refreshed.notified();
+        let mut verified = verify();
+        // The grant is spent, so the browser could not try again once a new key is loaded.
+        if verified.as_ref().is_err_and(|refusal| refusal.error.is_transient())
+            && timeout(2 * REFRESH_INTERVAL_MIN, refreshed).await.is_ok()
+        {
+            verified = verify();
+        }
+        let mut identity = verified.map_err(LoginError::Token)?;
         self.add_denials(&mut identity, tokens)?;
         Ok(Some(identity))
     }

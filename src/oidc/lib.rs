@@ -96,6 +96,7 @@ pub struct Provider {
     settings: Settings,
     verifier: Arc<TokenVerifier>,
     has_unknown_key: Arc<Notify>,
+    has_refreshed: Notify,
     metadata: Mutex<Option<Metadata>>,
 }
 
@@ -105,7 +106,7 @@ impl Provider {
         let has_unknown_key = Arc::new(Notify::new());
         let notify = Arc::clone(&has_unknown_key);
         let verifier = Arc::new(TokenVerifier::new(settings.rules.clone(), move || notify.notify_one()));
-        Self { settings, verifier, has_unknown_key, metadata: Mutex::default() }
+        Self { settings, verifier, has_unknown_key, has_refreshed: Notify::new(), metadata: Mutex::default() }
     }
 
     /// Returns the verifier for the provider's tokens.
@@ -143,6 +144,7 @@ impl Provider {
                     last_failure = Some(problem);
                 }
             }
+            self.has_refreshed.notify_waiters();
             sleep(REFRESH_INTERVAL_MIN).await;
             if last_failure.is_none() {
                 // Either outcome means that a refresh is due.

@@ -235,9 +235,15 @@ fn log_in_to_console(takes_header: bool, refreshes: bool) -> (Served, String, Ar
     ));
     node.run("topic create orders\nacl allow --role ops --operation describe --topic orders");
     wait(|| node.http().get("/readyz").status, |status| *status == 200);
+    let cookie = console_cookie(&node);
+    (node, cookie, roles)
+}
+
+/// Logs in to the console at a provider that takes the code for the nonce.
+fn console_cookie(node: &Served) -> String {
     let step = |grant: Value| {
         from_console(
-            &node,
+            node,
             "POST /oidc",
             "",
             &json!({ "redirect_uri": "http://console/", "grant": grant }).to_string(),
@@ -246,8 +252,7 @@ fn log_in_to_console(takes_header: bool, refreshes: bool) -> (Served, String, Ar
     let begun = step(Value::Null).json();
     let nonce = begun["url"].as_str().unwrap().split('&').find_map(|it| it.strip_prefix("nonce=")).unwrap();
     let done = step(json!({ "code": nonce, "verifier": begun["verifier"] }));
-    let cookie = done.header("set-cookie").unwrap_or_else(|| panic!("{}", done.text())).to_owned();
-    (node, cookie, roles)
+    done.header("set-cookie").unwrap_or_else(|| panic!("{}", done.text())).to_owned()
 }
 
 fn from_console(node: &Served, request: &str, cookie: &str, body: &str) -> HttpResponse {
@@ -329,4 +334,25 @@ fn a_logout_ends_the_streams_of_its_session() {
     node.produce("orders", "later");
     assert_eq!(other.next_event().1["value"], "later");
     assert!(!ended.rest().contains("later"));
+}
+
+#[test]
+fn the_first_console_login_with_a_new_key_waits_for_it() {
+    let signer = Mutex::new(Signer::new("old"));
+    let url = mock(move |url, request| match request.split(' ').nth(1).unwrap() {
+        "/keys" => respond("200 OK", &signer.lock().unwrap().key_set()),
+        "/token" => {
+            let nonce = request.split('&').find_map(|it| it.strip_prefix("code="));
+            let claims =
+                json!({ "iss": url, "aud": "console", "sub": "ann", "nonce": nonce, "exp": seconds() + 60 });
+            let mut signer = signer.lock().unwrap();
+            *signer = Signer::new("new");
+            respond("200 OK", &json!({ "id_token": signer.sign(&claims) }))
+        }
+        _ => discovery(url),
+    });
+    let node =
+        Served::start(&format!("--oidc-issuer {url} --oidc-audience ringmain --oidc-client-id console"));
+    wait(|| node.http().get("/readyz").status, |status| *status == 200);
+    assert_eq!(from_console(&node, "GET /v1/topics", &console_cookie(&node), "").status, 200);
 }
