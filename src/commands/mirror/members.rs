@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, GroupListing};
 use ringmain_wire::consumer_protocol::{decode_assignment, decode_subscription};
+use ringmain_wire::native::queues::QueueMember;
 
 use super::groups::is_queue;
 use crate::clock::instant;
@@ -106,6 +107,27 @@ async fn readers(client: &Client, topics: &[&str], skips_hidden: bool) -> Result
 /// Removes the stopped members of the consumer groups that read `topics`, as far as the client may see those.
 pub(super) async fn remove_stopped_readers(client: &Client, topics: &[&str]) -> Result<(), Failure> {
     remove_stopped(client, &readers(client, topics, true).await?, instant(), Until::Heard).await
+}
+
+/// Waits until the workers of the queues that read `topics` have left, or would have missed a heartbeat if they had stopped before `started`.
+/// Then they no longer keep a queue from getting offsets.
+pub(super) async fn await_stopped_workers(
+    client: &Client,
+    topics: &[&str],
+    started: Instant,
+) -> Result<(), Failure> {
+    let listings = if topics.is_empty() { Vec::new() } else { client.list_groups("").await? };
+    let reads = |it: &QueueMember| it.heartbeat.topics.iter().flatten().any(|it| topics.contains(&&**it));
+    for listing in listings.iter().filter(|it| it.members > 0 && is_queue(it)) {
+        while started.elapsed() < Duration::from_millis(SILENCE_MAX_MS) {
+            match client.describe_queue(&listing.group).await {
+                Ok(queue) if queue.members.iter().any(reads) => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(error) if !error.is_not_permitted() => return Err(error.into()),
+                _ => break,
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Fails if groups still read `topics`, whose last offsets are about to get other records. Their members would pass over those.

@@ -11,7 +11,7 @@ use ringmain_wire::native::mirror::{DENIED_WRITES, FENCED, MirrorRequest, Mirror
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::plural::counted;
 
-use super::members::remove_stopped_readers;
+use super::members::{await_stopped_workers, remove_stopped_readers};
 use super::{labelled, or_dash, request};
 use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
@@ -80,7 +80,9 @@ pub async fn promote(
             };
             let mirrored =
                 status.topics.iter().filter(|it| it.state == TopicState::Mirroring && is_selected(&it.name));
-            remove_stopped_readers(client, &Vec::from_iter(mirrored.map(|topic| &*topic.name))).await?;
+            let (mirrored, started) = (Vec::from_iter(mirrored.map(|topic| &*topic.name)), instant());
+            remove_stopped_readers(client, &mirrored).await?;
+            await_stopped_workers(client, &mirrored, started).await?;
         }
         let (mut reported, mut next_report) = (Vec::new(), instant());
         loop {

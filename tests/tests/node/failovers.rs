@@ -250,3 +250,21 @@ fn a_dry_run_names_the_topics_that_would_stay_behind_or_be_closed() {
     );
     west.run("topic describe __connect");
 }
+
+#[test]
+fn a_dead_worker_on_the_standby_does_not_make_its_queue_repeat_jobs() {
+    let (east, west) = start();
+    assert_eq!(consume(&east, "--queue mailers -n 1"), [1]);
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: mailers");
+    let mut worker =
+        west.command("topic consume orders --queue mailers --user root --password-file password");
+    let mut worker = worker.stdout(std::process::Stdio::piped()).spawn().unwrap();
+    wait(|| west.run("group describe mailers --format json"), |queue| queue.contains("silent_ms"));
+    worker.kill().unwrap();
+    worker.wait().unwrap();
+    east.produce("orders", "4");
+    assert_eq!(consume(&east, "--queue mailers -n 3"), [2, 3, 4]);
+    west.run("mirror promote dr");
+    assert_eq!(consume(&west, "--queue mailers -e"), [0; 0]);
+}

@@ -52,6 +52,11 @@ impl Members {
         self.by_id.len()
     }
 
+    /// Returns the ids of the members, unless one of them is live.
+    pub(super) fn all_silent(&self, now: Mono) -> Option<Vec<String>> {
+        self.by_id.iter().map(|(id, member)| (now >= member.live_until).then(|| id.clone())).collect()
+    }
+
     /// Handles the heartbeat of a member that joins or stays. Returns its epoch, and its assignment unless it has that already.
     pub(super) fn heartbeat(
         &mut self,

@@ -49,6 +49,9 @@ impl Coordinator {
         operation: CoordinatorOperation,
         metadata: &ShareMetadata<'_>,
     ) -> ShareReply {
+        if matches!(operation, CoordinatorOperation::Client(QueueAction::AlterOffsets(_))) {
+            self.expire_silent_members(now, name);
+        }
         let outcome = self.decide_share(now, name, operation, metadata);
         let (reply, mut records) = outcome.unwrap_or_else(|error| (error.into(), Vec::new()));
         let group = self.shares.by_name.get(name);
@@ -216,6 +219,17 @@ impl Coordinator {
             heartbeat_ms: settings.heartbeat_interval.as_millis() as u32,
             assignment,
         })
+    }
+
+    /// Empties a group whose members have all missed a heartbeat. They would keep it from getting offsets until their sessions expire.
+    fn expire_silent_members(&mut self, now: Now, name: &Name) {
+        let members = self.shares.by_name.get(name).and_then(|group| group.members.all_silent(now.mono));
+        for member in members.into_iter().flatten() {
+            self.out
+                .timers
+                .clear(Timer::ShareSession { group: name.clone(), member: member.as_str().into() });
+            self.expire_share_member(name, &member);
+        }
     }
 
     pub(super) fn expire_share_member(&mut self, name: &Name, member: &str) {

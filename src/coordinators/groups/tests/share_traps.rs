@@ -1,5 +1,7 @@
 //! Defects that Kafka's share groups have had at the coordinator, and their state in deletions and restores.
 
+use core::time::Duration;
+
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse, QueueHeartbeat};
@@ -74,6 +76,29 @@ fn a_fenced_member_joins_again() {
         matches!(joined, ShareReply::Client(QueueGroupResponse::Member { epoch: 2, .. }, _)),
         "{joined:?}"
     );
+}
+
+#[test]
+fn offsets_are_set_once_all_members_have_missed_a_heartbeat() {
+    let world = &mut World::quick();
+    let beat = |world: &mut World, member: &str| {
+        let topics = Some(vec![TOPIC.to_owned()]);
+        let beat = QueueHeartbeat { member: member.to_owned(), topics, ..QueueHeartbeat::default() };
+        send(world, CoordinatorOperation::Client(QueueAction::Heartbeat(beat)));
+    };
+    let is_refused = |world: &mut World| {
+        let offsets = vec![(PartitionId::new(TOPIC_ID, PartitionIndex(0)), Offset(7))];
+        send(world, CoordinatorOperation::Client(QueueAction::AlterOffsets(offsets)))
+            == QueueError::NotEmpty.into()
+    };
+    for member in ["a", "b"] {
+        beat(world, member);
+        world.wait(Duration::from_secs(6));
+        assert!(is_refused(world));
+    }
+    world.wait(Duration::from_secs(6));
+    assert!(!is_refused(world));
+    world.wait(Duration::from_secs(60));
 }
 
 #[test]
