@@ -13,6 +13,7 @@ use super::config::ACL_INHERIT_FROM;
 use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
 use super::mirror::MirrorChange;
+use super::mirror_updates::MirrorUpdate;
 use super::runtime_settings::Update;
 use super::storage::StorageChange;
 
@@ -56,7 +57,12 @@ impl Command {
                 MirrorChange::Follow { new: Some(new), .. } => describe_creation(&new.name, &new.configs),
                 _ => return None,
             },
-            Self::Storage(_) | Self::Restore(_) | Self::Mirror(_) => return None,
+            Self::Mirror(update) => {
+                let MirrorUpdate::Inherit { topic, name } = &**update else { return None };
+                let copies = describe_copies(catalog, catalog.by_id(*topic)?, name);
+                format!("topic {} in the trash inherits the ACLs of {name:?}{copies}", name_of(*topic))
+            }
+            Self::Storage(_) | Self::Restore(_) => return None,
         }))
     }
 }
@@ -114,10 +120,14 @@ fn describe_deletion(catalog: &Catalog, topic: &Topic) -> String {
 fn describe_undeletion(catalog: &Catalog, topic: &Topic, name: &str) -> String {
     let inherited: Vec<String> =
         catalog.former_names(topic).into_iter().filter(|former| former != name).collect();
-    let own = (!inherited.is_empty()).then(|| format!("it inherits the ACLs of {:?}", inherited.join(",")));
+    let own = (!inherited.is_empty()).then(|| format!("; it inherits the ACLs of {:?}", inherited.join(",")));
+    own.unwrap_or_default() + &describe_copies(catalog, topic, name)
+}
+
+fn describe_copies(catalog: &Catalog, topic: &Topic, name: &str) -> String {
     let copies = catalog.copies_of_renamed(topic, name);
     let copies = copies.map(|copy| format!("topic {:?} inherits the ACLs of {name:?}", copy.name));
-    own.into_iter().chain(copies).flat_map(|change| ["; ".to_owned(), change]).collect()
+    copies.flat_map(|change| ["; ".to_owned(), change]).collect()
 }
 
 fn describe_moves(catalog: &Catalog, moves: &[Move], throttle: Option<u64>) -> Description {

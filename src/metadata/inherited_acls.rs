@@ -11,6 +11,7 @@ use crate::catalog::{Catalog, LaterName, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
 use crate::config::originals::{inherit, names, qualified};
 use crate::controller::AlterTopic;
+use crate::mirror_updates::MirrorUpdate;
 use crate::runtime_settings::Setting;
 use crate::storage::StorageChange;
 
@@ -66,6 +67,7 @@ impl Record {
     pub fn may_add_originals(&self) -> bool {
         matches!(self, Self::AlterTopic { configs, .. } if configs.iter().any(|entry| entry.key == ACL_INHERIT_FROM))
             || matches!(self, Self::Storage(StorageChange::Reveal { .. }))
+            || matches!(self, Self::Mirror(update) if matches!(**update, MirrorUpdate::Inherit { .. }))
     }
 }
 
@@ -150,8 +152,8 @@ impl Catalog {
             .filter(move |copy| topic.name != name && !is_namesake(copy) && !is_mirrored(copy))
     }
 
-    /// Has the copies of a topic that is about to come back from the trash follow it to `name`. Another topic may take its former name.
-    pub(crate) fn handle_undeleted(&mut self, id: TopicId, name: &str) {
+    /// Has the copies of a topic in the trash follow it to `name`. Another topic may take its former name.
+    pub(crate) fn handle_renamed(&mut self, id: TopicId, name: &str) {
         let Some(topic) = self.by_id(id).filter(|topic| topic.name != name) else { return };
 
         let (former, copies) =

@@ -77,6 +77,8 @@ pub struct Mirrors {
     pub copied_acls: SortedSet<Acl>,
     /// The topics in the trash whose names a mirror has taken, and whose ACLs it may so have changed.
     pub(crate) displaced: SortedSet<TopicId>,
+    /// The topics that were being copied when they went to the trash, each with its mirror and its id at the source.
+    pub trashed: SortedMap<TopicId, (String, TopicId)>,
 }
 
 /// A mirror.

@@ -79,8 +79,10 @@ impl Mirrors {
 
     /// Handles a topic that is deleted, or moved to the trash. If it was promoted, the source's records are outdated and must not return.
     pub(crate) fn handle_deleted_topic(&mut self, id: TopicId, name: &str) {
-        if let Some(topic) = self.topics.remove(&id).filter(|topic| topic.state == TopicState::Promoted)
-            && let Some(mirror) = self.by_name.get_mut(&topic.mirror).filter(|mirror| !mirror.is_promoted)
+        let Some(topic) = self.topics.remove(&id) else { return };
+        if topic.state != TopicState::Promoted {
+            self.trashed.insert(id, (topic.mirror, topic.source));
+        } else if let Some(mirror) = self.by_name.get_mut(&topic.mirror).filter(|mirror| !mirror.is_promoted)
         {
             mirror.left_out.insert((name.to_owned(), topic.source));
         }
@@ -89,6 +91,7 @@ impl Mirrors {
     pub(crate) fn handle_purged_topic(&mut self, id: TopicId, name: &str) {
         self.handle_deleted_topic(id, name);
         self.displaced.remove(&id);
+        self.trashed.remove(&id);
         for mirror in self.by_name.values_mut() {
             mirror.later_topics.remove(&id);
         }

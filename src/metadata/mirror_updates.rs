@@ -7,6 +7,7 @@ use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, Scratch};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, PartitionChanges};
+use crate::config::originals::inherit;
 use crate::mirror::{Mirror, MirrorChange};
 
 /// A change to a mirror, or a request for one. This is version 1 of its record: the type must not change once it is released.
@@ -26,6 +27,8 @@ pub enum MirrorUpdate {
     Pause(String),
     /// Adds to a mirror's [`left_out`](Mirror::left_out).
     LeaveOut { mirror: String, topics: Vec<StartKey> },
+    /// Has a topic in the trash and its copies inherit the ACLs of the name that the source has given to their original.
+    Inherit { topic: TopicId, name: String },
 }
 
 /// A topic's local name, and its id at the source.
@@ -99,6 +102,10 @@ impl Catalog {
             }
             MirrorUpdate::LeaveOut { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.left_out.extend(topics));
+            }
+            MirrorUpdate::Inherit { topic, name } => {
+                self.handle_renamed(topic, &name);
+                self.topics.entry(topic).and_modify(|topic| inherit(&mut topic.configs, &name));
             }
             MirrorUpdate::Pause(name) => {
                 mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);

@@ -219,9 +219,10 @@ impl Catalog {
             StorageChange::Reveal { id, name } => {
                 let former = self.by_id(id).map(|topic| self.former_names(topic)).unwrap_or_default();
                 if self.trashed_at(id).is_some() {
-                    self.handle_undeleted(id, &name);
+                    self.handle_renamed(id, &name);
                     self.topics.values_mut().for_each(|copy| _ = copy.unrelated.remove(&id));
                     self.storage.mirrors.displaced.remove(&id);
+                    self.storage.mirrors.trashed.remove(&id);
                 }
                 if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {
                     for name in

@@ -371,6 +371,10 @@ impl Service<'_> {
                 .chain(report.describe_groups_in_use())
                 .chain(report.describe_dropped_groups()),
         );
+        status.notes.extend((!report.before_start.is_empty()).then(|| {
+            let groups = some_of(&Vec::from_iter(&report.before_start));
+            format!("these groups have not reached the mirror's --start at the source, and skip the records before it here ({groups})")
+        }));
         status.groups = report.groups_with(&Committed::Done);
         if !mirror.is_promoted {
             status.notes.extend(report.is_fenced.then(|| FENCED.to_owned()));

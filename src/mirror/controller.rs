@@ -72,6 +72,8 @@ pub(crate) struct Report {
     pub(crate) dropped: Vec<String>,
     /// Those of the `groups` that are share groups.
     pub(crate) queues: SortedSet<String>,
+    /// Those that are behind the mirror's start at the source.
+    pub(crate) before_start: SortedSet<String>,
     /// The partitions that offsets no longer wait for.
     pub(crate) stalled: Vec<String>,
     /// Whether there is a [`Copier::fence`].
@@ -94,6 +96,7 @@ impl Report {
         self.dropped.truncate(DROPPED_MAX);
         self.groups.retain(|name, _| names.contains(name));
         self.queues.retain(|name| names.contains(name));
+        self.before_start.retain(|name| names.contains(name));
     }
 
     pub(crate) fn describe_dropped_groups(&self) -> Option<String> {
@@ -264,6 +267,9 @@ impl Service<'_> {
                         Err(problem) => Err(problem),
                     };
                 plan.problems.extend(result.err().map(|problem| (topic, problem)));
+            }
+            for command in core::mem::take(&mut plan.renames) {
+                problems.extend(self.submit_audited(mirror, command).await.err());
             }
             for topics in plan.left_out.chunks(NAMES_PER_COMMAND) {
                 let update =

@@ -8,7 +8,7 @@
 //! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
-//! `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `namesakes`, `users` and `controller` (the rest), `promotion`,
+//! `renames`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `namesakes`, `users` and `controller` (the rest), `promotion`,
 //! `fence`, `admin`, and `service`, which runs them.
 
 pub mod host;
@@ -30,6 +30,7 @@ mod namesakes;
 mod offsets;
 mod promotion;
 mod quotas;
+mod renames;
 mod scope;
 mod service;
 mod source;

@@ -183,6 +183,12 @@ impl Service<'_> {
             group.offsets.retain(|(id, ..)| self.is_copied(*id) && ends.contains_key(id));
             // Before the start, a consumer would find its offset out of range, and might skip to the end.
             let start = |id| self.host.catalog().mirrors().start(id);
+            let before_start = &mut session.report.borrow_mut().before_start;
+            if group.offsets.iter().any(|(id, offset, _)| *offset < start(*id)) {
+                before_start.insert(group.group.clone());
+            } else if !group.offsets.is_empty() {
+                before_start.remove(&group.group);
+            }
             group
                 .offsets
                 .iter_mut()

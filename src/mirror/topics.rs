@@ -24,7 +24,7 @@ use ringmain_wire::kafka::describe_configs::{
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
 
-use crate::connection::check;
+use crate::connection::{Reply, check};
 use crate::fetcher::{FIRST_COPY_TIME_MIN, tombstone_lifetime};
 use crate::namesakes::of_source;
 use crate::service::{local_name, source_name};
@@ -58,6 +58,8 @@ pub(crate) struct Plan {
     pub(crate) topics: Vec<Rc<str>>,
     /// Each with its topic at the source.
     pub(crate) commands: Vec<(Rc<str>, Command)>,
+    /// The changes that have copies follow their originals to new names.
+    pub(crate) renames: Vec<Command>,
     /// Why topics of the source are not copied, or not in full.
     pub(crate) problems: Vec<(Rc<str>, String)>,
     /// The source's encrypted topics, including those whose names are in use here.
@@ -130,7 +132,10 @@ pub(crate) fn value_of<'a>(described: &'a [DescribeConfigsResourceResult<'_>], k
 }
 
 /// Returns the local names of the topics whose ACLs a topic of the source inherits.
-fn inherited(mirror: &Mirror, described: &[DescribeConfigsResourceResult<'_>]) -> Result<Vec<String>> {
+pub(crate) fn inherited(
+    mirror: &Mirror,
+    described: &[DescribeConfigsResourceResult<'_>],
+) -> Result<Vec<String>> {
     let names = value_of(described, ACL_INHERIT_FROM).map(str::to_owned);
     // It may have been cut to the longest string of Kafka's protocol.
     if names.as_ref().is_some_and(|names| names.len() >= i16::MAX as usize) {
@@ -259,6 +264,26 @@ impl Service<'_> {
             .ok_or_else(|| "the source's brokers disagree on which topics exist".to_owned())
     }
 
+    /// Returns the source's responses with the settings of `topics`.
+    pub(crate) async fn describe_topics(
+        &self,
+        client: &mut Client,
+        metadata: &Metadata,
+        topics: &[&Rc<str>],
+    ) -> Result<Vec<Reply>> {
+        let mut replies = Vec::new();
+        for page in topics.chunks(TOPICS_PER_REQUEST) {
+            let resources = page.iter().map(|name| DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: name,
+                configuration_keys: None,
+            });
+            let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+            replies.push(client.send(self.host, &metadata.origin, &request).await?);
+        }
+        Ok(replies)
+    }
+
     pub(crate) async fn plan_topics(
         &self,
         client: &mut Client,
@@ -289,16 +314,7 @@ impl Service<'_> {
             names.insert(name);
         }
         let names: Vec<&Rc<str>> = names.iter().collect();
-        let mut replies = Vec::new();
-        for page in names.chunks(TOPICS_PER_REQUEST) {
-            let resources = page.iter().map(|name| DescribeConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: name,
-                configuration_keys: None,
-            });
-            let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-            replies.push(client.send(self.host, &metadata.origin, &request).await?);
-        }
+        let replies = self.describe_topics(client, metadata, &names).await?;
         let mut results = Vec::new();
         for reply in &replies {
             results.extend(reply.decode::<DescribeConfigsResponse<'_>>()?.results);
@@ -338,25 +354,8 @@ impl Service<'_> {
                 plan.problems.extend(planned.err().map(|problem| (Rc::clone(name), problem)));
             }
         }
-        self.plan_renamed(mirror, metadata, &names, &mut plan);
+        self.plan_renames(client, mirror, metadata, &mut plan).await?;
         Ok(plan)
-    }
-
-    /// Has the topics that the source has undeleted under names beyond the `copied` ones inherit from those, which brings their denials.
-    fn plan_renamed(&self, mirror: &Mirror, metadata: &Metadata, copied: &[&Rc<str>], plan: &mut Plan) {
-        let others = metadata.topics.iter().filter(|(name, _)| copied.binary_search(name).is_err());
-        let others: SortedMap<TopicId, &Rc<str>> = others.map(|(name, topic)| (topic.id, name)).collect();
-        for (topic, mirrored) in self.host.catalog().topics_of_mirror(&mirror.spec.name) {
-            let is_followed =
-                mirrored.state == TopicState::Mirroring && mirrored.source != TopicId::default();
-            let Some(&renamed) = others.get(&mirrored.source).filter(|_| is_followed) else { continue };
-            let name = local_name(mirror, renamed);
-            if topic.originals().all(|it| it != name) {
-                let command = Command::Alter(topic.inherit(name.clone()));
-                plan.commands.push((source_name(mirror, &topic.name).into(), command));
-            }
-            plan.originals.insert(name);
-        }
     }
 
     fn plan_topic(
@@ -442,13 +441,6 @@ impl Service<'_> {
             if catalog.encrypts_new_topics() {
                 settings.insert(ENCRYPTION.to_owned(), "on".to_owned());
             }
-            // The source has renamed the original of an earlier copy.
-            let earlier = catalog
-                .topics_of_mirror(&mirror.spec.name)
-                .filter(|(_, it)| it.source == source.id && source.id != TopicId::default());
-            let earlier =
-                earlier.filter(|(copy, _)| copy.originals().all(|it| it != local_name(mirror, name)));
-            commands.extend(earlier.map(|(copy, _)| Command::Alter(copy.inherit(local_name(mirror, name)))));
             let id = TopicId::from_random([self.host.random(), self.host.random()]);
             let new = NewTopic {
                 name: local_name(mirror, name),

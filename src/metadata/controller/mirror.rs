@@ -60,6 +60,7 @@ pub(super) fn decide_update(
         | MirrorUpdate::Fence(..)
         | MirrorUpdate::AddLaterTopics { .. }
         | MirrorUpdate::LeaveOut { .. }
+        | MirrorUpdate::Inherit { .. }
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

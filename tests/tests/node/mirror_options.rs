@@ -109,7 +109,7 @@ fn a_late_start_leaves_out_only_what_was_there_before() {
     east.run("topic create later");
     east.produce("later", "9");
     east.produce("orders", "4");
-    west.run("mirror promote dr");
+    assert!(west.run("mirror promote dr").contains("skip the records before it here (billing)"));
     for (topic, expected) in [("orders", 4), ("orders --group billing", 4), ("later", 9), ("table", 5)] {
         wait_for_values(&west, topic, &[expected]);
     }
