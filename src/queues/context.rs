@@ -36,6 +36,8 @@ pub struct LogState<'a> {
     pub originals: Option<&'a str>,
     /// Whether it is encrypted.
     pub is_encrypted: bool,
+    /// Whether it has `read.only=true`.
+    pub is_read_only: bool,
     /// The topic's number of partitions.
     pub topic_partitions: u32,
     /// The current leader epoch.

@@ -22,6 +22,10 @@ use crate::context::{Context, LogState};
 
 /// The shortest time between two scans for expired locks and delays.
 const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// For how long failures do not count in a topic that has become read-only. A planned promotion takes less, and makes workers fail that
+/// write to other topics.
+const UNCOUNTED_TIME: Duration = Duration::from_secs(120);
+const UNCOUNTED_DELAY_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 enum State {
@@ -74,6 +78,8 @@ pub(crate) struct Deliveries {
     failed: SortedSet<Offset>,
     /// When to look for expired locks and delays.
     scan_at: Option<Mono>,
+    /// When the first delivery failed since the topic became read-only.
+    read_only_failure_at: Option<Mono>,
     /// Earlier leaders may have delivered the offsets below this one.
     end_at_load: Offset,
     expired: u64,
@@ -300,6 +306,7 @@ impl Deliveries {
     /// Ends the locks and delays that have expired.
     pub(crate) fn handle_time(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;
+        self.read_only_failure_at.take_if(|_| !cx.log.is_read_only);
         if self.scan_at.is_none_or(|due| now < due) {
             return;
         }
@@ -333,11 +340,15 @@ impl Deliveries {
     }
 
     fn release(&mut self, cx: &mut Context<'_>, offset: Offset) {
-        let attempts = self.attempts(offset) + 1;
-        if attempts >= cx.settings.delivery_limit {
+        let now = cx.now.mono;
+        let counts =
+            !cx.log.is_read_only || now >= *self.read_only_failure_at.get_or_insert(now) + UNCOUNTED_TIME;
+        let attempts = self.attempts(offset) + u16::from(counts);
+        if counts && attempts >= cx.settings.delivery_limit {
             return self.fail(cx, offset, DeadLetterCause::Exhausted);
         }
-        let delay = backoff(&cx.settings, attempts, cx.now.mono.0 ^ offset.0.cast_unsigned());
+        let delay = backoff(&cx.settings, attempts.max(1), now.0 ^ offset.0.cast_unsigned());
+        let delay = if counts { delay } else { delay.max(UNCOUNTED_DELAY_MIN) };
         let state =
             if delay.is_zero() { State::Available } else { State::Delayed { until: cx.now.mono + delay } };
         cx.counters.released += 1;

@@ -60,6 +60,7 @@ impl Environment for Partitions<'_> {
             topic: &topic.name,
             originals: topic.configs.get(ringmain_metadata::config::ACL_INHERIT_FROM).map(String::as_str),
             is_encrypted: topic.settings_in_force().is_encrypted,
+            is_read_only: topic.settings_in_force().is_read_only,
             topic_partitions: topic.partitions,
             epoch: partition.leader_epoch(),
             epoch_starts: partition.epochs().rows(),

@@ -41,6 +41,7 @@ impl Environment for Log {
         let log = LogState {
             originals: None,
             is_encrypted: false,
+            is_read_only: false,
             topic: "jobs",
             topic_partitions: 1,
             epoch,
