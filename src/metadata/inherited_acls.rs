@@ -164,6 +164,12 @@ impl Catalog {
         self.remember_names([LaterName { topic: id, former: Some(former), name: name.to_owned() }]);
     }
 
+    /// Returns whether a topic has come back from the trash under another name.
+    pub fn was_renamed(&self, id: TopicId) -> bool {
+        self.by_id(id).is_some_and(|topic| topic.originals().next().is_some())
+            && self.later_names.iter().any(|it| it.topic == id)
+    }
+
     pub(crate) fn remember_names(&mut self, names: impl IntoIterator<Item = LaterName>) {
         self.later_names.extend(names);
         self.later_names.drain(..self.later_names.len().saturating_sub(LATER_NAMES_MAX));
@@ -180,6 +186,10 @@ impl Catalog {
                 names.insert(&**name);
             }
         }
+        let is_original =
+            |it: &&Topic| names.contains(&*it.name) || topic.originals().any(|name| name == it.name);
+        let trashed = Vec::from_iter(self.trashed().map(|(_, it)| it).filter(is_original));
+        names.extend(trashed.into_iter().flat_map(Topic::originals));
         names
     }
 

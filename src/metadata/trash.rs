@@ -87,7 +87,7 @@ impl Catalog {
         self.remember_encrypted(names);
         self.remember_names(topic.originals().map(|name| LaterName {
             topic: topic.id,
-            former: None,
+            former: Some(topic.name.clone()),
             name: name.to_owned(),
         }));
     }

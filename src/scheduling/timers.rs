@@ -18,8 +18,10 @@ pub enum Task {
     PartitionUpdates,
     /// Removes the partitions of deleted topics.
     PartitionRemovals,
-    /// Serves renamed topics again.
-    Renames,
+    /// Starts the time in which clients refresh their metadata after a topic was renamed.
+    RefreshStart,
+    /// Ends that time.
+    RefreshEnd,
     /// Continues large offset lookups.
     OffsetLookups,
     /// Disconnects clients that do not read their responses.

@@ -10,13 +10,14 @@ use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 
 /// Tasks that make connections ready to be processed.
-pub(super) const BEFORE_REQUESTS: &[Task] = &[Task::Unmute, Task::TokenKeys];
+pub(super) const BEFORE_REQUESTS: &[Task] =
+    &[Task::Unmute, Task::TokenKeys, Task::RefreshStart, Task::RefreshEnd];
 /// Tasks that use the store, so that their work is part of this iteration's write.
 pub(super) const BEFORE_WRITE: &[Task] =
     &[Task::OldLogRemoval, Task::PartitionUpdates, Task::PartitionRemovals, Task::OffsetLookups];
 /// Tasks that must not delay the write.
 pub(super) const AFTER_WRITE: &[Task] =
-    &[Task::Renames, Task::SlowClients, Task::Logins, Task::Audit, Task::IncrementalResponses];
+    &[Task::SlowClients, Task::Logins, Task::Audit, Task::IncrementalResponses];
 
 fn all() -> impl Iterator<Item = Task> {
     [BEFORE_REQUESTS, BEFORE_WRITE, AFTER_WRITE].into_iter().flatten().copied()
@@ -49,7 +50,9 @@ fn run(host: &mut ShardHost, task: Task, now: Mono, effects: &mut Effects<Mail>)
         Task::OldLogRemoval => host.retry_old_log_removal(now, effects),
         Task::PartitionUpdates => host.poll_adjusting(effects),
         Task::PartitionRemovals => host.poll_partition_removals(effects),
-        Task::Renames => host.access.renames.poll(now),
+        Task::RefreshStart => crate::metadata::renames::start_refresh(&host.state.timers, now),
+        // Its timer is all that counts.
+        Task::RefreshEnd => {}
         Task::OffsetLookups => host.poll_offset_lookups(effects),
         Task::SlowClients => host.clients.disconnect_slow_readers(now, effects),
         Task::Logins => host.disconnect_unauthenticated(now, effects),
@@ -69,10 +72,10 @@ fn next_run(host: &ShardHost, task: Task) -> Option<Mono> {
             .and_then(OldLogRemoval::deadline),
         Task::PartitionUpdates => host.metadata_work.adjustments.deadline(),
         Task::PartitionRemovals => host.metadata_work.leaving.deadline(),
-        Task::Renames => host.access.renames.deadline(),
+
         Task::OffsetLookups => host.data.offset_lookups.deadline(),
-        // Connections schedule it while they are sending.
-        Task::SlowClients => None,
+        // Connections schedule the first while they are sending, and a rename the others.
+        Task::SlowClients | Task::RefreshStart | Task::RefreshEnd => None,
         Task::Logins => host.access.login_manager.deadline(),
         Task::TokenKeys => host.access.login_manager.next_retry(),
         Task::Audit => host.access.audit.deadline(),

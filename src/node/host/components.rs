@@ -37,7 +37,6 @@ use crate::host::frame_budget::FrameBudget;
 use crate::metadata::partition_removal::Leaving;
 use crate::metadata::partition_updates::PendingAdjustments;
 use crate::metadata::producer_ids::ProducerIds;
-use crate::metadata::renames::Renames;
 use crate::metadata::runtime_settings::RuntimeSettings;
 use crate::queues::Queues;
 
@@ -102,8 +101,6 @@ pub struct AccessControl {
     /// The audit log.
     pub audit: Audit,
     pub(crate) encryption: Option<EncryptionStats>,
-    /// The topics that native clients are refused for a moment.
-    pub(crate) renames: Renames,
 }
 
 /// The state of produce, fetch and offset requests between iterations of the event loop.

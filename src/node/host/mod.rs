@@ -52,7 +52,6 @@ use std::time::Duration;
 pub use self::node_info::set_keyring;
 use crate::data::fetch_session::Watcher;
 pub use crate::metadata::first_user::set_first_user;
-use crate::metadata::renames::Renames;
 use crate::metadata::runtime_settings::RuntimeSettings;
 pub use crate::metadata::runtime_settings::{LogControl, restore_runtime_settings};
 pub use crate::metadata::trash::enable_trash;
@@ -239,7 +238,6 @@ impl ShardHost {
             },
             access: AccessControl {
                 encryption: None,
-                renames: Renames::default(),
                 login_manager: LoginManager::new(timers.clone()),
                 audit: Audit::new(timers.clone()),
             },

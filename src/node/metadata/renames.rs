@@ -7,46 +7,26 @@ use core::time::Duration;
 
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::storage::StorageChange;
+use ringmain_scheduling::timers::{Task, Timers};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::TopicId;
 
 /// How long clients get to reconnect. They try within 20 ms.
 const REFRESH_TIME: Duration = Duration::from_secs(1);
 
-/// The topics that have just been renamed.
-#[derive(Debug, Default)]
-pub(crate) struct Renames {
-    topics: Vec<TopicId>,
-    /// When they are served again; zero until the next [`poll`](Self::poll).
-    until: Mono,
+/// Returns whether a change that is about to be applied to `catalog` renames a topic.
+pub(super) fn is_rename(catalog: &Catalog, change: &Record) -> bool {
+    let Record::Storage(StorageChange::Reveal { id, name }) = change else { return false };
+    catalog.trashed_at(*id).and(catalog.by_id(*id)).is_some_and(|topic| topic.name != *name)
 }
 
-impl Renames {
-    /// Handles a change that is about to be applied to `catalog`. Returns whether it renames a topic.
-    pub(super) fn handle_change(&mut self, catalog: &Catalog, change: &Record) -> bool {
-        let Record::Storage(StorageChange::Reveal { id, name }) = change else { return false };
-        let is_renamed = catalog.trashed_at(*id).and(catalog.by_id(*id)).is_some_and(|it| it.name != *name);
-        if is_renamed {
-            self.topics.push(*id);
-            self.until = Mono(0);
-        }
-        is_renamed
-    }
+/// Starts the time that clients get, or starts it again.
+pub(crate) fn start_refresh(timers: &Timers, now: Mono) {
+    timers.take_due(Task::RefreshEnd, now + REFRESH_TIME);
+    timers.schedule(Task::RefreshEnd, now + REFRESH_TIME);
+}
 
-    /// Returns whether clients may still have a topic's id for its former name.
-    pub(crate) fn contains(&self, topic: TopicId) -> bool {
-        self.topics.contains(&topic)
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Mono> {
-        (!self.topics.is_empty()).then_some(self.until)
-    }
-
-    pub(crate) fn poll(&mut self, now: Mono) {
-        if self.until == Mono(0) {
-            self.until = now + REFRESH_TIME;
-        } else if now >= self.until {
-            self.topics.clear();
-        }
-    }
+/// Returns whether clients may still have a topic's id for its former name.
+pub(crate) fn is_refused(timers: &Timers, catalog: &Catalog, topic: TopicId) -> bool {
+    timers.due(Task::RefreshStart).or(timers.due(Task::RefreshEnd)).is_some() && catalog.was_renamed(topic)
 }

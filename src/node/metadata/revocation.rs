@@ -12,8 +12,8 @@ use crate::host::mail::Mail;
 
 /// Call this just before `change` is applied to the catalog.
 pub(super) fn revoke(host: &mut ShardHost, change: &Record, effects: &mut Effects<Mail>) {
-    if host.access.renames.handle_change(&host.state.catalog, change) {
-        host.state.timers.wake(Task::Renames);
+    if super::renames::is_rename(&host.state.catalog, change) {
+        host.state.timers.wake(Task::RefreshStart);
         host.disconnect(|connection| connection.has_resolved_topics, effects);
     }
     match change {

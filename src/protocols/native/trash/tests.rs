@@ -212,6 +212,17 @@ fn offsets_follow_a_topic_that_is_undeleted_under_another_name() {
 }
 
 #[test]
+fn a_renamed_topic_is_refused_until_clients_have_had_time_to_reconnect() {
+    let mut client = Client::new();
+    client.delete();
+    assert_eq!(client.undelete("orders-old"), Ok(()));
+    let refused = ErrorCode::NotLeader.number();
+    assert_eq!((client.produce(), client.fetch()), (refused, (refused, false)));
+    client.node.pass(Duration::from_secs(2));
+    assert_eq!((client.produce(), client.fetch()), (0, (0, true)));
+}
+
+#[test]
 fn a_topic_is_purged_on_expiry_on_request_or_for_space() {
     let purges: [fn(&mut Client); 3] = [
         |client| client.node.pass(KEEP),
