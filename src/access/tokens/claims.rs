@@ -119,8 +119,7 @@ impl TokenRules {
             ["email_verified", "xms_edov"].iter().map(|name| &claims[name]).find(|it| !it.is_null());
         let is_unverified = verified
             .map_or(claim == "email", |it| !it.to_string().trim_matches('"').eq_ignore_ascii_case("true"));
-        let is_address =
-            claim != "sub" && claims["email"].as_str().is_some_and(|email| email.eq_ignore_ascii_case(user));
+        let is_address = claims["email"].as_str().is_some_and(|email| email.eq_ignore_ascii_case(user));
         if is_unverified && is_address && !self.exceptions.unverified_email {
             Err(TokenError::UnverifiedEmail)
         } else {

@@ -229,6 +229,12 @@ fn an_address_names_a_user_if_it_is_verified_or_another_claim_has_it() {
 }
 
 #[test]
+fn an_unverified_address_is_refused_as_the_subject_too() {
+    let changes = json!({ "sub": "a@b", "email": "a@b", "email_verified": false });
+    assert_eq!(verify(changes, |_| {}), Err(TokenError::UnverifiedEmail));
+}
+
+#[test]
 fn a_claim_with_a_dotted_name_hides_no_nested_roles() {
     let changes = json!({ "realm.roles": ["staff"], "realm": { "roles": ["guests"] } });
     let identity = verify(changes, |rules| "realm.roles".clone_into(&mut rules.roles_claim)).unwrap();
