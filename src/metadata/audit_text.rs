@@ -8,13 +8,14 @@ use ringmain_access::users::AlterUser;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::{Catalog, Topic};
-use super::config::ACL_INHERIT_FROM;
+use super::config::{ACL_INHERIT_FROM, DEAD_LETTER_TOPIC};
 
 use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
 use super::mirror::MirrorChange;
 use super::mirror_updates::MirrorUpdate;
 use super::runtime_settings::Update;
+
 use super::storage::StorageChange;
 
 impl Command {
@@ -74,9 +75,13 @@ fn describe_creation(name: &str, configs: &[ConfigEntry]) -> String {
 }
 
 fn describe_settings_change(alter: &AlterTopic) -> String {
-    // This setting decides on rights, so the log must show whether a change opens or closes the topic.
+    // These settings decide on rights and on where records are copied to.
     let describe = |key: &String, change: &dyn Fn() -> String| {
-        if key == ACL_INHERIT_FROM { key.clone() + &change() } else { key.clone() }
+        if key == ACL_INHERIT_FROM || key.starts_with(DEAD_LETTER_TOPIC) {
+            key.clone() + &change()
+        } else {
+            key.clone()
+        }
     };
     let set = alter.set.iter().map(|entry| describe(&entry.key, &|| format!("={:?}", entry.value)));
     let lists = alter.lists.iter().map(|list| {

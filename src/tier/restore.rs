@@ -214,11 +214,31 @@ async fn drive_cluster_restore(
     let overrides: Vec<Update> =
         overrides.filter_map(|it| Update::new(None, &it.key, it.value.as_deref()).ok()).collect();
     changes.extend((!overrides.is_empty()).then_some(Record::Settings(overrides)));
+    let is_replaced = |name: &&str| {
+        changes.iter().any(|it| matches!(it, Record::SetUser { name: user, .. } if user == *name))
+    };
+    let replaced: Vec<String> = service
+        .node
+        .catalog()
+        .users()
+        .iter()
+        .map(|(name, _)| name)
+        .filter(is_replaced)
+        .map(str::to_owned)
+        .collect();
     for change in &changes {
         service.submit(StorageChange::Replay(change.encode())).await?;
     }
     for names in Vec::from_iter(catalog.former_encrypted_names().map(str::to_owned)).chunks(NAMES_MAX) {
         service.submit_restore(RestoreChange::RememberEncrypted(names.to_vec())).await?;
+    }
+    for name in replaced {
+        let state = if catalog.users().get(&name).is_some() {
+            "replaced by that of the backup"
+        } else {
+            "deleted, as in the backup"
+        };
+        Description::new(format!("user {name:?} {state}")).log_as("(restore)", "changed");
     }
     let (users, acls) = (catalog.users().count(), catalog.permissions().count());
     Description::new(format!("{users} users and {acls} ACLs restored from the backup of {time}"))

@@ -135,7 +135,14 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     while report.sent < request.count
         && let Some(letter) = request.next(&mut letters).await?
     {
-        let Some(origin) = Provenance::of(&letter).filter(|it| it.group == request.group) else { continue };
+        let Some(mut origin) = Provenance::of(&letter).filter(|it| it.group == request.group) else {
+            continue;
+        };
+        // Its topic may have been undeleted under another name.
+        let topic_id = header(&letter, dead_letter::TOPIC_ID);
+        if let Some((name, _)) = targets.iter().find(|(_, topic)| Some(&topic.id) == topic_id.as_ref()) {
+            origin.topic.clone_from(name);
+        }
         if sent.contains(&id(&letter)) {
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
@@ -242,6 +249,11 @@ fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
     headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())).collect()
 }
 
+fn header(letter: &Record, name: &str) -> Option<String> {
+    let (_, value) = letter.headers.iter().find(|(known, _)| known == name.as_bytes())?;
+    Some(String::from_utf8_lossy(value.as_deref().unwrap_or_default()).into_owned())
+}
+
 /// Returns why a letter cannot be sent.
 fn obstacle(
     letter: &Record,
@@ -249,10 +261,7 @@ fn obstacle(
     (sources, targets): (&Sources, &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
-    let header = |name: &str| {
-        let (_, value) = letter.headers.iter().find(|(known, _)| known == name.as_bytes())?;
-        Some(String::from_utf8_lossy(value.as_deref().unwrap_or_default()).into_owned())
-    };
+    let header = |name| header(letter, name);
     if let Some(why) = header(dead_letter::OMITTED) {
         return Some(format!("its letter lacks the record ({why})"));
     } else if letter.key.is_none() && letter.value.is_none() && original_headers(letter).is_empty() {

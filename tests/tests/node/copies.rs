@@ -347,3 +347,12 @@ fn a_restored_topic_inherits_what_its_original_has_gained_since_the_backup() {
     );
     assert_eq!(readers(&node, "copy.staging"), ["cy"]);
 }
+
+#[test]
+fn a_restore_audits_that_it_replaces_the_first_user() {
+    let bucket = directory();
+    let node = Served::start(&format!("--tier file://{}", bucket.path().display()));
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    let restored = Served::start(&format!("--restore file://{}", bucket.path().display()));
+    restored.wait_for_line(&["audit", r#"user "root" replaced"#]);
+}
