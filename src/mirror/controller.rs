@@ -268,8 +268,9 @@ impl Service<'_> {
                     };
                 plan.problems.extend(result.err().map(|problem| (topic, problem)));
             }
-            for command in core::mem::take(&mut plan.renames) {
-                problems.extend(self.submit_audited(mirror, command).await.err());
+            for (topic, command) in core::mem::take(&mut plan.renames) {
+                plan.problems
+                    .extend(self.submit_audited(mirror, command).await.err().map(|problem| (topic, problem)));
             }
             for topics in plan.left_out.chunks(NAMES_PER_COMMAND) {
                 let update =

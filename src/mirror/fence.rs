@@ -269,7 +269,7 @@ const fn refusal_of(code: ErrorCode) -> Option<&'static str> {
     match code {
         ErrorCode::InvalidConfig => Some("it has no such setting"),
         ErrorCode::TopicAuthorizationFailed | ErrorCode::PolicyViolation => {
-            Some("the mirror's user may not alter topics there")
+            Some("it is Kafka, or the mirror's user may not alter topics there")
         }
         _ => None,
     }

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use ringmain_access::permissions::{Acl, Operation};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
-use ringmain_metadata::mirror_pattern as pattern;
+use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
@@ -278,7 +278,16 @@ impl Service<'_> {
         notes.extend(session.report.borrow().describe_groups_in_use());
         let refused =
             groups.iter().find_map(|it| session.report.borrow().describe_refusal(&it.offsets.group));
-        refused.map_or(Ok(()), Err)
+        refused.map_or(Ok(()), Err)?;
+        // A producer may have created a topic since the survey.
+        let (current, filter) =
+            (client.metadata(self.host, Some(&mirror.cluster)).await?, Filter::of_topics(mirror)?);
+        let mut new = current
+            .topics
+            .keys()
+            .filter(|name| !metadata.topics.contains_key(*name) && mirror.scratch.is_none());
+        new.find(|name| filter.matches(name) && is_selected(name))
+            .map_or(Ok(()), |name| Err(format!("topic {name:?} has just been created at the source")))
     }
 
     async fn all_offsets(

@@ -1,10 +1,11 @@
 //! Has the copies that no longer get settings from the source follow their originals when those are undeleted there under other names.
-//! Such a copy is in the trash here, or the source has deleted its topic.
+//! Such a copy is in the trash here, or the source has deleted its topic, perhaps before a reversal.
 
 use ringmain_metadata::catalog::{Catalog, Topic};
-use ringmain_metadata::config::DEAD_LETTERS;
+use ringmain_metadata::config::{ACL_INHERIT_FROM, DEAD_LETTERS};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
@@ -16,22 +17,83 @@ use crate::source::{Client, Metadata};
 use crate::topics::{Plan, inherited, value_of};
 use crate::{Result, Service};
 
-/// Returns those copies, with the ids of their topics at the source.
+/// Returns those copies, with the ids of their topics at the source. A reversed mirror knows none for those that it has never followed.
 fn detached<'a>(
     catalog: &'a Catalog,
-    mirror: &'a Mirror,
-    metadata: &'a Metadata,
-) -> impl Iterator<Item = (&'a Topic, TopicId)> {
-    let deleted = catalog.topics_of_mirror(&mirror.spec.name).filter(|(topic, it)| {
-        let source = metadata.topics.get(source_name(mirror, &topic.name));
-        it.state == TopicState::Mirroring && source.is_none_or(|source| source.id != it.source)
-    });
-    let trashed = catalog.mirrors().trashed.iter().filter(|(_, (name, _))| *name == mirror.spec.name);
-    let trashed = trashed.filter_map(|(&id, &(_, source))| Some((catalog.by_id(id)?, source)));
-    deleted.map(|(topic, it)| (topic, it.source)).chain(trashed).filter(|(_, id)| *id != TopicId::default())
+    mirror: &Mirror,
+    metadata: &Metadata,
+    filter: &Filter,
+) -> Vec<(&'a Topic, Option<TopicId>)> {
+    let mirrors = catalog.mirrors();
+    let is_later = |topic: &Topic| {
+        mirrors.by_name.get(&mirror.spec.name).is_some_and(|it| it.later_topics.contains(&topic.id))
+    };
+    let source_of = |topic: &Topic| {
+        let current = metadata.topics.get(source_name(mirror, &topic.name)).map(|it| it.id);
+        match (mirrors.topics.get(&topic.id), mirrors.trashed.get(&topic.id)) {
+            (Some(it), _) => {
+                let is_followed = it.mirror == mirror.spec.name && it.state == TopicState::Mirroring;
+                (is_followed && current != Some(it.source)).then_some(Some(it.source))
+            }
+            (_, Some((name, source))) => (*name == mirror.spec.name).then_some(Some(*source)),
+            _ => {
+                let is_reversed = mirror.options.adopts_acls && !topic.is_internal() && !is_later(topic);
+                (is_reversed && current.is_none() && filter.matches(&topic.name)).then_some(None)
+            }
+        }
+    };
+    let copies = catalog.stored_topics().filter_map(|topic| Some((topic, source_of(topic)?)));
+    copies.filter(|(_, source)| *source != Some(TopicId::default())).collect()
+}
+
+/// Returns the names by which alone a copy's originals are known.
+fn original_names<'a>(
+    &(copy, source): &(&'a Topic, Option<TopicId>),
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    copy.originals().chain(source.is_none().then_some(&*copy.name))
+}
+
+/// A topic of the source that inherits from a name. It may have had that name, or be a copy, which looks the same.
+struct Heir {
+    name: String,
+    accepts_dead_letters: bool,
 }
 
 impl Service<'_> {
+    /// Returns the source's topics by the names that they inherit from. Leaves out the names of topics that are known to have kept theirs.
+    async fn find_heirs(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+    ) -> Result<SortedMap<String, Vec<Heir>>> {
+        let is_followed = |name: &String| {
+            let catalog = self.host.catalog();
+            let mirrored = catalog.by_name(name).and_then(|topic| catalog.mirrors().topics.get(&topic.id));
+            mirrored
+                .zip(metadata.topics.get(source_name(mirror, name)))
+                .is_some_and(|(it, source)| it.source == source.id)
+        };
+        let (topics, mut heirs) = (Vec::from_iter(metadata.topics.keys()), SortedMap::<_, Vec<_>>::new());
+        for reply in
+            self.describe_topics(client, metadata, &topics, Some(&[ACL_INHERIT_FROM, DEAD_LETTERS])).await?
+        {
+            for topic in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
+                let accepts_dead_letters = value_of(&topic.configs, DEAD_LETTERS) == Some("true");
+                // A list that is too long is a problem only of a topic that is copied.
+                for former in
+                    inherited(mirror, &topic.configs).into_iter().flatten().filter(|it| !is_followed(it))
+                {
+                    heirs
+                        .entry(former)
+                        .or_default()
+                        .push(Heir { name: local_name(mirror, &topic.resource_name), accepts_dead_letters });
+                }
+            }
+        }
+        Ok(heirs)
+    }
+
     pub(crate) async fn plan_renames(
         &self,
         client: &mut Client,
@@ -39,34 +101,43 @@ impl Service<'_> {
         metadata: &Metadata,
         plan: &mut Plan,
     ) -> Result<()> {
-        // Originals are known only by name. A renamed topic inherits from its former one, and so does a restored copy, which counts too.
-        let mut later_names = SortedMap::<String, Vec<String>>::new();
-        if detached(&self.host.catalog(), mirror, metadata).any(|(copy, _)| copy.originals().next().is_some())
-        {
-            for reply in
-                self.describe_topics(client, metadata, &Vec::from_iter(metadata.topics.keys())).await?
-            {
-                let results = reply.decode::<DescribeConfigsResponse<'_>>()?.results;
-                for topic in results.iter().filter(|it| value_of(&it.configs, DEAD_LETTERS) != Some("true")) {
-                    for former in inherited(mirror, &topic.configs)? {
-                        later_names.entry(former).or_default().push(local_name(mirror, &topic.resource_name));
-                    }
-                }
-            }
-        }
+        let filter = Filter::of_topics(mirror)?;
+        let needs_heirs = detached(&self.host.catalog(), mirror, metadata, &filter)
+            .iter()
+            .flat_map(original_names)
+            .next()
+            .is_some();
+        let heirs =
+            if needs_heirs { self.find_heirs(client, mirror, metadata).await? } else { SortedMap::new() };
         let by_id: SortedMap<_, _> = metadata.topics.iter().map(|(name, topic)| (topic.id, name)).collect();
         let catalog = self.host.catalog();
-        for (copy, source) in detached(&catalog, mirror, metadata) {
-            let of_originals = copy.originals().filter_map(|name| later_names.get(name)).flatten().cloned();
-            let own = by_id.get(&source).map(|name| local_name(mirror, name));
-            for name in SortedSet::from_iter(of_originals.chain(own)) {
+        for it @ (copy, source) in detached(&catalog, mirror, metadata, &filter) {
+            let mut names = SortedSet::from_iter(
+                source.and_then(|id| by_id.get(&id)).map(|name| local_name(mirror, name)),
+            );
+            for former in original_names(&it) {
+                // Any other dead-letter topic only has letters from there.
+                let may_be_renamed = |heir: &&Heir| {
+                    !heir.accepts_dead_letters || former == copy.name && copy.accepts_dead_letters()
+                };
+                names.extend(
+                    heirs
+                        .get(former)
+                        .into_iter()
+                        .flatten()
+                        .filter(may_be_renamed)
+                        .map(|heir| heir.name.clone()),
+                );
+            }
+            for name in names {
                 if name != copy.name && copy.originals().all(|it| it != name) {
-                    plan.renames.push(match catalog.trashed_at(copy.id) {
+                    let command = match catalog.trashed_at(copy.id) {
                         Some(_) => {
                             MirrorUpdate::Inherit { topic: copy.id, name: name.clone() }.into_command()
                         }
                         None => Command::Alter(copy.inherit(name.clone())),
-                    });
+                    };
+                    plan.renames.push((source_name(mirror, &copy.name).into(), command));
                 }
                 plan.originals.insert(name);
             }

@@ -59,7 +59,7 @@ pub(crate) struct Plan {
     /// Each with its topic at the source.
     pub(crate) commands: Vec<(Rc<str>, Command)>,
     /// The changes that have copies follow their originals to new names.
-    pub(crate) renames: Vec<Command>,
+    pub(crate) renames: Vec<(Rc<str>, Command)>,
     /// Why topics of the source are not copied, or not in full.
     pub(crate) problems: Vec<(Rc<str>, String)>,
     /// The source's encrypted topics, including those whose names are in use here.
@@ -144,6 +144,9 @@ pub(crate) fn inherited(
         ));
     }
     let names: Vec<&str> = originals::names(names.as_ref()).collect();
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
     // A reversal does not bring back what the mirror had added for an original that it does not copy.
     let filter = Filter::of_topics(mirror)?;
     let is_added = |name: &&&str| {
@@ -264,19 +267,20 @@ impl Service<'_> {
             .ok_or_else(|| "the source's brokers disagree on which topics exist".to_owned())
     }
 
-    /// Returns the source's responses with the settings of `topics`.
+    /// Returns the source's responses with the settings of `topics`, or only some `keys`.
     pub(crate) async fn describe_topics(
         &self,
         client: &mut Client,
         metadata: &Metadata,
         topics: &[&Rc<str>],
+        keys: Option<&[&str]>,
     ) -> Result<Vec<Reply>> {
         let mut replies = Vec::new();
         for page in topics.chunks(TOPICS_PER_REQUEST) {
             let resources = page.iter().map(|name| DescribeConfigsResource {
                 resource_type: TOPIC_RESOURCE,
                 resource_name: name,
-                configuration_keys: None,
+                configuration_keys: keys.map(<[_]>::to_vec),
             });
             let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
             replies.push(client.send(self.host, &metadata.origin, &request).await?);
@@ -314,7 +318,7 @@ impl Service<'_> {
             names.insert(name);
         }
         let names: Vec<&Rc<str>> = names.iter().collect();
-        let replies = self.describe_topics(client, metadata, &names).await?;
+        let replies = self.describe_topics(client, metadata, &names, None).await?;
         let mut results = Vec::new();
         for reply in &replies {
             results.extend(reply.decode::<DescribeConfigsResponse<'_>>()?.results);

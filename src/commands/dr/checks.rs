@@ -15,12 +15,14 @@ use ringmain_wire::native::mirror::{
 use ringmain_wire::plural::counted;
 
 use super::report::Finding;
+use crate::clock::instant;
 use crate::failure::Failure;
 use crate::mirror::groups::offsets_of;
 use crate::mirror::{read, request};
 
 /// The greatest acceptable lag.
 pub(super) const LAG_MAX_MS: u64 = 60_000;
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(10);
 const SAMPLES: usize = 100;
 const TEST_RECORDS: usize = 1_000;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -44,6 +46,16 @@ pub(super) fn lag(mirror: &MirrorStatus) -> Option<(u64, u64)> {
         let lacking = (it.source_end?.get() - it.end?.max(it.source_start).get()).max(0).cast_unsigned();
         Some((records + lacking, it.lag_ms?.max(ms)))
     })
+}
+
+/// Refreshes a status for a while if it lacks a lag. A leader that has just been elected does not know its own yet.
+pub(super) async fn await_lag(client: &Client, mirror: &mut MirrorStatus) {
+    let settled = instant() + ELECTION_TIME_MAX;
+    while lag(mirror).and(mirror.groups_lag_ms).is_none() && !mirror.is_promoted && instant() < settled {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let Ok(current) = status(client, &mirror.name).await else { break };
+        *mirror = current;
+    }
 }
 
 /// Checks the node that the client is connected to, and its view of the others.

@@ -23,7 +23,6 @@ use crate::mirror::request;
 use crate::mirror::reverse::{Reversal, group_filter};
 use crate::session::Interrupts;
 
-const ELECTION_TIME_MAX: Duration = Duration::from_secs(10);
 const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
 const FAILBACK_REMEDY: &str = "finish with `ringmain mirror status`, `reverse` and `promote`";
 
@@ -118,16 +117,7 @@ impl<'a> Drill<'a> {
 
     async fn check_readiness(&mut self, reversal: Option<&Reversal>) -> Option<()> {
         let Self { standby, mirror, recorder, .. } = self;
-        // A leader that has just been elected does not know its lag yet.
-        let settled = instant() + ELECTION_TIME_MAX;
-        while checks::lag(mirror).and(mirror.groups_lag_ms).is_none()
-            && !mirror.is_promoted
-            && instant() < settled
-        {
-            tokio::time::sleep(checks::POLL_INTERVAL).await;
-            let Ok(status) = checks::status(standby, &mirror.name).await else { break };
-            *mirror = status;
-        }
+        checks::await_lag(standby, mirror).await;
         let lag_ms = checks::lag(mirror).map(|(_, lag_ms)| lag_ms);
         let results = [
             recorder.step(Step::HEALTH, checks::health(standby, mirror)).await,
@@ -214,7 +204,9 @@ impl<'a> Drill<'a> {
             created?;
             let copied = checks::caught_up(&standby, &self.scratch, &self.mirror).await?;
             // A real failover would lose what the real mirror lacks.
-            rpo = checks::lag(&checks::status(&standby, &self.mirror.name).await?);
+            let mut status = checks::status(&standby, &self.mirror.name).await?;
+            checks::await_lag(&standby, &mut status).await;
+            rpo = checks::lag(&status);
             Ok(copied)
         };
         self.recorder.step(Step::COPY, copy).await?;

@@ -120,9 +120,9 @@ impl Reversal {
                 (false, false) => true,
             };
         let mut removed: SortedSet<Acl> = before.difference(&promoted).filter(is_removed).cloned().collect();
-        // A cluster without authentication shows no mirror its ACLs, so the absence of a denial is no decision to lift it.
+        // A cluster without authentication shows no mirror its ACLs, so the absence of one is no decision to remove it.
         if self.old.list_acls().await?.force == Force::Open.number() {
-            removed.retain(|acl| acl.is_allowed);
+            removed.clear();
         }
         let names_own = |acl: &&Acl| acl.kind == Kind::Topic && !acl.is_prefix && own.contains(&acl.name);
         let added = promoted.iter().filter(|acl| !is_limited && !names_own(acl));

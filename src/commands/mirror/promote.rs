@@ -110,6 +110,7 @@ pub async fn promote(
     if !is_forced {
         // The hint covers a failure.
         drop(tokio::time::timeout(UNFENCE_TIMEOUT, unfenced(client, name)).await);
+        let failure = failure.hint("if the source is lost, --force promotes the records that are here");
         return Err(failure.hint("if a Ringmain source still refuses producers, run `ringmain topic alter TOPIC --unset read.only` there"));
     }
     Err(failure)

@@ -138,15 +138,17 @@ fn after_a_planned_promotion_topics_are_adopted() {
 }
 
 #[test]
-fn denials_that_are_not_in_force_survive_a_reversal() {
+fn acls_that_are_not_in_force_survive_a_reversal() {
     let (east, west) = mirrored();
     for site in [&east, &west] {
         site.run("acl allow --user ann --operation read --topic orders");
     }
     east.run("acl deny --user eve --operation read --topic orders");
+    east.run("acl allow --user bob --operation read --topic orders");
     west.run("mirror promote dr");
     west.run(&format!("mirror reverse dr {}", route(&east, &west)));
-    assert!(east.run("acl list").to_string().contains("eve"));
+    let listed = east.run("acl list").to_string();
+    assert!(listed.contains("eve") && listed.contains("bob"), "{listed}");
     east.stop();
     west.stop();
 }

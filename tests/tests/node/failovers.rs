@@ -268,3 +268,38 @@ fn a_dead_worker_on_the_standby_does_not_make_its_queue_repeat_jobs() {
     west.run("mirror promote dr");
     assert_eq!(consume(&west, "--queue mailers -e"), [0; 0]);
 }
+
+#[test]
+fn jobs_that_fail_at_a_read_only_source_are_delivered_after_the_promotion() {
+    let (east, west) = start();
+    assert_eq!(consume(&east, "--queue mailers -n 1"), [1]);
+    west.run(&mirror_as("root", &east));
+    east.run("topic alter orders --set read.only=true");
+    // Two jobs have ten deliveries.
+    (0..5).for_each(|_| assert_eq!(consume(&east, "--queue mailers -n 2 --ack retry").len(), 2));
+    west.run("mirror promote dr");
+    assert_eq!(consume(&west, "--queue mailers -e"), [2, 3]);
+}
+
+#[test]
+fn a_topic_that_is_created_under_a_promotion_is_copied() {
+    let (east, west) = start();
+    east.run("user create mirror --password-file password\nacl allow --user mirror --operation read,describe-configs --topic *");
+    west.run(&format!("{} --no-access", mirror_as("mirror", &east)));
+    super::mirror_options::wait_for_values(&west, "orders", &[1, 2, 3]);
+    std::thread::scope(|scope| {
+        // The source refuses `read.only` to this user, and the promotion then watches its ends for seconds.
+        scope.spawn(|| west.run("mirror promote dr"));
+        east.wait_for_line(&["mirror", "alter-configs"]);
+        east.run("topic create late");
+    });
+    assert!(west.run("topic list").contains("late"));
+}
+
+#[test]
+fn a_promotion_whose_source_is_down_names_the_way_out() {
+    let (east, west) = start();
+    west.run(&mirror_as("root", &east));
+    drop(east);
+    assert!(west.run_as("root", "mirror promote dr --timeout 1s").unwrap_err().contains("--force"));
+}

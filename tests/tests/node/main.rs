@@ -42,6 +42,7 @@ mod queues;
 mod ranges;
 mod released_api;
 mod released_data;
+mod renames;
 mod restores;
 mod resumes;
 mod reused_names;

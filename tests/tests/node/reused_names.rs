@@ -5,9 +5,9 @@ use super::copies::{SECRET, mirror_of, readers, start};
 use super::directory;
 use super::served::Served;
 
-const DEAD_LETTER: &str = "group configure billing --dead-letter-topic dead\ntopic consume payroll --queue billing -n 1 --ack reject";
+pub(super) const DEAD_LETTER: &str = "group configure billing --dead-letter-topic dead\ntopic consume payroll --queue billing -n 1 --ack reject";
 
-fn create_users(node: &Served) {
+pub(super) fn create_users(node: &Served) {
     for user in ["ann", "bob", "cy"] {
         node.run(&format!("user create {user} --password-file password"));
     }
@@ -258,44 +258,4 @@ fn a_new_mirror_follows_the_users_of_a_deleted_one() {
     source.run("user delete bob");
     node.run(&create);
     wait(|| node.run("user list"), |users| !users.contains("bob") && users.contains("ann"));
-}
-
-#[test]
-fn an_idle_client_does_not_write_to_the_topic_that_had_the_name_before() {
-    let node = start("");
-    // A client of a single node also refreshes one of its topics every few seconds.
-    node.run("topic create first");
-    node.produce("first", "public");
-    node.run("topic delete payroll\ntopic create payroll\ntopic undelete payroll --as old");
-    node.produce("payroll", "public");
-    let has_record = |topic| node.run(&format!("topic consume {topic} -e")).contains("public");
-    assert_eq!(["payroll", "old"].map(has_record), [true, false]);
-}
-
-#[test]
-fn a_standbys_trash_follows_a_rename_at_the_source() {
-    let (source, node) = (start(""), Served::start(""));
-    create_users(&node);
-    node.run(&mirror_of(&source));
-    assert_eq!(readers(&node, "payroll"), ["cy"]);
-    source.run("topic delete payroll");
-    node.run("topic delete payroll");
-    source.run("acl deny --user cy --operation read --topic hr\ntopic undelete payroll --as hr");
-    node.run(&format!("{}\ntopic undelete payroll --as old", mirror_of(&source)));
-    assert!(node.run("topic describe old").contains("hr,"));
-    assert_eq!(readers(&node, "old"), [""; 0]);
-    node.wait_for_line(&["audit", r#"in the trash inherits the ACLs of "hr""#]);
-}
-
-#[test]
-fn letters_that_the_source_has_deleted_follow_a_rename_of_their_original() {
-    let (source, node) = (start(""), Served::start(""));
-    create_users(&node);
-    source.run(DEAD_LETTER);
-    assert_eq!(readers(&source, "dead"), ["cy"]);
-    let create = format!("{} --topics dead", mirror_of(&source));
-    node.run(&format!("{create}\nacl allow --user cy --operation read --topic *"));
-    assert_eq!(readers(&node, "dead"), ["cy"]);
-    source.run("topic delete dead\ntopic delete payroll\nacl deny --user cy --operation read --topic hr\ntopic undelete payroll --as hr");
-    wait(|| readers(&node, "dead"), Vec::is_empty);
 }

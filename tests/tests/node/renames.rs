@@ -1,0 +1,101 @@
+//! Topics that are undeleted under another name, and what their clients and copies make of that.
+
+use super::cluster::wait;
+use super::copies::{mirror_of, readers, start};
+use super::directory;
+use super::reused_names::{DEAD_LETTER, create_users};
+use super::served::Served;
+
+#[test]
+fn an_idle_client_does_not_write_to_the_topic_that_had_the_name_before() {
+    let node = start("");
+    // A client of a single node also refreshes one of its topics every few seconds.
+    node.run("topic create first");
+    node.produce("first", "public");
+    node.run("topic delete payroll\ntopic create payroll\ntopic undelete payroll --as old");
+    // This waits until the topic is served again.
+    assert!(node.run("topic consume old -e").contains("salary"));
+    node.produce("payroll", "public");
+    let has_record = |topic| node.run(&format!("topic consume {topic} -e")).contains("public");
+    assert_eq!(["payroll", "old"].map(has_record), [true, false]);
+}
+
+#[test]
+fn a_standbys_trash_follows_a_rename_at_the_source() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    source.run("topic delete payroll");
+    node.run("topic delete payroll");
+    source.run("acl deny --user cy --operation read --topic hr\ntopic undelete payroll --as hr");
+    node.run(&format!("{}\ntopic undelete payroll --as old", mirror_of(&source)));
+    assert!(node.run("topic describe old").contains("hr,"));
+    assert_eq!(readers(&node, "old"), [""; 0]);
+    node.wait_for_line(&["audit", r#"in the trash inherits the ACLs of "hr""#]);
+}
+
+#[test]
+fn letters_that_the_source_has_deleted_follow_a_rename_of_their_original() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(DEAD_LETTER);
+    assert_eq!(readers(&source, "dead"), ["cy"]);
+    let create = format!("{} --topics dead", mirror_of(&source));
+    node.run(&format!("{create}\nacl allow --user cy --operation read --topic *"));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    source.run("topic delete dead\ntopic delete payroll\nacl deny --user cy --operation read --topic hr\ntopic undelete payroll --as hr");
+    wait(|| readers(&node, "dead"), Vec::is_empty);
+}
+
+#[test]
+fn an_old_primary_follows_a_rename_on_the_promoted_cluster() {
+    for (name, setup) in [("payroll", "topic list"), ("dead", DEAD_LETTER)] {
+        let (old, new) = (start(""), Served::start(""));
+        old.run(setup);
+        assert_eq!(readers(&old, name), ["cy"]);
+        new.run(&format!("{}\nmirror promote m", mirror_of(&old)));
+        new.run(&format!("topic delete {name}\ntopic undelete {name} --as hr\nacl deny --user cy --operation read --topic hr"));
+        let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+        new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+        assert_eq!(readers(&old, name), [""; 0], "{name}");
+    }
+}
+
+#[test]
+fn a_detached_copy_does_not_inherit_from_other_copies_of_a_followed_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(DEAD_LETTER);
+    assert_eq!(readers(&source, "dead"), ["cy"]);
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    source.run("topic delete dead\ntopic create report\ntopic alter report --set acl.inherit.from=payroll");
+    node.run(&mirror_of(&source));
+    assert!(!node.run("topic describe dead").contains("report"));
+}
+
+#[test]
+fn letters_return_to_their_topic_under_its_new_name() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    node.wait_for_line(&["audit", r#"errors.deadletterqueue.topic.name:billing="dead""#]);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("topic delete payroll\ntopic undelete payroll --as hr");
+    assert!(node.run("group redrive billing --topic hr").contains("sent 1"));
+}
+
+#[test]
+fn restored_letters_inherit_what_their_deleted_original_had_gained() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.run("acl deny --user cy --operation read --topic hr\ntopic alter payroll --set acl.inherit.from=hr\ntopic delete dead --now");
+    for (flags, name) in [("", "trashed"), ("--now", "purged")] {
+        node.run(format!("topic delete payroll {flags}").trim_end());
+        node.run(&format!("backup restore dead --as {name}"));
+        assert_eq!(readers(&node, name), [""; 0], "{name}");
+    }
+}
