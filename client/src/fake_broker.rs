@@ -333,7 +333,7 @@ impl FakeBroker {
             }
             Api::Stats => self.respond(connection, &header, &StatsResponse::default()),
             Api::Stages => self.respond(connection, &header, &StagesResponse::default()),
-            Api::InitProducer if self.has_not_joined => {
+            Api::InitProducer | Api::CommittedOffsets if self.has_not_joined => {
                 self.refuse(connection, &header, ErrorCode::NotLeader);
             }
             Api::InitProducer => {

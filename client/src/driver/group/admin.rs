@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringmain_wire::consumer_protocol::{decode_assignment, decode_subscription};
 use ringmain_wire::ids::PartitionIndex;
+use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api, Body};
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, CommittedOffsetsRequest, CommittedOffsetsResponse, DeleteGroupRequest,
@@ -140,15 +141,18 @@ impl Client {
         let patient_until = began.saturating_add(self.group_retry_timeout).min(deadline);
         loop {
             let left = deadline.saturating_sub(shared.now());
-            let response: A = self.send_group_request(None, api, request.clone(), left).await?;
-            let number = error(&response);
-            let Some(code) = GroupErrorCode::from_number(number) else {
-                if number == 0 {
-                    return Ok(response);
-                }
-                return Err(ClientError::Protocol { violation: "an error that this client does not know" });
+            let error = match self.send_group_request(None, api, request.clone(), left).await {
+                Ok(response) => match error(&response) {
+                    0 => return Ok(response),
+                    number => GroupErrorCode::from_number(number).map_or(
+                        ClientError::Protocol { violation: "an error that this client does not know" },
+                        |code| ClientError::Group { group: group.to_owned(), code },
+                    ),
+                },
+                // A node without a metadata lease refuses the whole request, and has not executed it.
+                Err(error @ ClientError::Refused { code: ErrorCode::NotLeader, .. }) => error,
+                Err(error) => return Err(error),
             };
-            let error = ClientError::Group { group: group.to_owned(), code };
             if !error.may_pass() || shared.now() + RETRY_AFTER >= patient_until {
                 return Err(error);
             }

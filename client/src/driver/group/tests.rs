@@ -131,3 +131,19 @@ async fn caller_that_does_not_wait_learns_immediately_that_a_group_has_no_coordi
     let reported = timeout(Duration::from_millis(200), client.committed_offsets("readers")).await;
     assert!(reported.is_err(), "another node may take the group over: {reported:?}");
 }
+
+#[tokio::test]
+async fn a_group_request_waits_for_a_node_that_is_not_ready() {
+    let served = Served::start(1).await;
+    served.broker.lock().unwrap().has_not_joined = true;
+    let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
+    let hasty = client.clone().with_group_patience(Duration::from_millis(200));
+    // The responses come in order, so the first request has been refused when the second one fails.
+    let (patient, refused) = tokio::join!(client.committed_offsets("readers"), async {
+        let refused = hasty.committed_offsets("readers").await;
+        served.broker.lock().unwrap().has_not_joined = false;
+        refused
+    });
+    assert_eq!(refused.unwrap_err().code(), ErrorCode::NotLeader);
+    assert_eq!(patient, Ok(Vec::new()));
+}
