@@ -29,7 +29,7 @@ fn start(data_dir: &Path, keys: &[u8], tier: Settings) -> (Beside, Client) {
     options.upkeep.retention_every = Duration::from_millis(20);
     options.upkeep.compaction_every = Duration::from_millis(20);
     let keys = MasterKeys::new(&keys.iter().map(|&byte| [byte; 32]).collect::<Vec<_>>());
-    let setup = Setup::new(options).with_master_keys(keys).with_tier(tier);
+    let setup = Setup::new(options).with_upkeep_at_normal_priority().with_master_keys(keys).with_tier(tier);
     let node = setup.with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default()).start().unwrap();
     let client = client_of(&node);
     (node, client)

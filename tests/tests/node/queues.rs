@@ -35,6 +35,7 @@ fn start(directory: &Path) -> (Beside, Client) {
     options.upkeep.compaction_every = Duration::from_millis(20);
     let tier = Settings { object_bytes: 1 << 20, ..tier::settings(&directory.join("tier")) };
     let setup = Setup::new(options).with_master_keys(MasterKeys::new(&[[1; 32]])).with_tier(tier);
+    let setup = setup.with_upkeep_at_normal_priority();
     let node = setup.with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default()).start().unwrap();
     let client = client_of(&node);
     (node, client)
