@@ -250,6 +250,18 @@ fn a_mirror_of_all_topics_keeps_roles_of_the_same_name_apart() {
 }
 
 #[test]
+fn a_reversal_removes_the_acls_that_only_the_old_primary_has() {
+    let (old, new) = (Served::start(""), Served::start(""));
+    old.run("topic create orders");
+    new.run(&format!("{}\nmirror promote m --force", mirror_of(&old)));
+    old.run("acl allow --user former --operation read --topic orders");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    let listed = old.run("acl list");
+    assert!(!listed.contains("former"), "{listed}");
+}
+
+#[test]
 fn a_reversal_opens_neither_the_old_primarys_copies_nor_its_trash() {
     let (old, new) = (Served::start(""), Served::start(""));
     old.run("topic create feed\nacl allow --user ann --operation read --topic *");

@@ -119,7 +119,6 @@ fn after_a_planned_promotion_topics_are_adopted() {
     let reverse = format!("mirror reverse dr {}", route(&east, &west));
     assert_eq!(west.refusal(&reverse), "not_promoted");
     west.run("mirror promote dr");
-    east.run("acl allow --user former --operation read --topic orders");
     produce(&west.client, "orders", 40..60);
     assert_eq!(west.refusal(&format!("mirror reverse dr --to {}", west.address())), "same_cluster");
     let other = Site::start();
@@ -128,7 +127,6 @@ fn after_a_planned_promotion_topics_are_adopted() {
     }
     other.stop();
     assert_eq!(actions(&west.run(&reverse)), ["adopted", "adopted"]);
-    assert!(!east.run("acl list").to_string().contains("former"), "only the old primary had this ACL");
     east.run("mirror promote dr");
     produce(&east.client, "orders", 60..80);
     assert_eq!(consume(&east.client, "orders", 80)[1], (1..80).step_by(4).collect::<Vec<_>>());
