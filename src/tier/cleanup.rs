@@ -140,54 +140,93 @@ fn is_backing_up(service: &Service) -> bool {
         || service.backup.active_at.get().is_some_and(|at| service.node.now() < at + 2 * BACKUP_LEASE)
 }
 
-/// Deletes the objects that are not needed. Returns false if it has to wait for the first backup.
-async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result<bool> {
-    let oldest = kept.oldest.as_ref();
-    let tier = service.tier()?;
-    let is_active = is_backing_up(service);
-    if is_active && oldest.is_none() {
-        return Ok(false);
+/// Returns the key of the cluster's last cut.
+async fn last_key(service: &Service) -> Result<Option<String>> {
+    Ok(backup::own_cuts(service).await?.pop().map(|cut| cut.key))
+}
+
+/// What a sweep decides by.
+struct Horizon<'a> {
+    service: &'a Service,
+    kept: &'a Kept,
+    keep_from: TimestampMs,
+    is_backing_up: bool,
+    /// The latest kept cut, unless it is damaged.
+    latest: Option<Cut>,
+    /// The last cut and its key while no backups are made. Nothing then needs the records after it.
+    last: Option<(String, Cut)>,
+}
+
+impl<'a> Horizon<'a> {
+    /// Returns `None` if the sweep has to wait for the first backup.
+    async fn load(service: &'a Service, kept: &'a Kept, keep_from: TimestampMs) -> Result<Option<Self>> {
+        let (tier, is_backing_up) = (service.tier()?, is_backing_up(service));
+        if is_backing_up && kept.oldest.is_none() {
+            return Ok(None);
+        }
+        service.backup.is_blocked.set(!is_backing_up);
+        let last = match if is_backing_up { None } else { last_key(service).await? } {
+            Some(_) if kept.oldest.is_none() => return Ok(None),
+            Some(key) => Some((key.clone(), cut::load(tier, &key).await?)),
+            None => None,
+        };
+        let latest = match &kept.latest {
+            Some(key) => match cut::load(tier, key).await {
+                Err(Error::Damaged(_)) => None,
+                loaded => Some(loaded?),
+            },
+            None => None,
+        };
+        Ok(Some(Self { service, kept, keep_from, is_backing_up, latest, last }))
     }
-    service.backup.is_blocked.set(!is_active);
-    let last_key = async || Ok(backup::own_cuts(service).await?.pop().map(|cut| cut.key));
-    // While no backups are made, nothing needs the records after the last one.
-    let last_key_before = if is_active { None } else { last_key().await? };
-    let last = match &last_key_before {
-        Some(_) if oldest.is_none() => return Ok(false),
-        Some(key) => Some(cut::load(tier, key).await?),
-        None => None,
-    };
-    let latest = match &kept.latest {
-        Some(key) => match cut::load(tier, key).await {
-            Err(Error::Damaged(_)) => None,
-            loaded => Some(loaded?),
-        },
-        None => None,
-    };
-    // Objects must not have to wait for a further cut: a full store takes none, and without an interval none may be made.
-    let only = oldest.filter(|_| kept.count == 1);
-    let is_needed = |object: &ObjectName| {
-        let (catalog, id) = (service.node.catalog(), object.partition);
+
+    /// Returns the only cut. Objects must not have to wait for a further one: a full store takes none, and without an interval none may be
+    /// made.
+    fn only(&self) -> Option<&Cut> {
+        self.kept.oldest.as_ref().filter(|_| self.kept.count == 1)
+    }
+
+    fn needs(&self, object: &ObjectName) -> bool {
+        let (catalog, id) = (self.service.node.catalog(), object.partition);
         let is_purged = id != PartitionId::METADATA
             && catalog.by_id(id.topic).is_none()
-            && !service.backup.pending_topics.borrow().contains(&id.topic);
-        let is_in_no_cut = (is_purged || !is_active) && only.is_some_and(|only| is_beyond(object, only))
-            || last.as_ref().is_some_and(|last| is_after_cut(object, last));
-        let oldest = oldest.filter(|_| !is_in_no_cut);
+            && !self.service.backup.pending_topics.borrow().contains(&id.topic);
+        let is_in_no_cut = (is_purged || !self.is_backing_up)
+            && self.only().is_some_and(|only| is_beyond(object, only))
+            || self.last.as_ref().is_some_and(|(_, last)| is_after_cut(object, last));
+        let oldest = self.kept.oldest.as_ref().filter(|_| !is_in_no_cut);
         // A cut with an unknown token may need any object of its time, also of topics that this cluster does not know.
         let is_unknown = !catalog.storage().tokens.contains(&object.token) || oldest.is_none();
-        is_unknown && kept.last_foreign.is_some_and(|at| object.uploaded.get() < at.get() + UPLOAD_DELAY_MS)
-            || is_needed(object, &catalog, [oldest, latest.as_ref()], keep_from)
-    };
+        is_unknown
+            && self.kept.last_foreign.is_some_and(|at| object.uploaded.get() < at.get() + UPLOAD_DELAY_MS)
+            || is_needed(object, &catalog, [oldest, self.latest.as_ref()], self.keep_from)
+    }
+
+    /// Returns whether a cut has been made that may need objects which [`Self::needs`] gives up.
+    async fn is_outdated(&self) -> Result<bool> {
+        if self.is_backing_up && self.only().is_none() {
+            return Ok(false);
+        }
+        let key = last_key(self.service).await?;
+        Ok(!self.is_backing_up && key.as_ref() != self.last.as_ref().map(|(key, _)| key)
+            || self.only().is_some() && key != self.kept.latest)
+    }
+}
+
+/// Deletes the objects that are not needed. Returns false if it has to wait for the first backup, or was overtaken by a new one.
+async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result<bool> {
+    let Some(horizon) = Horizon::load(service, kept, keep_from).await? else { return Ok(false) };
+    let tier = service.tier()?;
     // Older releases, and cuts with unknown tokens, would not accept all objects that replace others.
     let may_replace = kept.last_foreign.is_none() && service.node.role().await.level >= Level::RESTORES;
     let (mut partitions, damaged) = (Partitions::new(tier, TOPICS), scrub::marked(tier).await?);
-    let (mut unneeded, mut replaced, rejection) = (Vec::new(), Vec::new(), Cell::new(None));
+    let (mut unneeded, mut replaced, mut rejection) = (Vec::new(), Vec::new(), None);
     loop {
         let partition = partitions.next().await?;
         let is_last = partition.is_none();
         if let Some((_, objects)) = partition {
-            let (mut needed, others): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_needed);
+            let (mut needed, others): (Vec<_>, Vec<_>) =
+                objects.into_iter().partition(|object| horizon.needs(object));
             unneeded.extend(others);
             needed.retain(|object| {
                 may_replace && service.node.catalog().storage().tokens.contains(&object.token)
@@ -199,34 +238,36 @@ async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result
             // The catalog may have been older than the listing. After this it is not.
             ownership::confirm(service).await?;
 
-            let objects = unneeded.drain(..).filter(|object| !is_needed(object)).chain(replaced.drain(..));
+            let objects =
+                unneeded.drain(..).filter(|object| !horizon.needs(object)).chain(replaced.drain(..));
             let keys: SortedSet<String> = objects.map(|object| object.key()).collect();
-            if !is_active && last_key().await? != last_key_before
-                || only.is_some() && last_key().await? != kept.latest
-            {
+            if horizon.is_outdated().await? {
                 return Ok(false);
             }
-            let delete = async |key: &String| {
-                service.ownership.token()?;
-                match tier.delete(key).await {
-                    // An object under a legal hold, for example, must not keep the others.
-                    Err(error @ Error::Store(BucketError { kind: ErrorKind::Rejected, .. })) => {
-                        rejection.set(Some(error));
-                    }
-                    deleted => deleted?,
-                }
-                Ok(())
-            };
-            futures_util::stream::iter(&keys)
-                .map(Ok)
-                .try_for_each_concurrent(CONCURRENT_DELETES, delete)
-                .await?;
-            tracing::debug!("deleted {} objects that are no longer needed", keys.len());
+            rejection = delete(service, &keys).await?.or(rejection);
         }
         if is_last {
-            return rejection.take().map_or(Ok(true), Err);
+            return rejection.map_or(Ok(true), Err);
         }
     }
+}
+
+/// Deletes objects. Returns the store's last rejection: an object under a legal hold, for example, must not keep the others.
+async fn delete(service: &Service, keys: &SortedSet<String>) -> Result<Option<Error>> {
+    let (tier, rejection) = (service.tier()?, Cell::new(None));
+    let delete = async |key: &String| {
+        service.ownership.token()?;
+        match tier.delete(key).await {
+            Err(error @ Error::Store(BucketError { kind: ErrorKind::Rejected, .. })) => {
+                rejection.set(Some(error));
+                Ok(())
+            }
+            deleted => deleted,
+        }
+    };
+    futures_util::stream::iter(keys).map(Ok).try_for_each_concurrent(CONCURRENT_DELETES, delete).await?;
+    tracing::debug!("deleted {} objects that are no longer needed", keys.len());
+    Ok(rejection.take())
 }
 
 /// Returns those of a partition's objects whose records are all in later uploads, which every cut [accepts](Cut::accepts) in their place.
