@@ -213,9 +213,8 @@ impl TokenVerifier {
     /// # Errors
     /// Returns why the roles in a token of the provider are unknown.
     pub fn add_denials(&self, identity: &mut Identity, access_token: &str) -> Result<(), TokenRefusal> {
-        // It comes straight from the provider and only takes rights away, so neither its size nor its signature matters.
-        let claims = access_token.split('.').nth(1).and_then(object);
-        let Some(claims) = claims.filter(|claims| claims["iss"] == self.rules.issuer) else { return Ok(()) };
+        // It comes straight from the provider and only takes rights away, so its size, signature and issuer do not matter.
+        let Some(claims) = access_token.split('.').nth(1).and_then(object) else { return Ok(()) };
         let roles = self.rules.roles(&claims);
         let roles = roles.map_err(|error| TokenRefusal { error, user: Some(Arc::clone(&identity.user)) })?;
         let further = roles.iter().filter(|role| !identity.roles.contains(role));

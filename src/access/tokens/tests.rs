@@ -135,7 +135,8 @@ fn the_access_token_of_a_login_adds_denials_and_must_not_omit_roles() {
         Err(TokenError::RolesOmitted)
     );
     assert_eq!([(); 2].map(|()| add(json!({ "groups": ["temps"] }))), [Ok(()); 2]);
-    assert_eq!(*identity.roles, [format!("{DENY_ONLY}temps")]);
+    assert_eq!(add(json!({ "iss": "http://adfs.example/services/trust", "groups": ["guests"] })), Ok(()));
+    assert_eq!(*identity.roles, [format!("{DENY_ONLY}temps"), format!("{DENY_ONLY}guests")]);
 }
 
 #[test]
