@@ -93,13 +93,14 @@ fn describe_settings_change(alter: &AlterTopic) -> String {
     format!("settings of topic {:?}: {}{all}", alter.name, keys.join(", "))
 }
 
-fn describe_user_change(catalog: &Catalog, alter: &AlterUser) -> String {
+pub(crate) fn describe_user_change(catalog: &Catalog, alter: &AlterUser) -> String {
     let name = &alter.name;
     let is_gone = alter.is_super != Some(true) && alter.logins.iter().all(|(_, kept)| kept.is_none());
+    let is_deleted = alter.is_super == Some(false)
+        || catalog.users().get(name).is_some_and(|user| alter.apply(user).is_gone());
     match (alter.is_super, is_gone) {
-        (Some(false), true) => format!("user {name:?}: passwords removed, user deleted"),
+        (_, true) if is_deleted => format!("user {name:?}: passwords removed, user deleted"),
         (_, true) => format!("user {name:?}: passwords removed"),
-
         (Some(true), _) => format!("user {name:?} may do everything"),
         (Some(false), _) if catalog.users().get(name).is_some_and(|user| user.is_super) => {
             format!("user {name:?}: password set, and may no longer do everything")

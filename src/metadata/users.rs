@@ -108,6 +108,25 @@ mod tests {
     }
 
     #[test]
+    fn the_removal_of_the_last_password_is_audited_as_a_deletion() {
+        let (mut catalog, mut logins) = (Catalog::default(), login("one"));
+        logins.push((
+            Mechanism::Sha512,
+            Credentials::of_password(Mechanism::Sha512, "one", b"salt".to_vec(), 4_096),
+        ));
+        let removals = [Mechanism::Sha256, Mechanism::Sha512].map(|it| ann(false, vec![(it, None)]));
+        let mut texts = Vec::new();
+        for request in [ann(true, logins)].iter().chain(&removals) {
+            texts.push(crate::audit_text::describe_user_change(&catalog, request));
+            catalog.apply(&alter(&catalog, request, Level::USERS).unwrap().1.unwrap());
+        }
+        assert_eq!(
+            texts[1..],
+            [r#"user "ann": passwords removed"#, r#"user "ann": passwords removed, user deleted"#]
+        );
+    }
+
+    #[test]
     fn a_user_comes_into_being_once_and_goes_once() {
         let mut catalog = Catalog::default();
         let mut operation = |request: &AlterUser| {
