@@ -20,6 +20,7 @@ use crate::groups::Group;
 use crate::host::GroupOffsets;
 use crate::service::source_name;
 use crate::source::{Client, Leader, Name, Position};
+use crate::topics::RECREATED;
 use crate::{Result, Service};
 
 /// The source is made read-only only once the lag is below this, so that its producers are not stopped for long.
@@ -121,10 +122,9 @@ impl Service<'_> {
             }
             self.end_attempt(&session, &mut copier, &mirror, waiting_for.first()).await?;
             // Only the operator can resolve that.
-            if let Some(reason) = waiting_for
-                .first()
-                .filter(|reason| [NAME_TAKEN, REFUSAL_REMEDY].iter().any(|it| reason.ends_with(it)))
-            {
+            if let Some(reason) = waiting_for.first().filter(|reason| {
+                [NAME_TAKEN, RECREATED, REFUSAL_REMEDY].iter().any(|it| reason.ends_with(it))
+            }) {
                 return Err(format!("nothing is promoted: {reason}"));
             }
         }

@@ -35,6 +35,9 @@ use crate::{Result, Service};
 const NOT_ENCRYPTED: &str =
     "it is encrypted at the source, but not here; delete the topic here to copy it again";
 
+/// The problem of a source's topic that has taken the name of a promoted one.
+pub(crate) const RECREATED: &str = "the source has created it again since its promotion; delete it on one cluster, or leave it out with --exclude-topics";
+
 const HAS_GAPS: &str = "it was restored without some of its records";
 const UNMATCHED: &str = "the mirror's pattern no longer matches these topics; they are copied until they are promoted, or deleted here";
 const RESERVED: &str =
@@ -420,11 +423,11 @@ impl Service<'_> {
             let mirrored =
                 catalog.mirrors().topics.get(&topic.id).filter(|topic| topic.mirror == mirror.spec.name);
             let mirrored = mirrored.ok_or(NAME_TAKEN)?;
-            // The partitions' leaders report a topic that was created again.
-            if mirrored.state != TopicState::Mirroring
-                || ![source.id, TopicId::default()].contains(&mirrored.source)
-            {
-                return Ok(());
+            match (mirrored.state, [source.id, TopicId::default()].contains(&mirrored.source)) {
+                (TopicState::Mirroring, true) => {}
+                // The partitions' leaders report a mirrored topic that was created again.
+                (TopicState::Mirroring, false) | (_, true) => return Ok(()),
+                (_, false) => return Err(RECREATED.to_owned()),
             }
             commands.extend(
                 (partitions > topic.partitions)

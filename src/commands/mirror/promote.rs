@@ -1,5 +1,7 @@
 //! `mirror promote`.
 
+use std::cell::Cell;
+use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
@@ -25,6 +27,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10 * 60);
+/// How long an attempt is waited for after the timeout. The broker cannot take it back, and it may wait for several hanging requests.
+const LAST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2 * 60);
 /// How long the broker may take to notice that a promotion is abandoned, and to make the source writable.
 const UNFENCE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -68,7 +72,8 @@ pub async fn promote(
 ) -> Result<MirrorStatus, Failure> {
     let attempt =
         MirrorRequest::Promote { name: name.to_owned(), topics: topics.map(str::to_owned), is_forced };
-    let mut waiting_for = vec!["the broker's response".to_owned()];
+    let waiting_for = Cell::new(vec!["the broker's response".to_owned()]);
+    let [is_attempting, is_last, has_begun] = [false; 3].map(Cell::new);
     let attempts = reporting_silence(client, format, async {
         if !is_forced {
             let status = request(client, MirrorRequest::Status(Some(name.to_owned()))).await?;
@@ -86,27 +91,50 @@ pub async fn promote(
         }
         let (mut reported, mut next_report) = (Vec::new(), instant());
         loop {
+            is_attempting.set(true);
             let status = request(client, attempt.clone()).await?;
-            if status.waiting_for.is_empty() {
+            is_attempting.set(false);
+            has_begun.set(status.topics.iter().any(|topic| topic.state == TopicState::Promoting));
+            let reasons: Vec<String> = status.waiting_for.iter().map(|reason| printable(reason)).collect();
+            waiting_for.set(reasons.clone());
+            if reasons.is_empty() || is_last.get() {
                 return Ok(status);
             }
-            waiting_for = status.waiting_for.iter().map(|reason| printable(reason)).collect();
-            if waiting_for != reported && instant() >= next_report {
-                for reason in &waiting_for {
+            if reasons != reported && instant() >= next_report {
+                for reason in &reasons {
                     note(format, "promotion_waits", &format!("waiting: {reason}"));
                 }
-                (reported, next_report) = (waiting_for.clone(), instant() + REPORT_INTERVAL);
+                (reported, next_report) = (reasons, instant() + REPORT_INTERVAL);
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     });
     let Some(timeout) = timeout else { return attempts.await };
-    if let Ok(outcome) = tokio::time::timeout(timeout, attempts).await {
+    let mut attempts = pin!(attempts);
+    if let Ok(outcome) = tokio::time::timeout(timeout, &mut attempts).await {
         return outcome;
     }
-    let message = format!("the promotion has not completed in time (waiting: {})", waiting_for.join("; "));
-    let failure = Failure::failed("timed_out", message)
-        .hint("its last attempt may still succeed, so repeat the command or see `ringmain mirror status`");
+    // A promotion that completed after a reported failure would shut out the clients that have stayed at the source.
+    if is_attempting.get() {
+        is_last.set(true);
+        note(
+            format,
+            "promotion_waits",
+            "the timeout has passed; waiting for the outcome of the last attempt",
+        );
+        if let Ok(outcome) = tokio::time::timeout(LAST_ATTEMPT_TIMEOUT, attempts).await {
+            let status = outcome?;
+            if status.waiting_for.is_empty() {
+                return Ok(status);
+            }
+        }
+    }
+    let message =
+        format!("the promotion has not completed in time (waiting: {})", waiting_for.take().join("; "));
+    let mut failure = Failure::failed("timed_out", message);
+    if is_attempting.get() || has_begun.get() {
+        failure = failure.hint("it may still succeed, so repeat the command or see `ringmain mirror status`");
+    }
     if !is_forced {
         // The hint covers a failure.
         drop(tokio::time::timeout(UNFENCE_TIMEOUT, unfenced(client, name)).await);

@@ -1,5 +1,10 @@
 //! Promotions that meet running groups, queues and ACLs, between nodes with logins.
 
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+use rustix::process::Signal;
+
 use super::cluster::wait;
 use super::served::Served;
 
@@ -259,7 +264,7 @@ fn a_dead_worker_on_the_standby_does_not_make_its_queue_repeat_jobs() {
     wait_for_status(&west, "groups: mailers");
     let mut worker =
         west.command("topic consume orders --queue mailers --user root --password-file password");
-    let mut worker = worker.stdout(std::process::Stdio::piped()).spawn().unwrap();
+    let mut worker = worker.stdout(Stdio::piped()).spawn().unwrap();
     wait(|| west.run("group describe mailers --format json"), |queue| queue.contains("silent_ms"));
     worker.kill().unwrap();
     worker.wait().unwrap();
@@ -302,4 +307,33 @@ fn a_promotion_whose_source_is_down_names_the_way_out() {
     west.run(&mirror_as("root", &east));
     drop(east);
     assert!(west.run_as("root", "mirror promote dr --timeout 1s").unwrap_err().contains("--force"));
+}
+
+#[test]
+fn a_topic_that_the_source_creates_again_after_its_promotion_fails_a_planned_promotion() {
+    let (east, west) = start();
+    east.run("topic create other");
+    west.run(&format!("{}\nmirror promote dr --topics orders", mirror_as("root", &east)));
+    east.run("topic delete orders\ntopic create orders");
+    let refusal = west.run_as("root", "mirror promote dr").unwrap_err();
+    assert!(refusal.contains("\"orders\" is not copied: the source has created it again"), "{refusal}");
+    west.run_as("root", "mirror status").unwrap_err();
+    west.run(&format!("{} --exclude-topics orders\nmirror promote dr", mirror_as("root", &east)));
+}
+
+#[test]
+fn a_promotion_reports_the_outcome_of_an_attempt_that_outlasts_its_timeout() {
+    let (east, west) = start();
+    west.run(&mirror_as("root", &east));
+    wait(|| consume(&west, "-e"), |values| *values == [1, 2, 3]);
+    east.signal(Signal::STOP);
+    let mut command = west.command("mirror promote dr --timeout 10s");
+    command.envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
+    let mut promotion = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(promotion.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("last attempt")));
+    east.signal(Signal::CONT);
+    let rest: Vec<String> = lines.collect();
+    assert!(promotion.wait().unwrap().success(), "{rest:?}");
+    west.produce("orders", "4");
 }

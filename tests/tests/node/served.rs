@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
 use ringmain_tests::http_client::{Http, HttpResponse};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::cluster::wait;
@@ -48,6 +49,10 @@ impl Served {
         assert!(served.ready.starts_with("ready"), "{}", served.log());
         wait(|| served.run_as("root", "user list"), Result::is_ok).unwrap();
         served
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).unwrap();
     }
 
     /// Returns the address of a listener, such as `kafka`.
