@@ -11,6 +11,7 @@ use crate::catalog::{Catalog, LaterName, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
 use crate::config::originals::{inherit, names, qualified};
 use crate::controller::AlterTopic;
+use crate::mirror::Mirror;
 use crate::mirror_updates::MirrorUpdate;
 use crate::runtime_settings::Setting;
 use crate::storage::StorageChange;
@@ -202,6 +203,26 @@ impl Catalog {
             || self.by_id(topic.id).is_none()
                 && self.permissions().iter().any(|acl| !acl.is_allowed && acl.name == qualified);
         is_taken.then_some(qualified).into_iter().chain([topic.name.clone()]).collect()
+    }
+
+    /// Returns the qualified names of those originals of a topic in `backup` whose names a mirror has since given to other topics.
+    pub fn displaced_originals(&self, backup: &Self, topic: &Topic) -> Vec<String> {
+        let is_displaced = |name: &&str| {
+            let Some((id, mirrored)) =
+                self.by_name(name).and_then(|it| self.mirrors().topics.get_key_value(&it.id))
+            else {
+                return false;
+            };
+            let is_returning =
+                |mirror: &Mirror| mirror.returning.contains(&((*name).to_owned(), mirrored.source));
+            let is_same = |before: &Topic| {
+                before.id == *id
+                    || backup.mirrors().topics.get(&before.id).is_some_and(|it| it.source == mirrored.source)
+                    || self.mirrors().by_name.get(&mirrored.mirror).is_some_and(is_returning)
+            };
+            !backup.by_name(name).is_some_and(is_same)
+        };
+        topic.originals().filter(is_displaced).map(qualified).collect()
     }
 
     /// Returns whether copies of records are protected by the ACLs of their originals.

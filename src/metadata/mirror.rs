@@ -104,6 +104,8 @@ pub struct Mirror {
     pub starts: SortedMap<StartKey, Vec<Offset>>,
     /// The source's topics that it does not create: those that were deleted here after their promotion, and copies of this cluster's own.
     pub left_out: SortedSet<StartKey>,
+    /// The source's topics that a reversal brings back. Copies of their earlier records here are copies of the same topics.
+    pub returning: SortedSet<StartKey>,
     /// A drill has cut it off from its source.
     pub is_disconnected: bool,
 }

@@ -27,7 +27,7 @@ pub enum MirrorUpdate {
     Pause(String),
     /// Adds to a mirror's [`left_out`](Mirror::left_out).
     LeaveOut { mirror: String, topics: Vec<StartKey> },
-    /// Has a topic in the trash and its copies inherit the ACLs of the name that the source has given to their original.
+    /// Has a hidden topic and its copies inherit the ACLs of a further name, such as the one that the source has given to their original.
     Inherit { topic: TopicId, name: String },
 }
 
@@ -44,6 +44,8 @@ pub struct Definition {
     pub producers_from: ProducerId,
     /// The first offsets to copy in topics that the mirror will create.
     pub starts: Vec<(StartKey, Vec<Offset>)>,
+    /// Adds to the mirror's [`returning`](Mirror::returning) topics.
+    pub returning: Vec<StartKey>,
 }
 
 impl Definition {
@@ -78,10 +80,13 @@ impl Catalog {
         match update {
             MirrorUpdate::Set(definition) => {
                 let changes = self.apply_mirror(definition.change());
-                let (Definition { spec, options, starts, .. }, mirrors) =
+                let (Definition { spec, options, starts, returning, .. }, mirrors) =
                     (*definition, &mut self.storage.mirrors);
                 mirrors.set_options(&spec.name, options);
-                mirrors.by_name.entry(spec.name).and_modify(|mirror| mirror.starts.extend(starts));
+                mirrors.by_name.entry(spec.name).and_modify(|mirror| {
+                    mirror.starts.extend(starts);
+                    mirror.returning.extend(returning);
+                });
                 return changes;
             }
             MirrorUpdate::Fence(topics, at) => {

@@ -4,16 +4,16 @@ use ringmain_access::permissions::{self, Acl, Kind, USER};
 use ringmain_access::quotas::Quotas;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::Command;
-use ringmain_metadata::mirror::{Mirror, MirroredTopic};
+use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::{PartitionId, TopicId};
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use ringmain_wire::kafka::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use ringmain_wire::native::mirror::{MISSING_USERS, TopicState};
+use ringmain_wire::native::mirror::MISSING_USERS;
 use ringmain_wire::native::permissions::AclEntry;
 
 use crate::acls::AclMemory;
@@ -99,15 +99,10 @@ impl Service<'_> {
             .filter(|user| mirror.spec.source.login.as_ref().is_none_or(|login| login.user != **user));
         let users: Vec<_> = users.collect();
         notes.extend((!users.is_empty()).then(|| format!("{MISSING_USERS}: {}", some_of(&users))));
-        let is_attached = |(topic, mirrored): &(&Topic, &MirroredTopic)| {
-            let source = metadata.topics.get(source_name(mirror, &topic.name));
-            mirrored.state == TopicState::Mirroring
-                && source.is_some_and(|it| [it.id, TopicId::default()].contains(&mirrored.source))
-        };
         let mut attached: SortedSet<&str> = planned.iter().map(|name| &**name).collect();
         let (mut followed, mut detached) = (planned.clone(), SortedSet::new());
-        for it @ (topic, _) in catalog.topics_of_mirror(name) {
-            if is_attached(&it) {
+        for (topic, mirrored) in catalog.topics_of_mirror(name) {
+            if namesakes::is_attached(mirror, metadata, topic, mirrored) {
                 followed.insert(topic.name.clone());
                 attached.extend(topic.originals().chain([&*topic.name]));
             } else {
@@ -130,12 +125,7 @@ impl Service<'_> {
         let plan = |source| {
             memory.plan(&catalog, name, &source, (&scope, &followed, &detached), self.host.now().mono, notes)
         };
-        // The topics that a reversal brings replace their own earlier versions.
-        let new = planned
-            .iter()
-            .map(|name| &**name)
-            .filter(|name| !mirror.options.adopts_acls && catalog.by_name(name).is_none());
-        let mut commands = namesakes::protect_copies(&catalog, mirror, &new.collect());
+        let mut commands = namesakes::protect_copies(&catalog, mirror, metadata, &planned);
         commands.extend(acls.into_iter().flat_map(plan));
         commands.extend(quotas::plan(&catalog, mirror, &quotas, notes));
         Ok(commands)

@@ -21,6 +21,7 @@ use ringmain_wire::scram::Mechanism;
 
 use crate::acls::{AclMemory, describe_additions};
 use crate::host::{Committed, Progress};
+use crate::namesakes::with_copies;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Position};
 use crate::{Result, Service, users};
@@ -135,7 +136,7 @@ impl Service<'_> {
     }
 
     pub(crate) async fn create(&self, request: CreateMirrorRequest) -> Result<MirrorStatus> {
-        let CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users } = request;
+        let CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning } = request;
         let (before, start) = (self.mirror(&spec.name).unwrap_or_default().options, options.start);
         let options = MirrorOptions {
             adopts_acls: options.adopts_acls || before.adopts_acls,
@@ -156,6 +157,7 @@ impl Service<'_> {
             mirror.starts =
                 self.find_starts(&mut client, &mirror, &metadata, start).await?.into_iter().collect();
         }
+        mirror.returning = with_copies(&self.host.catalog(), &mirror, &metadata, returning);
         if is_dry_run {
             return self.dry_run(&mut client, &mirror, &metadata).await;
         }
@@ -227,7 +229,7 @@ impl Service<'_> {
     async fn define(&self, mirror: Mirror, adopted: Vec<Command>) -> Result<MirrorStatus> {
         let before = self.mirror(&mirror.spec.name).ok();
         let range = if mirror.scratch.is_some() { 0 } else { 1 + self.host.random() % PRODUCER_RANGES };
-        let Mirror { spec, options, cluster, scratch, starts, .. } = mirror.clone();
+        let Mirror { spec, options, cluster, scratch, starts, returning, .. } = mirror.clone();
         let producers_from = ProducerId((range << PRODUCER_RANGE_BITS).cast_signed());
         let definition = Definition {
             spec,
@@ -236,6 +238,7 @@ impl Service<'_> {
             scratch,
             producers_from,
             starts: starts.into_iter().collect(),
+            returning: returning.into_iter().collect(),
         };
         if rpc::encode(&definition.starts).len() > STARTS_BYTES_MAX {
             return Err(
@@ -245,6 +248,7 @@ impl Service<'_> {
         }
         // The older record does not prevent a downgrade.
         let set = if definition.starts.is_empty()
+            && definition.returning.is_empty()
             && definition.options == before.clone().unwrap_or_default().options
         {
             definition.change().into_command()

@@ -6,11 +6,15 @@ use ringmain_metadata::config::originals::qualified;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirroredTopic};
 use ringmain_metadata::mirror_pattern::Filter;
+use ringmain_metadata::mirror_updates::{MirrorUpdate, StartKey};
 use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::TopicState;
 
 use crate::Result;
 use crate::scope::for_each_of;
+use crate::service::{local_name, source_name};
+use crate::source::Metadata;
 
 /// Returns a topic's state, if it comes from the source of `mirror`.
 pub(crate) fn of_source<'a>(
@@ -107,17 +111,66 @@ pub(crate) fn foreign_users<'a>(catalog: &'a Catalog, mirror: &Mirror) -> Sorted
     users
 }
 
-/// Returns the commands that keep the ACLs of the `new` topics from opening copies of earlier topics with those names.
-pub(crate) fn protect_copies(catalog: &Catalog, mirror: &Mirror, new: &SortedSet<&str>) -> Vec<Command> {
+/// Returns those of the source's topics `ids` from whose names a topic of this cluster inherits.
+pub(crate) fn with_copies(
+    catalog: &Catalog,
+    mirror: &Mirror,
+    metadata: &Metadata,
+    ids: Vec<TopicId>,
+) -> SortedSet<StartKey> {
+    let inherited: SortedSet<&str> = catalog.stored_topics().flat_map(Topic::originals).collect();
+    let ids = SortedSet::from_iter(ids);
+    let topics = metadata.topics.iter().map(|(name, topic)| (local_name(mirror, name), topic.id));
+    topics.filter(|(name, id)| ids.contains(id) && inherited.contains(&**name)).collect()
+}
+
+/// Returns whether a topic still follows the one that has its name at the source.
+pub(crate) fn is_attached(
+    mirror: &Mirror,
+    metadata: &Metadata,
+    topic: &Topic,
+    mirrored: &MirroredTopic,
+) -> bool {
+    let source = metadata.topics.get(source_name(mirror, &topic.name));
+    mirrored.state == TopicState::Mirroring
+        && source.is_some_and(|it| [it.id, TopicId::default()].contains(&mirrored.source))
+}
+
+/// Returns the commands that keep the ACLs of the new ones among the `planned` topics from opening copies of earlier topics with those
+/// names. Only a copy that the source still has is left to the source.
+pub(crate) fn protect_copies(
+    catalog: &Catalog,
+    mirror: &Mirror,
+    metadata: &Metadata,
+    planned: &SortedSet<String>,
+) -> Vec<Command> {
+    let stored = catalog.mirrors().by_name.get(&mirror.spec.name);
+    let is_returning = |name: &str| {
+        stored
+            .zip(metadata.topics.get(source_name(mirror, name)))
+            .is_some_and(|(it, source)| it.returning.contains(&(name.to_owned(), source.id)))
+    };
+    let is_new =
+        |name: &&str| planned.contains(*name) && catalog.by_name(name).is_none() && !is_returning(name);
     let is_followed = |topic: &&Topic| {
-        of_source(catalog, mirror, topic).is_some_and(|it| it.state == TopicState::Mirroring)
+        of_source(catalog, mirror, topic).is_some_and(|it| {
+            let own = catalog.mirrors().by_name.get(&it.mirror);
+            own.is_some_and(|own| is_attached(own, metadata, topic, it))
+        })
     };
-    let protect = |copy: &Topic| {
-        let names = copy.originals().filter(|name| new.contains(name)).map(qualified);
+    let mut commands = Vec::new();
+    for copy in catalog.stored_topics().filter(|topic| !is_followed(topic)) {
+        let names = copy.originals().filter(is_new).map(qualified);
         let names: Vec<String> = names.filter(|name| copy.originals().all(|known| known != name)).collect();
-        (!names.is_empty()).then(|| Command::Alter(copy.inherit(names.join(","))))
-    };
-    catalog.topics().filter(|topic| !is_followed(topic)).filter_map(protect).collect()
+        if catalog.visible(copy.id).is_none() {
+            commands.extend(
+                names.into_iter().map(|name| MirrorUpdate::Inherit { topic: copy.id, name }.into_command()),
+            );
+        } else if !names.is_empty() {
+            commands.push(Command::Alter(copy.inherit(names.join(","))));
+        }
+    }
+    commands
 }
 
 /// Returns those of the `attached` names under which an earlier topic had records that are still here, in the trash or in copies.

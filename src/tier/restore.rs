@@ -47,12 +47,22 @@ pub(crate) struct State {
     losses: RefCell<SortedMap<TopicId, Vec<String>>>,
 }
 
-fn restored_topic(service: &Service, topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageChange {
+fn restored_topic(
+    service: &Service,
+    backup: &Catalog,
+    topic: &Topic,
+    id: TopicId,
+    name: &str,
+    cut: &str,
+) -> StorageChange {
     let mut configs = topic.configs.clone();
     if name != topic.name {
         for former in service.node.catalog().former_names(topic) {
             originals::inherit(&mut configs, &former);
         }
+    }
+    for original in service.node.catalog().displaced_originals(backup, topic) {
+        originals::inherit(&mut configs, &original);
     }
     // The topic may have been renamed, or have gained originals, since the backup.
     if let Some(current) = service.node.catalog().by_id(topic.id) {
@@ -193,7 +203,7 @@ async fn drive_cluster_restore(
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
     cut.warnings.iter().for_each(|warning| tracing::warn!("the backup of {time} has a limit: {warning}"));
     for topic in &topics {
-        service.submit(restored_topic(service, topic, topic.id, &topic.name, &key)).await?;
+        service.submit(restored_topic(service, &catalog, topic, topic.id, &topic.name, &key)).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
     changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
@@ -496,7 +506,7 @@ pub(crate) async fn restore_topic(
         check_present(&cut, &backup.catalog, source.partition_ids())?;
     }
     if running.is_none() {
-        let change = restored_topic(service, source, id, name, &key);
+        let change = restored_topic(service, &backup.catalog, source, id, name, &key);
         let description = Command::Storage(change.clone()).describe(&service.node.catalog());
         service.submit(change).await?;
         description.into_iter().for_each(|it| it.log_as("(restore)", "changed"));

@@ -10,6 +10,7 @@ pub mod promote;
 pub(crate) mod read;
 mod replace;
 pub(crate) mod reverse;
+mod reversed;
 pub mod source;
 mod status;
 

@@ -18,21 +18,30 @@ use ringmain_wire::native::mirror::{
     NAME_TAKEN, Source, TopicState, TopicStatus,
 };
 use ringmain_wire::plural::counted;
-use serde::Serialize;
 
 use super::fence::{connect_to_all, fence};
 use super::gap::{self, Gap};
 use super::replace::Replacements;
+use super::reversed::{ReversedDocument, TopicDocument};
 use super::source::{Brokers, SourceArguments, parse_brokers};
-use super::{groups, labelled, or_dash, read, request};
+use super::{groups, read, request};
 use crate::clock::instant;
 use crate::common::{self, BrokerArguments, Format};
 use crate::failure::{Failure, note};
-use crate::output::{Table, write_document, write_text};
+use crate::output::{write_document, write_text};
 use crate::session::{TIMEOUT_DEFAULT, connect_to, with_connected};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
+
+/// The topics that are the same on both clusters.
+#[derive(Default)]
+struct Continued {
+    /// The old primary's ids of those that continue in place.
+    adopt: Vec<TopicId>,
+    /// The promoted cluster's ids of all of them.
+    returning: Vec<TopicId>,
+}
 
 /// The arguments of `ringmain mirror reverse`.
 #[derive(Debug, Args)]
@@ -94,26 +103,6 @@ pub(crate) struct Reversal {
     security: Security,
     save_to: PathBuf,
     saves_plaintext: bool,
-}
-
-/// Fields may only be added: programs read them.
-#[derive(Serialize)]
-pub(crate) struct ReversedDocument {
-    old_primary: String,
-    /// Without those that the reverse mirror of an earlier attempt already had.
-    topics: Vec<TopicDocument>,
-    /// Topics of the old primary that the promoted mirror did not have.
-    untouched: Vec<String>,
-    /// The reverse mirror.
-    mirror: MirrorDocument,
-}
-
-#[derive(Serialize)]
-struct TopicDocument {
-    name: String,
-    /// `adopted`, `replaced`, or `absent` if the old primary does not have it, for example after an earlier attempt.
-    action: &'static str,
-    gaps: Vec<Gap>,
 }
 
 pub(super) fn run(arguments: &ReverseArguments, format: Format) -> Result<(), Failure> {
@@ -238,7 +227,7 @@ impl Reversal {
     /// Checks that the old primary can mirror the new one. Returns what that would do.
     pub(crate) async fn dry_run(&self, status: &MirrorStatus) -> Result<MirrorStatus, Failure> {
         connect_to_all(&self.old, &self.security).await?;
-        let planned = self.create(status, true, Vec::new()).await?;
+        let planned = self.create(status, true, Continued::default()).await?;
         if planned.source_cluster != kafka_id(&self.new).await? {
             let message = format!("{} is not the promoted cluster", self.source.brokers.join(","));
             return Err(Failure::failed("other_cluster", message)
@@ -268,7 +257,7 @@ impl Reversal {
         &self,
         status: &MirrorStatus,
         is_dry_run: bool,
-        adopt: Vec<TopicId>,
+        Continued { adopt, returning }: Continued,
     ) -> Result<MirrorStatus, Failure> {
         let spec = MirrorSpec {
             name: status.name.clone(),
@@ -279,7 +268,7 @@ impl Reversal {
         };
         let (options, adopt_users) =
             (self.options.clone(), self.new.mirror_details(&status.name).await?.users);
-        let request = CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users };
+        let request = CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning };
         let created = self.old.create_mirror(request).await;
         let created = created.map_err(|error| super::escaped(error).into()).and_then(super::single);
         created.map_err(|failure| failure.followed_by(&format!(" (reverse mirror on {})", self.old_address)))
@@ -311,7 +300,7 @@ impl Reversal {
         let is_repeated = earlier.is_some();
         if is_repeated {
             // This fails if that mirror has another source.
-            self.create(status, false, Vec::new()).await?;
+            self.create(status, false, Continued::default()).await?;
         }
         // That attempt may have adopted only some topics.
         let done = earlier.map(|mirror| mirror.topics).unwrap_or_default();
@@ -321,11 +310,13 @@ impl Reversal {
         let filter = group_filter(&self.options)?;
         let is_copied = |group: &String| promoted.contains(group) && filter.matches(group);
         let mut replacements = Replacements::new(&self.old, is_copied).await?;
-        let (mut topics, adopt) = self
+        let (mut topics, continued) = self
             .prepare(name, (&left, &existing), &mut replacements, replaces_diverged, timeout, format)
             .await?;
-        let adopted =
-            existing.iter().filter(|topic| adopt.contains(&topic.id)).map(|topic| (&*topic.name, topic.id));
+        let adopted = existing
+            .iter()
+            .filter(|topic| continued.adopt.contains(&topic.id))
+            .map(|topic| (&*topic.name, topic.id));
         let has_gaps = topics.iter().any(|topic| !topic.gaps.is_empty() || topic.action == "absent");
         let is_mirrored = |group: &String| filter.matches(group);
         groups::set_back(
@@ -342,7 +333,7 @@ impl Reversal {
             kept.retain(|topic| namesakes.iter().all(|it| it.name != topic.name));
             self.prepare_acls(status, &kept, format).await?;
         }
-        let mut mirror = self.create(status, false, adopt).await?;
+        let mut mirror = self.create(status, false, continued).await?;
         replacements.restore(&mirror, format).await?;
         if let Some(topic) =
             status.topics.iter().find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
@@ -434,7 +425,9 @@ impl Reversal {
                 {
                     replacements.delete(&name, Some(&[]), format).await?;
                     // This creates it again at once.
-                    replacements.restore(&self.create(promoted, false, Vec::new()).await?, format).await?;
+                    replacements
+                        .restore(&self.create(promoted, false, Continued::default()).await?, format)
+                        .await?;
                     replaced.push(name);
                 } else if partitions
                     .iter()
@@ -466,7 +459,7 @@ impl Reversal {
         replaces_diverged: bool,
         timeout: Option<Duration>,
         format: Format,
-    ) -> Result<(Vec<TopicDocument>, Vec<TopicId>), Failure> {
+    ) -> Result<(Vec<TopicDocument>, Continued), Failure> {
         let id_of = |topic: &TopicStatus| existing.iter().find(|it| it.name == topic.name).map(|it| it.id);
         let present: Vec<_> = promoted.iter().filter(|topic| id_of(topic).is_some()).collect();
         let source_ids: BTreeMap<TopicId, TopicId> =
@@ -484,10 +477,14 @@ impl Reversal {
         }
         all_gaps.retain(|_, gaps| !gaps.is_empty());
         super::members::require_no_readers(&self.old, &Vec::from_iter(all_gaps.keys().copied())).await?;
-        let (mut topics, mut adopt) = (Vec::new(), Vec::new());
+        let (mut topics, mut continued) = (Vec::new(), Continued::default());
+        let trash = self.old.list_deleted_topics().await?;
         for topic in promoted {
             let name = topic.name.clone();
             let Some(id) = id_of(topic) else {
+                // An earlier attempt may have deleted it.
+                let is_in_trash = trash.iter().any(|it| source_ids.get(&topic.id) == Some(&it.topic.id));
+                continued.returning.extend(is_in_trash.then_some(topic.id));
                 topics.push(TopicDocument { name, action: "absent", gaps: Vec::new() });
                 continue;
             };
@@ -500,15 +497,16 @@ impl Reversal {
                 }
             }
             let continues = gaps.is_empty() && !gap::must_be_replaced(&self.old, &self.new, &name).await?;
+            let is_same = !topic.partitions.is_empty() && gaps.iter().all(|gap| !gap.diverged);
+            continued.returning.extend((is_same || is_original(topic)).then_some(topic.id));
             if continues {
-                adopt.push(id);
+                continued.adopt.push(id);
             } else {
-                let is_same = !topic.partitions.is_empty() && gaps.iter().all(|gap| !gap.diverged);
                 replacements.delete(&name, is_same.then_some(&gaps), format).await?;
             }
             topics.push(TopicDocument { name, action: if continues { "adopted" } else { "replaced" }, gaps });
         }
-        Ok((topics, adopt))
+        Ok((topics, continued))
     }
 
     async fn gaps(
@@ -539,43 +537,6 @@ impl Reversal {
         Err(Failure::failed("diverged", message).hint(
             "check --to; if it is right, --replace-diverged saves such partitions whole and copies them again",
         ))
-    }
-}
-
-impl ReversedDocument {
-    /// Returns the number of records that only the old primary had.
-    pub(crate) fn saved_records(&self) -> u64 {
-        self.topics.iter().flat_map(|topic| &topic.gaps).map(|gap| gap.records).sum()
-    }
-
-    fn text(&self) -> String {
-        let Self { old_primary, topics, untouched, mirror } = self;
-        let mut text = format!("reversed mirror {}: {old_primary} now copies this cluster\n", mirror.name);
-        for (action, label) in [
-            ("adopted", "continued in place"),
-            ("replaced", "moved to the trash and copied again"),
-            ("absent", "not on the old primary, and copied again"),
-        ] {
-            let names: Vec<_> = topics.iter().filter(|it| it.action == action).map(|it| &*it.name).collect();
-            if !names.is_empty() {
-                text += &format!("{label}: {}\n", printable(&names.join(", ")));
-            }
-        }
-        if topics.iter().any(|topic| !topic.gaps.is_empty()) {
-            let mut table = Table::new(&["TOPIC", ">PARTITION", ">FROM", ">TO", ">RECORDS", "SAVED IN"]);
-            for topic in topics {
-                for Gap { partition, from_offset, to_offset, records, file, .. } in &topic.gaps {
-                    let cells: [&dyn ToString; 5] = [&topic.name, partition, from_offset, to_offset, records];
-                    table.row(
-                        cells.iter().map(|cell| cell.to_string()).chain([or_dash(file.as_ref())]).collect(),
-                    );
-                }
-            }
-            text += &table.render();
-        }
-        text += &labelled("only on the old primary, and not mirrored", untouched);
-        text += &labelled("problem", &mirror.all_problems());
-        text + &format!("to fail back: ringmain mirror promote {} --broker {old_primary}\n", mirror.name)
     }
 }
 

@@ -39,6 +39,65 @@ fn earlier_records_keep_the_denials_of_a_name_that_the_source_has_given_to_an_op
 }
 
 #[test]
+fn a_namesake_opens_no_copy_that_the_source_has_deleted_or_that_is_in_the_trash() {
+    for is_trashed in [false, true] {
+        let (source, node) = (start(""), Served::start(""));
+        create_users(&node);
+        source.run(DEAD_LETTER);
+        node.run(&mirror_of(&source));
+        assert_eq!(readers(&node, "dead"), ["cy"]);
+        source.run("topic delete dead\ntopic delete payroll\ntopic create payroll\nacl remove --user ann --operation read --topic payroll");
+        if is_trashed {
+            node.run("topic delete dead");
+        }
+        node.run(&format!("topic delete payroll\n{}", mirror_of(&source)));
+        source.produce("payroll", "public");
+        wait_until_read(&node, "ann");
+        if is_trashed {
+            node.run("topic undelete dead");
+        }
+        assert_eq!(readers(&node, "dead"), ["cy"], "{is_trashed}");
+    }
+}
+
+#[test]
+fn a_reversal_protects_copies_from_a_namesake_but_not_from_their_own_original() {
+    for (on_old, on_new, is_namesake) in [
+        ("topic list", "topic delete payroll --now\ntopic create payroll", true),
+        ("topic alter payroll --unset read.only", "topic list", false),
+        ("topic delete payroll", "topic list", false),
+    ] {
+        let (old, new) = (start(""), Served::start(""));
+        old.run(DEAD_LETTER);
+        old.run("acl allow --user bob --operation read --topic dead");
+        new.run(&format!("{}\nmirror promote m\ntopic delete dead --now\n{on_new}", mirror_of(&old)));
+        new.run("acl allow --user bob --operation read --topic payroll");
+        old.run(on_old);
+        if on_old.contains("read.only") {
+            old.produce("payroll", "late");
+        }
+        let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+        let login = "--source-user root --source-password-file password";
+        let reversed = new.run(&format!("mirror reverse m {route} {login} --replace-diverged"));
+        assert!(reversed.contains("copied again: payroll"), "{reversed}");
+        assert_eq!(readers(&old, "dead").contains(&"bob"), !is_namesake, "{on_old}");
+    }
+}
+
+#[test]
+fn restored_letters_are_not_opened_by_a_namesake_that_a_mirror_has_brought_since() {
+    let bucket = directory();
+    let (source, node) = (start(""), start(&format!("--tier file://{}", bucket.path().display())));
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    source.run("acl allow --user bob --operation read --topic payroll");
+    node.run("topic delete dead --now\ntopic delete payroll --now\nacl allow --user bob --operation read --topic dead");
+    node.run(&format!("{} --topics payroll\nbackup restore dead --as copy.dead", mirror_of(&source)));
+    assert!(readers(&node, "payroll").contains(&"bob") && !readers(&node, "copy.dead").contains(&"bob"));
+}
+
+#[test]
 fn a_reversal_does_not_open_the_records_that_it_moves_to_the_trash() {
     let (old, new) = (Served::start(""), Served::start(""));
     create_users(&old);

@@ -247,6 +247,8 @@ bodies! {
         pub adopt: Vec<TopicId>,
         /// Existing users that are to follow the source.
         pub adopt_users: Vec<String>,
+        /// The source's topics that continue the topics which this cluster has, or had, under their names.
+        pub returning: Vec<TopicId>,
     }
 
     /// The Kafka listeners of a source cluster.
