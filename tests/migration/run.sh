@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Follows docs/migrating-from-kafka.md and docs/disaster-recovery.md under load: from Kafka to the cluster east, a drill, a failover to
 # the standby west, and a failback. This script is the operator; Scenario.java runs the applications and checks their data.
-# Ringmain compacts at idle priority, so a run can time out while other programs keep every core busy.
+# Ringmain compacts at idle priority, and the scenario keeps every core of a small machine busy. So each node runs in a session of its own,
+# which gives it a share of the CPU where the kernel groups threads by session (autogroup in sched(7)). Elsewhere a run can time out.
 set -euo pipefail
 
 usage="usage: $0 [--runs N] [--port-base P] BINARY
@@ -117,7 +118,7 @@ start_clusters() {
   for cluster in east west; do
     port=${ports[$cluster]}
     for node in 1 2 3; do
-      "$binary" serve --node-id $node --data-dir $cluster-$node/data --shards 1 --no-pin --memory 128MiB --log-size 64MiB \
+      setsid "$binary" serve --node-id $node --data-dir $cluster-$node/data --shards 1 --no-pin --memory 128MiB --log-size 64MiB \
         --peers "1@127.0.0.1:$((port + 21)),2@127.0.0.1:$((port + 22)),3@127.0.0.1:$((port + 23))" \
         --kafka-tls 127.0.0.1:$((port + node)) --native 127.0.0.1:$((port + 10 + node)) --native-shards $((port + 30 + node)) \
         --kafka off --http off --group-rebalance-delay 0s \
