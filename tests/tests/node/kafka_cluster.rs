@@ -83,13 +83,18 @@ fn response(mut connection: TcpStream) -> Vec<u8> {
 type Described = (BTreeSet<(i32, i32)>, Vec<(i32, i32)>);
 
 /// Returns a broker's view of the cluster: the brokers with their ports, and the leader and epoch of each partition of a topic, with -1 for
-/// an unknown leader. Returns `None` while the topic is unknown.
+/// an unknown leader. Returns `None` while the topic or the cluster is unknown.
 fn cluster(broker: SocketAddr, topic: &str) -> Option<Described> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic), ..Default::default() }]);
     let reply = send_request(broker, 12, &MetadataRequest { topics, ..Default::default() });
     let (_, response) = MetadataResponse::decode(&reply, 12).expect("metadata");
     let brokers: BTreeSet<(i32, i32)> =
         response.brokers.iter().map(|broker| (broker.node_id, broker.port)).collect();
+    if response.controller_id == -1 {
+        // A node that has yet to join its cluster sends clients to the others.
+        assert!(brokers.iter().all(|&(_, port)| port != i32::from(broker.port())), "{response:?}");
+        return None;
+    }
     assert!(brokers.iter().any(|&(id, _)| id == response.controller_id), "{response:?}");
     let topic = response.topics.first().filter(|topic| topic.error_code == ErrorCode::None)?;
     let mut leaders = Vec::new();
