@@ -145,7 +145,7 @@ impl<'a> Drill<'a> {
                         topic.name
                     )));
                 }
-                reversal.check_grants_nothing(mirror).await?;
+                reversal.check_keeps_access(mirror).await?;
                 Ok("the primary can reach this cluster".to_owned())
             };
             recorder.step(Step::WAY_BACK, dry_run).await?;

@@ -17,6 +17,16 @@ use super::reverse::Reversal;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
+const ALIGN_ACLS: &str = "a failback would repeat that there, so first align the clusters with `ringmain acl remove`, `acl allow` or `acl deny`";
+
+/// What a reversal changes on the old primary.
+struct AclChanges {
+    /// Denials that keep closed the records that only it has.
+    added: Vec<Acl>,
+    /// The ACLs that only it has.
+    removed: SortedSet<Acl>,
+}
+
 /// Returns all ACLs of a cluster.
 async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
     Ok(client.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect())
@@ -32,9 +42,9 @@ fn is_granted(acls: &SortedSet<Acl>, acl: &Acl, topic: &str) -> bool {
 }
 
 impl Reversal {
-    /// Fails if the reverse mirror would bring the old primary users or ACLs that it lacks.
-    pub(crate) async fn check_grants_nothing(&self, status: &MirrorStatus) -> Result<(), Failure> {
-        let refuse = |what: String| Err(Failure::failed("check_failed", format!("this cluster has {what}")));
+    /// Fails if a reversal would change the old primary's users or ACLs.
+    pub(crate) async fn check_keeps_access(&self, status: &MirrorStatus) -> Result<(), Failure> {
+        let refuse = |what: String| Err(Failure::failed("check_failed", format!("this cluster {what}")));
         if status.copies_access {
             let (old, new) = (acls(&self.old).await?, acls(&self.new).await?);
             let further = if self.options.limits_acls(&status.pattern) {
@@ -49,9 +59,19 @@ impl Reversal {
             } else {
                 new.difference(&old).next().cloned()
             };
-            further.map_or(Ok(()), |acl| {
-                refuse(format!("ACLs that the primary lacks, such as: {}", printable(&acl.to_string())))
-            })?;
+            let lost = self
+                .acl_changes(status, &self.old.list_topics(false).await?)
+                .await?
+                .removed
+                .into_iter()
+                .next();
+            for (acl, what) in
+                [(further, "has ACLs that the primary lacks"), (lost, "lacks ACLs that the primary has")]
+            {
+                acl.map_or(Ok(()), |acl| {
+                    refuse(format!("{what}, such as: {}; {ALIGN_ACLS}", printable(&acl.to_string())))
+                })?;
+            }
         }
         if self.options.users.is_some() {
             let filter = Filter::of_users(&Mirror { options: self.options.clone(), ..Mirror::default() });
@@ -65,19 +85,17 @@ impl Reversal {
             });
             let further = new.iter().find(|user| old.iter().all(|it| it.name != user.name));
             further.map_or(Ok(()), |user| {
-                refuse(format!("users that the primary lacks, such as {:?}", user.name))
+                refuse(format!("has users that the primary lacks, such as {:?}", user.name))
             })?;
         }
         Ok(())
     }
 
-    /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
-    pub(super) async fn prepare_acls(
+    async fn acl_changes(
         &self,
         status: &MirrorStatus,
         existing: &[TopicSummary],
-        format: Format,
-    ) -> Result<(), Failure> {
+    ) -> Result<AclChanges, Failure> {
         let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
         let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
         let mut trashed: SortedSet<String> =
@@ -129,7 +147,18 @@ impl Reversal {
         let after = before.difference(&removed).chain(added).cloned().collect();
         let mut add = denials_to_keep(&before, &after, &own);
         add.extend(removed.iter().flat_map(|acl| for_earlier_records(acl, &trashed)));
-        let add: Vec<AclEntry> = add.iter().map(Acl::entry).collect();
+        Ok(AclChanges { added: add.into_iter().collect(), removed })
+    }
+
+    /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
+    pub(super) async fn prepare_acls(
+        &self,
+        status: &MirrorStatus,
+        existing: &[TopicSummary],
+        format: Format,
+    ) -> Result<(), Failure> {
+        let AclChanges { added, removed } = self.acl_changes(status, existing).await?;
+        let add: Vec<AclEntry> = added.iter().map(Acl::entry).collect();
         if !add.is_empty() {
             let message =
                 format!("added {} for records that only the old primary has", counted(add.len(), "deny ACL"));
