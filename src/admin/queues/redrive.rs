@@ -96,7 +96,8 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         targets.insert(name.clone(), Topic::describe(client, &name).await?);
     }
     let mut sources = Sources::new();
-    for name in Topic::describe(client, request.dead_letter_topic).await?.originals() {
+    let dead_letter_topic = Topic::describe(client, request.dead_letter_topic).await?;
+    for name in dead_letter_topic.originals() {
         let topic = match Topic::describe(client, name).await {
             Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition || error.is_not_permitted() => {
                 None
@@ -105,6 +106,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         };
         sources.insert(name.to_owned(), topic);
     }
+    let sources = Some(&sources).filter(|_| !dead_letter_topic.settings.is_empty());
     let journal = format!("{}.redriven", request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
@@ -147,7 +149,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
-        } else if let Some(why) = obstacle(&letter, &origin, (&sources, &targets), request) {
+        } else if let Some(why) = obstacle(&letter, &origin, (sources, &targets), request) {
             report.skipped += 1;
             if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
                 let (partition, offset) = (origin.partition.get(), origin.offset.get());
@@ -222,13 +224,25 @@ impl Redrive<'_> {
     }
 }
 
-/// Returns whether a letter from the topic `name` with this `id` may come from an earlier topic of that name. That has got another name, or
-/// has had other originals, so one of `sources` has its id or inherits from `name`, or no other source accounts for it.
-fn may_be_namesake(name: &str, id: Option<&String>, sources: &Sources) -> bool {
+/// Returns whether the records of a letter may have gained ACLs since it was written, which a new topic with its topic's `name` lacks. That
+/// topic, with this `id`, or one of those that it had `inherited` from has then got another name or further originals. So one of `sources`
+/// has the id or inherits from one of the names, or no other source accounts for it.
+fn may_lack_later_acls(
+    name: &str,
+    id: Option<&String>,
+    inherited: Option<&String>,
+    sources: Option<&Sources>,
+) -> bool {
+    // Letters of release 0.3.0 have no id.
+    let Some(sources) = sources else { return id.is_some() };
+    let known = || originals::names(inherited).chain([name]);
     let inherits = |topic: &Topic, name: &str| topic.originals().any(|it| it == name);
     sources.iter().filter(|(other, _)| *other != name).any(|(other, topic)| match topic {
-        _ if originals::is_qualified(other) => *other == originals::qualified(name),
-        Some(topic) => Some(&topic.id) == id || inherits(topic, name),
+        _ if *other == originals::qualified(name) => true,
+        _ if known().any(|it| it == other) => false,
+        _ if originals::is_qualified(other) => known().any(|it| *other == originals::qualified(it)),
+        Some(topic) if topic.settings.is_empty() => id.is_some(),
+        Some(topic) => Some(&topic.id) == id || known().any(|it| inherits(topic, it)),
         None => !sources.values().flatten().any(|it| inherits(it, other)),
     })
 }
@@ -258,7 +272,7 @@ fn header(letter: &Record, name: &str) -> Option<String> {
 fn obstacle(
     letter: &Record,
     origin: &Provenance,
-    (sources, targets): (&Sources, &Targets),
+    (sources, targets): (Option<&Sources>, &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
     let header = |name| header(letter, name);
@@ -279,8 +293,9 @@ fn obstacle(
         Some("it could replace a newer value in that compacted topic; name it with --topic".to_owned())
     } else if request.unprotected {
         None
-    } else if let Some(source) =
-        sources.keys().find(|it| it.ends_with(&origin.topic) && !sources.contains_key(&origin.topic))
+    } else if let Some(source) = sources
+        .filter(|it| !it.contains_key(&origin.topic))
+        .and_then(|it| it.keys().find(|it| it.ends_with(&origin.topic)))
     {
         Some(format!(
             "a mirror has renamed its topic to {source}; --unprotected sends it to this cluster's {}",
@@ -291,9 +306,11 @@ fn obstacle(
         Some(format!("it had {ENCRYPTION}=on, {NOT_SHOWN}"))
     } else if !originals::names(inherited.as_ref()).all(is_inherited) {
         inherited.map(|names| format!("it had {ACL_INHERIT_FROM}={names}, {NOT_SHOWN}"))
-    } else if id.as_ref() != Some(&target.id) && may_be_namesake(&origin.topic, id.as_ref(), sources) {
+    } else if id.as_ref() != Some(&target.id)
+        && may_lack_later_acls(&origin.topic, id.as_ref(), inherited.as_ref(), sources)
+    {
         Some(format!(
-            "it may come from another topic named {}; --unprotected sends it to this cluster's",
+            "it may come from another topic named {}, with other ACLs; --unprotected sends it to this cluster's",
             origin.topic
         ))
     } else {

@@ -232,6 +232,25 @@ fn letters_do_not_return_to_a_namesake_that_lacks_the_later_originals_of_their_t
 }
 
 #[test]
+fn letters_do_not_return_to_a_namesake_that_lacks_what_their_topics_original_has_gained() {
+    let (rename, purge) = ("topic delete hr\ntopic undelete hr --as locked", "topic delete payroll --now");
+    for changes in [
+        format!("{rename}\n{purge}"),
+        format!("{purge}\n{rename}"),
+        format!("{purge}\n{rename}\ntopic delete locked --now"),
+        format!("topic alter hr --set acl.inherit.from=locked\ntopic delete hr --now\n{purge}"),
+    ] {
+        let node = start("");
+        node.run("topic create hr\ntopic alter payroll --set acl.inherit.from=hr");
+        node.run(DEAD_LETTER);
+        assert_eq!(readers(&node, "dead"), ["cy"]);
+        node.run(&format!("{changes}\ntopic create payroll --config acl.inherit.from=hr"));
+        let report = node.run("group redrive billing --topic payroll");
+        assert!(report.contains("sent 0") && report.contains("with other ACLs"), "{changes}: {report}");
+    }
+}
+
+#[test]
 fn apply_keeps_the_denials_of_a_role_for_a_member_that_it_removes() {
     let node = start("");
     node.run(DEAD_LETTER);
