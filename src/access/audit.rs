@@ -1,5 +1,7 @@
 //! Descriptions of changes for the audit log.
 
+use core::net::IpAddr;
+
 /// Describes what a request is about to change.
 #[derive(Debug)]
 pub struct Description {
@@ -24,9 +26,15 @@ impl Description {
 
     /// Logs a change that the broker makes by itself, with `actor` in place of a user. Its texts must have no control characters.
     pub fn log_as(&self, actor: &str, verb: &str) {
+        self.log_for(actor, None, verb);
+    }
+
+    /// Like [`log_as`](Self::log_as), for a user whose client has this address.
+    pub fn log_for(&self, actor: &str, client: Option<IpAddr>, verb: &str) {
+        let client = client.map_or_else(|| "-".to_owned(), |address| address.to_canonical().to_string());
         for item in &self.items {
             let separator = if item.is_empty() { "" } else { ": " };
-            tracing::info!(target: "ringmain::audit", user = actor, client = %"-", "{verb}: {}{separator}{item}", self.subject);
+            tracing::info!(target: "ringmain::audit", user = actor, %client, "{verb}: {}{separator}{item}", self.subject);
         }
     }
 

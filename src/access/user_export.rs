@@ -8,6 +8,10 @@ use crate::users::User;
 
 /// The resource type. A resource has the name of its user.
 pub const RESOURCE: i8 = 101;
+/// The resource that stands for the users without a password, which DescribeUserScramCredentials leaves out.
+pub const PASSWORDLESS: &str = crate::users::ANY;
+/// Its setting, with a name on each line.
+pub const NAMES: &str = "names";
 /// The setting with the user's [`fingerprint`].
 pub const FINGERPRINT: &str = "fingerprint";
 /// The setting that is `true` for a super user.

@@ -101,6 +101,9 @@ pub(crate) fn describe_user_change(catalog: &Catalog, alter: &AlterUser) -> Stri
     match (alter.is_super, is_gone) {
         (_, true) if is_deleted => format!("user {name:?}: passwords removed, user deleted"),
         (_, true) => format!("user {name:?}: passwords removed"),
+        (Some(true), _) if alter.logins.iter().any(|(_, set)| set.is_some()) => {
+            format!("user {name:?} may do everything, and has a new password")
+        }
         (Some(true), _) => format!("user {name:?} may do everything"),
         (Some(false), _) if catalog.users().get(name).is_some_and(|user| user.is_super) => {
             format!("user {name:?}: password set, and may no longer do everything")

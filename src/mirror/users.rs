@@ -4,7 +4,9 @@
 //! interruption leaves the user the mirror's, and any change by somebody else makes it this cluster's own.
 
 use ringmain_access::permissions::USER;
-use ringmain_access::user_export::{self, CREDENTIALS, FINGERPRINT, IS_SUPER, fingerprint};
+use ringmain_access::user_export::{
+    self, CREDENTIALS, FINGERPRINT, IS_SUPER, NAMES, PASSWORDLESS, fingerprint,
+};
 use ringmain_access::users::{AlterUser, User};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
@@ -142,14 +144,13 @@ impl Service<'_> {
             .await?;
         let listed: DescribeUserScramCredentialsResponse<'_> = reply.decode()?;
         check(listed.error_code, "its users")?;
-        // The list lacks super users without a password.
-        let names: SortedSet<&str> = listed
-            .results
-            .iter()
-            .map(|it| &*it.user)
-            .filter(|name| filter.matches(name))
-            .chain(filter.names())
-            .collect();
+        let names_of =
+            |settings: &[DescribeConfigsResourceResult<'_>]| value_of(settings, NAMES).map(str::to_owned);
+        let passwordless =
+            self.describe_users((client, metadata), &[PASSWORDLESS], &[NAMES], names_of).await?;
+        let names =
+            listed.results.iter().map(|it| &*it.user).chain(passwordless.values().flat_map(|it| it.lines()));
+        let names: SortedSet<&str> = names.filter(|name| filter.matches(name)).collect();
         let names = Vec::from_iter(names);
         let summary = |settings: &[DescribeConfigsResourceResult<'_>]| {
             let is_from_here = value_of(settings, SOURCE_CLUSTER) == Some(&cluster);

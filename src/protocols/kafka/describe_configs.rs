@@ -226,6 +226,11 @@ fn describe_user<'a>(
         let refused = Refused::denied(cluster.kind);
         return Err((refused.code, refused.message));
     };
+    if name == user_export::PASSWORDLESS {
+        let users = catalog.users().iter().filter(|(_, user)| user.logins.is_empty());
+        let names = Vec::from_iter(users.map(|(name, _)| name.to_string())).join("\n");
+        return Ok(vec![DescribedSetting::fixed(user_export::NAMES, Kind::Text, names.into())]);
+    }
     let user = catalog.users().get(name).ok_or((KafkaError::ResourceNotFound, String::new()))?;
     let fingerprint = user_export::fingerprint(Some(user));
     let mut settings = Vec::from_iter(source_cluster(catalog.mirrors().source_of_user(name, &fingerprint)));
@@ -236,7 +241,11 @@ fn describe_user<'a>(
         user.is_super.to_string().into(),
     ));
     if keys.as_ref().is_some_and(|keys| keys.contains(user_export::CREDENTIALS)) {
-        Description::new(format!("credentials of user {name:?}")).log_as(&reader, "exported");
+        Description::new(format!("credentials of user {name:?}")).log_for(
+            &reader,
+            from.address(),
+            "exported",
+        );
         settings.push(DescribedSetting::fixed(
             user_export::CREDENTIALS,
             Kind::Text,

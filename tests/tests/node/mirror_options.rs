@@ -137,6 +137,7 @@ fn users_are_copied_only_with_rights_and_never_over_local_ones() {
          user create both --password-file password
          user create token --password-file password
          user create boss --super --password-file password
+         user create sso --super --no-password
          user create copier --password-file password
          acl allow --user copier --operation all --topic *
          acl allow --user copier --operation describe --cluster",
@@ -153,8 +154,9 @@ fn users_are_copied_only_with_rights_and_never_over_local_ones() {
     );
     west.run(&create);
     assert_eq!(["shop", "gone", "both", "token", "boss"].map(logs_in), [true, true, false, false, false]);
-    east.wait_for_line(&["credentials of user \"shop\"", "user=\"copier\""]);
+    east.wait_for_line(&["credentials of user \"shop\"", "user=\"copier\"", "client=127.0.0.1"]);
     west.wait_for_line(&["changed: user \"shop\"", "(mirror dr)"]);
+    wait_for_status(&west, "only if --users names them: boss, root, sso");
 
     east.run("user delete gone\nuser password shop --password-file other");
     west.run(&format!("user delete copier\n{create},boss"));
