@@ -1,6 +1,6 @@
 //! `mirror promote`.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ Examples:
   ringmain mirror promote old --force   # the source is lost
 
 Without --force, it waits until producers have stopped and all records and group offsets are copied. It makes the topics of a Ringmain \
-source read-only, and writable again if it fails; stop the producers of a Kafka source yourself. --timeout is 10m by default.")]
+source read-only, and writable again if it fails; stop the producers of a Kafka source yourself. --timeout is 10m by default, \
+and an attempt that is under way then gets up to 2m more.")]
 pub struct PromoteArguments {
     /// The mirror.
     name: String,
@@ -58,6 +59,18 @@ pub struct PromoteArguments {
     broker: BrokerArguments,
 }
 
+/// How far the attempts of a promotion have got.
+#[derive(Default)]
+struct Progress {
+    waiting_for: Vec<String>,
+    /// Whether the broker has yet to answer an attempt.
+    is_attempting: bool,
+    /// Whether no attempt may follow that one.
+    is_last: bool,
+    /// Whether some topics have stopped following their source.
+    has_begun: bool,
+}
+
 /// Repeats a promotion until the topics accept producers, and reports on stderr what it waits for.
 ///
 /// # Errors
@@ -72,8 +85,8 @@ pub async fn promote(
 ) -> Result<MirrorStatus, Failure> {
     let attempt =
         MirrorRequest::Promote { name: name.to_owned(), topics: topics.map(str::to_owned), is_forced };
-    let waiting_for = Cell::new(vec!["the broker's response".to_owned()]);
-    let [is_attempting, is_last, has_begun] = [false; 3].map(Cell::new);
+    let waiting_for = vec!["the broker's response".to_owned()];
+    let progress = RefCell::new(Progress { waiting_for, ..Progress::default() });
     let attempts = reporting_silence(client, format, async {
         if !is_forced {
             let status = request(client, MirrorRequest::Status(Some(name.to_owned()))).await?;
@@ -91,13 +104,13 @@ pub async fn promote(
         }
         let (mut reported, mut next_report) = (Vec::new(), instant());
         loop {
-            is_attempting.set(true);
+            progress.borrow_mut().is_attempting = true;
             let status = request(client, attempt.clone()).await?;
-            is_attempting.set(false);
-            has_begun.set(status.topics.iter().any(|topic| topic.state == TopicState::Promoting));
             let reasons: Vec<String> = status.waiting_for.iter().map(|reason| printable(reason)).collect();
-            waiting_for.set(reasons.clone());
-            if reasons.is_empty() || is_last.get() {
+            let has_begun = status.topics.iter().any(|topic| topic.state == TopicState::Promoting);
+            let before =
+                progress.replace(Progress { waiting_for: reasons.clone(), has_begun, ..Progress::default() });
+            if reasons.is_empty() || before.is_last {
                 return Ok(status);
             }
             if reasons != reported && instant() >= next_report {
@@ -115,8 +128,8 @@ pub async fn promote(
         return outcome;
     }
     // A promotion that completed after a reported failure would shut out the clients that have stayed at the source.
-    if is_attempting.get() {
-        is_last.set(true);
+    if progress.borrow().is_attempting {
+        progress.borrow_mut().is_last = true;
         note(
             format,
             "promotion_waits",
@@ -129,10 +142,10 @@ pub async fn promote(
             }
         }
     }
-    let message =
-        format!("the promotion has not completed in time (waiting: {})", waiting_for.take().join("; "));
+    let Progress { waiting_for, is_attempting, has_begun, .. } = progress.take();
+    let message = format!("the promotion has not completed in time (waiting: {})", waiting_for.join("; "));
     let mut failure = Failure::failed("timed_out", message);
-    if is_attempting.get() || has_begun.get() {
+    if is_attempting || has_begun {
         failure = failure.hint("it may still succeed, so repeat the command or see `ringmain mirror status`");
     }
     if !is_forced {
