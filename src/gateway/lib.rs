@@ -98,6 +98,8 @@ pub struct GatewayOptions {
     pub user_rules: Option<UserRules>,
     /// Proves to the shards that the gateway may impersonate callers.
     pub impersonation: ImpersonationAuth,
+    /// Whether the node runs with `--auth-bypass`.
+    pub bypasses_auth: bool,
     /// Set if callers may authenticate with tokens.
     pub provider: Option<Arc<Provider>>,
 }
@@ -146,6 +148,7 @@ impl App {
             tls,
             user_rules,
             impersonation,
+            bypasses_auth,
             provider,
             ..
         } = options;
@@ -156,7 +159,7 @@ impl App {
             node: door.open_for_node(),
             auth_caller: door.open_for_node(),
             callers: Callers::new(door),
-            logins: Logins::new(user_rules.is_some(), impersonation, provider),
+            logins: Logins::new(user_rules.is_some(), bypasses_auth, impersonation, provider),
             traffic: Traffic::default(),
             scrapes: Scrapes::default(),
             sizes: Sizes::default(),
@@ -272,6 +275,7 @@ mod tests {
             user_rules: None,
             provider: None,
             impersonation: ImpersonationAuth::new([0; 32]),
+            bypasses_auth: false,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let error = runtime.block_on(async { Gateway::start(second, options).unwrap_err() });

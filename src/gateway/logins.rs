@@ -40,6 +40,8 @@ pub(super) struct Logins {
     impersonation: ImpersonationAuth,
     /// Whether TLS clients must present a certificate that names a user, or log in.
     requests_certificates: bool,
+    /// Whether changes are audited although nobody logs in.
+    is_bypassed: bool,
     passwords: Passwords,
     /// The sessions of console users.
     pub(super) sessions: Sessions,
@@ -52,12 +54,14 @@ pub(super) struct Logins {
 impl Logins {
     pub(super) fn new(
         requests_certificates: bool,
+        is_bypassed: bool,
         impersonation: ImpersonationAuth,
         provider: Option<Arc<Provider>>,
     ) -> Self {
         let sessions = Sessions::new(&impersonation);
         Self {
             requests_certificates,
+            is_bypassed,
             sessions,
             passwords: Passwords::new(impersonation.clone()),
             impersonation,
@@ -186,8 +190,9 @@ async fn identify(
     let address = sender.address.to_canonical();
     let anonymous = CallerIdentity::anonymous(address);
     if !app.logins.is_enabled() {
-        // Without authentication, all callers share the same connections.
-        return Ok(CallerIdentity { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), ..anonymous });
+        // Without authentication or an audit log, all callers share the same connections.
+        let address = if app.logins.is_bypassed { address } else { IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
+        return Ok(CallerIdentity::anonymous(address));
     }
     if is_from_console(method, headers)
         && let Some(who) = find_session(app, sender, headers).await?

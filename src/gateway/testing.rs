@@ -41,6 +41,7 @@ impl Stand {
             ports: ClientPorts::default(),
             tls: None,
             user_rules: None,
+            bypasses_auth: false,
             provider: None,
             impersonation: node.impersonation.clone(),
         };

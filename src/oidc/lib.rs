@@ -4,6 +4,7 @@
 mod client_credentials;
 mod console;
 mod http;
+mod saved_keys;
 
 use core::convert::Infallible;
 use core::time::Duration;
@@ -20,6 +21,8 @@ use url::Url;
 pub use self::client_credentials::request_token;
 pub use self::console::{Authorization, ConsoleClient, ConsoleLogin, LoginError};
 use self::http::parse_url;
+pub use self::saved_keys::SAVED_KEYS;
+use self::saved_keys::SavedKeys;
 
 /// How often the keys are refreshed. A key that the provider has withdrawn is accepted for this long.
 const REFRESH_INTERVAL: Duration = Duration::from_hours(1);
@@ -98,15 +101,29 @@ pub struct Provider {
     has_unknown_key: Arc<Notify>,
     has_refreshed: Notify,
     metadata: Mutex<Option<Metadata>>,
+    saved_keys: SavedKeys,
 }
 
 impl Provider {
     /// Creates a provider whose keys are yet to be fetched by [`refresh_keys`](Self::refresh_keys).
-    pub fn new(settings: Settings) -> Self {
+    pub fn new(settings: Settings, data_dir: &Path) -> Self {
+        let source = match &settings.keys {
+            KeySource::Discovery => "",
+            KeySource::Url(url) => url.as_str(),
+            KeySource::File(_) => "file",
+        };
+        let saved_keys = SavedKeys::new(data_dir, &format!("{} {source}", settings.rules.issuer));
         let has_unknown_key = Arc::new(Notify::new());
         let notify = Arc::clone(&has_unknown_key);
         let verifier = Arc::new(TokenVerifier::new(settings.rules.clone(), move || notify.notify_one()));
-        Self { settings, verifier, has_unknown_key, has_refreshed: Notify::new(), metadata: Mutex::default() }
+        Self {
+            settings,
+            verifier,
+            has_unknown_key,
+            has_refreshed: Notify::new(),
+            metadata: Mutex::default(),
+            saved_keys,
+        }
     }
 
     /// Returns the verifier for the provider's tokens.
@@ -114,12 +131,16 @@ impl Provider {
         &self.verifier
     }
 
-    /// Fetches the keys now, then hourly and whenever a token names an unknown one. After a failure, the old keys stay in use.
+    /// Fetches the keys now, then hourly and whenever a token names an unknown one. After a failure, the old keys stay in use, even
+    /// those of the previous run.
     pub async fn refresh_keys(&self) -> Infallible {
-        let mut last_failure = None;
+        let (mut last_failure, mut saved) = (None, self.saved_keys.load());
         loop {
             // A key set without a usable key withdraws the earlier ones too.
             let loaded = self.fetch_keys().await.map(|keys| self.verifier.set_keys(keys));
+            if let Some(keys) = saved.take().filter(|_| loaded.is_err()) {
+                self.verifier.set_keys(keys);
+            }
             match loaded.and_then(|has_changed| {
                 self.verifier.has_keys().then_some(has_changed).ok_or_else(|| NO_USABLE_KEY.to_owned())
             }) {
@@ -159,7 +180,12 @@ impl Provider {
             KeySource::Url(url) => url.clone(),
             KeySource::Discovery => parse_url(&self.discover().await?.jwks_uri)?,
         };
-        KeySet::parse(&self.get(&url).await?).map_err(|problem| format!("{url}: {problem}"))
+        let text = self.get(&url).await?;
+        let keys = KeySet::parse(&text).map_err(|problem| format!("{url}: {problem}"))?;
+        if let Err(error) = self.saved_keys.save(&text) {
+            tracing::warn!("the identity provider's keys cannot be saved in {SAVED_KEYS}: {error}");
+        }
+        Ok(keys)
     }
 
     /// Fetches the discovery document, and caches it.

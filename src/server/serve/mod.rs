@@ -305,7 +305,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     if user_rules.is_none() {
         logins::warn_if_locked_out(setup, &booted.catalog);
     }
-    let provider = setup.oidc.clone().map(|settings| Arc::new(Provider::new(settings)));
+    let provider = setup.oidc.clone().map(|settings| Arc::new(Provider::new(settings, &options.data_dir)));
     let leader_epoch = booted.leader_epoch();
     let Booted { superblock, catalog, partitions, damaged, former_logs, .. } = booted;
     let mut former_logs = Some(former_logs);
@@ -465,6 +465,7 @@ impl Node {
                 tls: self.tls.clone(),
                 user_rules: logins::user_rules(setup, self.tls.as_deref()),
                 impersonation: self.impersonation.clone(),
+                bypasses_auth: setup.bypasses_auth,
                 provider: self.provider.clone(),
             };
             let (gateway, address) = Gateway::start(port, options)

@@ -368,3 +368,11 @@ fn a_restore_audits_that_it_replaces_the_first_user() {
     let restored = Served::start(&format!("--restore file://{}", bucket.path().display()));
     restored.wait_for_line(&["audit", r#"user "root" replaced"#]);
 }
+
+#[test]
+fn changes_over_http_are_audited_with_their_client_while_logins_are_bypassed() {
+    let mut node = start("");
+    node.restart("--auth-bypass");
+    assert_eq!(node.http().send("DELETE", "/v1/topics/payroll", &[], b"").status / 100, 2);
+    node.wait_for_line(&["changed: topic \"payroll\"", "client=127.0.0.1"]);
+}

@@ -6,6 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
 
 use ringmain_access::tokens::testing::{ISSUER, Signer};
 use ringmain_tests::http_client::{CONSOLE_HEADER, HttpResponse};
@@ -183,6 +184,27 @@ fn keys_are_fetched_as_kubernetes_serves_them_and_a_node_without_any_says_so() {
     wait(statuses, |statuses| *statuses == [503, 503]);
     assert_eq!(node.http().get("/readyz?without_provider=true").status, 200);
     assert!(node.run_as("root", "cluster health").unwrap_err().contains("all tokens are refused"));
+}
+
+#[test]
+fn a_node_that_starts_while_the_provider_is_down_uses_the_recent_keys_of_that_provider() {
+    let (signer, is_up) = (Signer::new("one"), Arc::new(Mutex::new(true)));
+    let (keys, served) = (signer.key_set(), Arc::clone(&is_up));
+    let url = mock(move |_, _| respond(if *served.lock().unwrap() { "200 OK" } else { "503 Down" }, &keys));
+    let flags = |path| format!("--oidc-issuer {ISSUER} --oidc-audience ringmain --oidc-jwks {url}/{path}");
+    let token =
+        signer.sign(&json!({ "iss": ISSUER, "aud": "ringmain", "sub": "ann", "exp": seconds() + 600 }));
+    let mut node = Served::start(&flags("keys"));
+    wait(|| node.get_with_token("/v1/topics", &token).status, |status| *status == 200);
+    *is_up.lock().unwrap() = false;
+    let file = node.files.path().join("data/oidc-keys");
+    for (path, age_hours, status) in [("keys", 23, 200), ("other", 23, 503), ("keys", 25, 503)] {
+        let saved = UNIX_EPOCH + Duration::from_secs((seconds() - age_hours * 3600).unsigned_abs());
+        std::fs::File::open(&file).unwrap().set_modified(saved).unwrap();
+        node.restart(&flags(path));
+        node.wait_for_line(&["keys cannot be loaded"]);
+        assert_eq!(node.get_with_token("/v1/topics", &token).status, status, "{path}, {age_hours} hours");
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use ringmain_tests::http_client::{Http, HttpResponse};
@@ -16,6 +17,12 @@ use super::directory;
 
 const FLAGS: &str = "--data-dir data --native 127.0.0.1:0 --kafka 127.0.0.1:0 --http 127.0.0.1:0 --shards 2 --no-pin --memory 128MiB \
                      --log-size 64MiB --auth required --super-user root --super-user-password-file password";
+
+fn serve(files: &Path, flags: &str) -> Command {
+    let mut command = ringmain(format!("serve {FLAGS} {flags}").trim_end());
+    command.current_dir(files).stdout(Stdio::piped()).stderr(File::create(files.join("log")).unwrap());
+    command
+}
 
 /// A node that enforces ACLs. It and its commands run in `files`, and all its users have the same password.
 pub(super) struct Served {
@@ -34,21 +41,31 @@ impl Served {
     pub(super) fn start_with(flags: &str, prepare: impl FnOnce(&mut Command)) -> Self {
         let files = directory();
         fs::write(files.path().join("password"), "pencil").unwrap();
-        let mut command = ringmain(format!("serve {FLAGS} {flags}").trim_end());
-        command
-            .current_dir(&files)
-            .stdout(Stdio::piped())
-            .stderr(File::create(files.path().join("log")).unwrap());
+        let mut command = serve(files.path(), flags);
         prepare(&mut command);
         let ca = command
             .get_envs()
             .find(|(name, _)| *name == "RINGMAIN_CA")
             .and_then(|(_, file)| Some(file?.to_owned()));
         let mut served = Self { process: command.spawn().unwrap(), ready: String::new(), ca, files };
-        BufReader::new(served.process.stdout.as_mut().unwrap()).read_line(&mut served.ready).unwrap();
-        assert!(served.ready.starts_with("ready"), "{}", served.log());
+        served.read_ready_line();
         wait(|| served.run_as("root", "user list"), Result::is_ok).unwrap();
         served
+    }
+
+    /// Kills the node, and starts it with other flags and an empty log.
+    pub(super) fn restart(&mut self, flags: &str) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+        self.process = serve(self.files.path(), flags).spawn().unwrap();
+        self.read_ready_line();
+        wait(|| self.http().get("/readyz?without_provider=true").status, |status| *status == 200);
+    }
+
+    fn read_ready_line(&mut self) {
+        self.ready.clear();
+        BufReader::new(self.process.stdout.as_mut().unwrap()).read_line(&mut self.ready).unwrap();
+        assert!(self.ready.starts_with("ready"), "{}", self.log());
     }
 
     pub(super) fn signal(&self, signal: Signal) {
