@@ -7,6 +7,7 @@ mod http;
 mod saved_keys;
 
 use core::convert::Infallible;
+use core::pin::pin;
 use core::time::Duration;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,6 +29,9 @@ use self::saved_keys::SavedKeys;
 const REFRESH_INTERVAL: Duration = Duration::from_hours(1);
 /// The minimum time between two refreshes, however many tokens name unknown keys.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
+
+/// How long a node that starts waits for the current keys before it uses the saved ones.
+const SAVED_KEYS_DELAY: Duration = Duration::from_secs(1);
 
 const NO_USABLE_KEY: &str = "the key set has no key for RS256, PS256 or ES256";
 
@@ -136,11 +140,17 @@ impl Provider {
     pub async fn refresh_keys(&self) -> Infallible {
         let (mut last_failure, mut saved) = (None, self.saved_keys.load());
         loop {
-            // A key set without a usable key withdraws the earlier ones too.
-            let loaded = self.fetch_keys().await.map(|keys| self.verifier.set_keys(keys));
-            if let Some(keys) = saved.take().filter(|_| loaded.is_err()) {
+            let mut fetch = pin!(self.fetch_keys());
+            let prompt = timeout(SAVED_KEYS_DELAY, &mut fetch).await;
+            if let Some(keys) = saved.take().filter(|_| !matches!(prompt, Ok(Ok(_)))) {
                 self.verifier.set_keys(keys);
             }
+            let fetched = match prompt {
+                Ok(fetched) => fetched,
+                Err(_) => fetch.await,
+            };
+            // A key set without a usable key withdraws the earlier ones too.
+            let loaded = fetched.map(|keys| self.verifier.set_keys(keys));
             match loaded.and_then(|has_changed| {
                 self.verifier.has_keys().then_some(has_changed).ok_or_else(|| NO_USABLE_KEY.to_owned())
             }) {
