@@ -78,6 +78,8 @@ pub(crate) struct Deliveries {
     failed: SortedSet<Offset>,
     /// When to look for expired locks and delays.
     scan_at: Option<Mono>,
+    /// Whether the topic had `read.only=true` when that was last looked at.
+    is_read_only: bool,
     /// When the first delivery failed since the topic became read-only.
     read_only_failure_at: Option<Mono>,
     /// Earlier leaders may have delivered the offsets below this one.
@@ -170,8 +172,13 @@ impl Deliveries {
     }
 
     /// Returns the offset to deliver next, unless too many records are unfinished.
+    ///
+    /// A failover makes the dead-letter topic read-only with this one, and its mirror continues at the first job whose letter is pending.
+    /// So later jobs wait for that, or they would run on both clusters.
     pub(crate) fn next_to_deliver(&self, settings: &ShareSettings) -> Option<Offset> {
-        self.available.first().copied().or((self.unfinished.len() < settings.locks_max).then_some(self.next))
+        let has_room =
+            self.unfinished.len() < settings.locks_max && (!self.is_read_only || self.failed.is_empty());
+        self.available.first().copied().or(has_room.then_some(self.next))
     }
 
     /// Locks the next records, as far as they are cached. Returns them with their batches.
@@ -306,6 +313,7 @@ impl Deliveries {
     /// Ends the locks and delays that have expired.
     pub(crate) fn handle_time(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;
+        self.is_read_only = cx.log.is_read_only;
         self.read_only_failure_at.take_if(|_| !cx.log.is_read_only);
         if self.scan_at.is_none_or(|due| now < due) {
             return;
