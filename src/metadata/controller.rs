@@ -436,6 +436,7 @@ impl Controller {
         if catalog.encrypts_new_topics() && !is_internal(&name) && name != KEYS_TOPIC {
             settings::require_encryption(&mut configs)?;
         }
+        settings::keep_letters_encrypted(catalog, &name, &mut configs);
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
         settings::check_queues_level(&name, &configs, self.level)?;
         let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;

@@ -37,7 +37,7 @@ type Sources = BTreeMap<String, Option<Topic>>;
 
 struct Topic {
     id: String,
-    /// Empty without `describe-configs`.
+    /// Without `describe-configs`, readers see only its originals.
     settings: BTreeMap<String, String>,
 }
 
@@ -96,8 +96,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         targets.insert(name.clone(), Topic::describe(client, &name).await?);
     }
     let mut sources = Sources::new();
-    let dead_letter_topic = Topic::describe(client, request.dead_letter_topic).await?;
-    for name in dead_letter_topic.originals() {
+    for name in Topic::describe(client, request.dead_letter_topic).await?.originals() {
         let topic = match Topic::describe(client, name).await {
             Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition || error.is_not_permitted() => {
                 None
@@ -106,7 +105,6 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         };
         sources.insert(name.to_owned(), topic);
     }
-    let sources = Some(&sources).filter(|_| !dead_letter_topic.settings.is_empty());
     let journal = format!("{}.redriven", request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
@@ -149,7 +147,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
-        } else if let Some(why) = obstacle(&letter, &origin, (sources, &targets), request) {
+        } else if let Some(why) = obstacle(&letter, &origin, (&sources, &targets), request) {
             report.skipped += 1;
             if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
                 let (partition, offset) = (origin.partition.get(), origin.offset.get());
@@ -231,17 +229,14 @@ fn may_lack_later_acls(
     name: &str,
     id: Option<&String>,
     inherited: Option<&String>,
-    sources: Option<&Sources>,
+    sources: &Sources,
 ) -> bool {
-    // Letters of release 0.3.0 have no id.
-    let Some(sources) = sources else { return id.is_some() };
     let known = || originals::names(inherited).chain([name]);
     let inherits = |topic: &Topic, name: &str| topic.originals().any(|it| it == name);
     sources.iter().filter(|(other, _)| *other != name).any(|(other, topic)| match topic {
         _ if *other == originals::qualified(name) => true,
         _ if known().any(|it| it == other) => false,
         _ if originals::is_qualified(other) => known().any(|it| *other == originals::qualified(it)),
-        Some(topic) if topic.settings.is_empty() => id.is_some(),
         Some(topic) => Some(&topic.id) == id || known().any(|it| inherits(topic, it)),
         None => !sources.values().flatten().any(|it| inherits(it, other)),
     })
@@ -272,7 +267,7 @@ fn header(letter: &Record, name: &str) -> Option<String> {
 fn obstacle(
     letter: &Record,
     origin: &Provenance,
-    (sources, targets): (Option<&Sources>, &Targets),
+    (sources, targets): (&Sources, &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
     let header = |name| header(letter, name);
@@ -293,9 +288,8 @@ fn obstacle(
         Some("it could replace a newer value in that compacted topic; name it with --topic".to_owned())
     } else if request.unprotected {
         None
-    } else if let Some(source) = sources
-        .filter(|it| !it.contains_key(&origin.topic))
-        .and_then(|it| it.keys().find(|it| it.ends_with(&origin.topic)))
+    } else if let Some(source) =
+        sources.keys().find(|it| it.ends_with(&origin.topic) && !sources.contains_key(&origin.topic))
     {
         Some(format!(
             "a mirror has renamed its topic to {source}; --unprotected sends it to this cluster's {}",

@@ -117,6 +117,17 @@ pub(super) fn check_config(topic: &str, entry: &ConfigEntry) -> Result<(), Refus
     of_group.unwrap_or_else(|| config::check(entry)).map_err(refuse_config)
 }
 
+/// Encrypts a new dead-letter topic if its predecessor was, unless its settings say otherwise. Tools create it without being asked to.
+pub(super) fn keep_letters_encrypted(catalog: &Catalog, name: &str, configs: &mut Vec<ConfigEntry>) {
+    let has = |key: &str| configs.iter().any(|entry| entry.key == key);
+    if has(config::DEAD_LETTERS)
+        && !has(config::ENCRYPTION)
+        && catalog.former_encrypted_names().any(|it| it == name)
+    {
+        configs.push(config::encrypted());
+    }
+}
+
 /// Adds encryption to the settings of a new topic, unless they ask for none.
 pub(super) fn require_encryption(configs: &mut Vec<ConfigEntry>) -> Result<(), Refusal> {
     match configs.iter().rfind(|entry| entry.key == config::ENCRYPTION).map(normalized) {

@@ -116,6 +116,9 @@ fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() 
             node.run(&format!("topic delete {topic}\ntopic create {topic} --config {setting}\n{redrive}"));
         assert!(report.contains("sent 1"), "{report}");
     }
+    let described =
+        node.run("topic delete dead\ngroup configure idle --dead-letter-topic dead\ntopic describe dead");
+    assert!(described.contains("encryption=on"), "{described}");
     node.wait_for_line(&["topic \"copy\" created", "acl.inherit.from=\"payroll\""]);
     assert_eq!(readers(&node, "copy"), ["cy"]);
 }

@@ -4,6 +4,7 @@
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_metadata::config::DEAD_LETTER_TOPIC;
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
@@ -76,4 +77,6 @@ fn further_permissions<'a>(catalog: &'a Catalog, command: &'a Command) -> Vec<(O
 pub fn is_setting_visible(evaluator: AclEvaluator<'_>, from: &Requester, topic: &str, key: &str) -> bool {
     let may_see = |resource| evaluator.grants(from, Operation::DescribeConfigs, resource);
     may_see(Resource::topic(topic)) && group_of_key(topic, key).map(Resource::group).is_none_or(may_see)
+    // A reader may read all that this names.
+    || key == ACL_INHERIT_FROM && evaluator.grants(from, Operation::Read, Resource::topic(topic))
 }
