@@ -16,6 +16,11 @@ use crate::mirror_updates::MirrorUpdate;
 use crate::runtime_settings::Setting;
 use crate::storage::StorageChange;
 
+/// The resource type of DescribeConfigs with which a mirror asks for [`Catalog::protecting_names`]. A resource has a topic's id as its name.
+pub const TOPIC_ID_RESOURCE: i8 = 102;
+/// A setting of every topic that tells a mirror so. It is only returned if a request names it.
+pub const HAS_TOPIC_ID_RESOURCE: &str = "mirror.describes.topic.ids";
+
 const LATER_NAMES_MAX: usize = 10_000;
 
 impl Topic {
@@ -192,6 +197,19 @@ impl Catalog {
         let trashed = Vec::from_iter(self.trashed().map(|(_, it)| it).filter(is_original));
         names.extend(trashed.into_iter().flat_map(Topic::originals));
         names
+    }
+
+    /// Returns the names that a topic is known to have had, and all whose ACLs protect its records, even if it has been deleted.
+    pub fn protecting_names(&self, id: TopicId) -> (SortedSet<&str>, SortedSet<&str>) {
+        let (topic, later) =
+            (self.by_id(id), Vec::from_iter(self.later_names.iter().filter(|it| it.topic == id)));
+        let own: SortedSet<&str> =
+            later.iter().filter_map(|it| it.former.as_deref()).chain(topic.map(|it| &*it.name)).collect();
+        let mut all: SortedSet<&str> =
+            later.iter().map(|it| &*it.name).chain(topic.into_iter().flat_map(Topic::acl_names)).collect();
+        let indirect = Vec::from_iter(all.difference(&own).flat_map(|name| self.inherited_names(name)));
+        all.extend(indirect);
+        (own, all)
     }
 
     /// Returns the names that a topic has to inherit if it comes back from the trash or from a backup under another name.

@@ -3,10 +3,11 @@
 //! Only committed records are kept, as plain batches without a producer. A mirrored partition therefore has no open transaction and no
 //! producer state, and can be promoted at any moment.
 
-use ringmain_wire::batch::{self, BatchHeader, Batches, Marker, blanks, strip_producer};
+use ringmain_wire::batch::{self, BatchHeader, Batches, Codec, Marker, RecordReader, blanks, strip_producer};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset};
 use ringmain_wire::kafka::fetch::AbortedTransaction;
+use ringmain_wire::native::queues::dead_letter;
 
 /// Batches that continue a local log.
 #[derive(Debug, Default)]
@@ -43,6 +44,21 @@ pub(crate) fn matches(local: &BatchHeader, source: Option<&BatchHeader>, is_comp
         // Either side may have compacted it. Without compaction, a batch has all its records or was aborted.
         _ => is_compacted || local.records == source.map_or(0, |source| source.records),
     }
+}
+
+/// Returns whether a broker may have written one of these batches as dead letters. It decompresses none.
+pub(crate) fn may_have_letters(fetched: &[u8]) -> bool {
+    let begins_with_letter = |batch| {
+        let reader = RecordReader::new(batch, 0).ok()?;
+        let mut headers = reader.records().next()?.ok()?.headers;
+        Some(headers.any(|(name, _)| name.starts_with(dead_letter::PREFIX.as_bytes())))
+    };
+    Batches::new(fetched).map_while(Result::ok).filter(|(header, _)| !header.is_idempotent()).any(
+        |(header, batch)| match header.codec() {
+            Ok(Codec::None) => begins_with_letter(batch) == Some(true),
+            codec => codec == Ok(Codec::Gzip),
+        },
+    )
 }
 
 /// Converts the batches of a fetch response for a log that ends at `end`.

@@ -142,16 +142,17 @@ impl Service<'_> {
             // Another loop may have taken such a partition over, at an earlier offset.
             followers
                 .retain(|it| it.borrow().leader.as_ref().is_some_and(|leader| leader.address == *address));
-            for (follower, mut result) in self.handle_response(mirror, followers, reply) {
-                if result.as_ref().is_ok_and(|batches| !batches.is_empty()) {
-                    let (id, name) =
-                        (follower.borrow().log.partition.topic, Rc::clone(&follower.borrow().name.0));
-                    result = self
-                        .check_originals(&mut client, (mirror, address), id, &name)
-                        .await
-                        .map_err(Failure::Retry)
-                        .and(result);
-                }
+            let results = self.handle_response(mirror, followers, reply);
+            let with_letters = results.iter().filter_map(|(follower, result)| {
+                let Follower { name, log, may_have_letters, .. } = &*follower.borrow();
+                (*may_have_letters && result.is_ok()).then(|| (Rc::clone(&name.0), log.partition.topic))
+            });
+            let unprotected =
+                self.check_originals(&mut client, (mirror, address), with_letters.collect()).await;
+            for (follower, result) in results {
+                let problem = unprotected.get(&follower.borrow().name.0).cloned();
+                let result =
+                    result.and_then(|batches| problem.map_or(Ok(batches), |problem| Err(problem.into())));
                 match result {
                     Ok(batches) => appending.push((follower, batches.into(), self.host.now().mono)),
                     Err(failure) => self.fail(&follower, failure).await,

@@ -41,6 +41,8 @@ pub(crate) struct Follower {
     pub(crate) has_caught_up: bool,
     /// The time of the last local record when this node became the leader, once it has been read. Zero if there is none.
     pub(crate) last_record_at: Option<TimestampMs>,
+    /// The last response [may have had dead letters](batches::may_have_letters).
+    pub(crate) may_have_letters: bool,
     /// The last response has only confirmed the last local batch, so the records after it may still fail.
     has_only_compared: bool,
     /// A high watermark that has not been reached yet, and when it was seen.
@@ -122,6 +124,7 @@ impl Follower {
             current_at: now,
             has_caught_up: false,
             last_record_at: None,
+            may_have_letters: false,
             has_only_compared: false,
             next_goal,
             error,
@@ -171,6 +174,7 @@ impl Follower {
             )?;
         self.source_start = self.source_start.max(Offset(data.log_start_offset));
         self.source_end = Some(Offset(data.high_watermark));
+        self.may_have_letters = !batches.is_empty() && batches::may_have_letters(fetched);
         self.has_only_compared =
             cursor.last.is_some() && end == cursor.end && end.get() < data.high_watermark;
         if fetched.is_empty() {

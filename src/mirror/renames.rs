@@ -1,20 +1,24 @@
-//! Has the copies that no longer get settings from the source follow their originals when those are undeleted there under other names.
+//! Has the copies that no longer get settings from the source follow their originals when those get other names or originals there.
 //! Such a copy is in the trash here, or the source has deleted its topic, perhaps before a reversal.
 
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, DEAD_LETTERS};
 use ringmain_metadata::controller::Command;
+use ringmain_metadata::inherited_acls::{HAS_TOPIC_ID_RESOURCE, TOPIC_ID_RESOURCE};
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
-use ringmain_wire::kafka::describe_configs::DescribeConfigsResponse;
+use ringmain_wire::kafka::ErrorCode;
+use ringmain_wire::kafka::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
 use ringmain_wire::native::mirror::TopicState;
 
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
-use crate::topics::{Plan, inherited, value_of};
+use crate::topics::{Plan, TOPICS_PER_REQUEST, inherited, value_of};
 use crate::{Result, Service};
 
 /// Returns those copies, with the ids of their topics at the source. A reversed mirror knows none for those that it has never followed.
@@ -94,6 +98,41 @@ impl Service<'_> {
         Ok(heirs)
     }
 
+    /// Returns the names that protect each of these topics at the source, as far as it knows and tells.
+    async fn find_protecting_names(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+        ids: &[TopicId],
+    ) -> Result<SortedMap<String, Vec<String>>> {
+        // Kafka would log every such request as an error.
+        let any = Vec::from_iter(metadata.topics.keys().take(ids.len().min(1)));
+        for reply in self.describe_topics(client, metadata, &any, Some(&[HAS_TOPIC_ID_RESOURCE])).await? {
+            let results = reply.decode::<DescribeConfigsResponse<'_>>()?.results;
+            if results.iter().any(|topic| topic.error_code == ErrorCode::None && topic.configs.is_empty()) {
+                return Ok(SortedMap::new());
+            }
+        }
+        let mut names = SortedMap::new();
+        for page in Vec::from_iter(ids.iter().map(TopicId::to_string)).chunks(TOPICS_PER_REQUEST) {
+            let resources = page.iter().map(|id| DescribeConfigsResource {
+                resource_type: TOPIC_ID_RESOURCE,
+                resource_name: id,
+                configuration_keys: None,
+            });
+            let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+            let reply = client.send(self.host, &metadata.origin, &request).await?;
+            for topic in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
+                names.insert(
+                    topic.resource_name.to_string(),
+                    inherited(mirror, &topic.configs).unwrap_or_default(),
+                );
+            }
+        }
+        Ok(names)
+    }
+
     pub(crate) async fn plan_renames(
         &self,
         client: &mut Client,
@@ -109,11 +148,23 @@ impl Service<'_> {
             .is_some();
         let heirs =
             if needs_heirs { self.find_heirs(client, mirror, metadata).await? } else { SortedMap::new() };
+        let ids = Vec::from_iter(
+            detached(&self.host.catalog(), mirror, metadata, &filter).iter().filter_map(|(_, id)| *id),
+        );
+        let protecting = self.find_protecting_names(client, mirror, metadata, &ids).await?;
         let by_id: SortedMap<_, _> = metadata.topics.iter().map(|(name, topic)| (topic.id, name)).collect();
         let catalog = self.host.catalog();
         for it @ (copy, source) in detached(&catalog, mirror, metadata, &filter) {
             let mut names = SortedSet::from_iter(
                 source.and_then(|id| by_id.get(&id)).map(|name| local_name(mirror, name)),
+            );
+            names.extend(
+                source
+                    .and_then(|id| protecting.get(&id.to_string()))
+                    .into_iter()
+                    .flatten()
+                    .filter(|it| **it != copy.name)
+                    .cloned(),
             );
             for former in original_names(&it) {
                 // Any other dead-letter topic only has letters from there.

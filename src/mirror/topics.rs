@@ -50,7 +50,7 @@ const SHORT_TOMBSTONE_LIFETIME: &str = "a key that is deleted during the first c
 /// Kafka's codes for the resource type of topics, and for a value that is set on the topic itself.
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
 const SET_ON_TOPIC: i8 = 1;
-const TOPICS_PER_REQUEST: usize = 500;
+pub(crate) const TOPICS_PER_REQUEST: usize = 500;
 
 type Settings = BTreeMap<String, String>;
 
@@ -185,39 +185,45 @@ fn stop(topic: &MirroredTopic, id: PartitionId, reason: &str) -> Option<Command>
 }
 
 impl Service<'_> {
-    /// Fails unless a dead-letter topic inherits here all that it does at the source, where that changes just before new letters arrive.
+    /// Checks that topics inherit here all that they do at the source, where that changes just before dead letters arrive. Returns why the
+    /// records of some have to wait.
     pub(crate) async fn check_originals(
         &self,
         client: &mut Client,
         (mirror, address): (&Mirror, &Rc<str>),
-        id: TopicId,
-        name: &str,
-    ) -> Result<()> {
-        if !self.host.catalog().by_id(id).is_some_and(Topic::accepts_dead_letters) {
-            return Ok(());
+        topics: SortedMap<Rc<str>, TopicId>,
+    ) -> SortedMap<Rc<str>, String> {
+        if topics.is_empty() {
+            return SortedMap::new();
         }
-        let resource = DescribeConfigsResource {
+        let resources = topics.keys().map(|name| DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: name,
-            configuration_keys: None,
-        };
-        let reply = client
-            .send(
-                self.host,
-                address,
-                &DescribeConfigsRequest { resources: vec![resource], ..Default::default() },
-            )
-            .await?;
-        for result in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
+            configuration_keys: Some(vec![ACL_INHERIT_FROM]),
+        });
+        let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+        let reply = client.send(self.host, address, &request).await;
+        let response =
+            reply.as_ref().map_err(Clone::clone).and_then(Reply::decode::<DescribeConfigsResponse<'_>>);
+        let results: Result<SortedMap<String, _>> =
+            response.map(|it| it.results.into_iter().map(|it| (it.resource_name.to_string(), it)).collect());
+        let check_topic = |name: &str, id: TopicId| {
+            let result =
+                results.as_ref().map_err(Clone::clone)?.get(name).ok_or("its settings are not described")?;
             check(result.error_code, "its settings")?;
             let is_inherited = |name: &String| {
                 self.host.catalog().by_id(id).is_some_and(|topic| topic.originals().any(|it| it == name))
             };
-            if !inherited(mirror, &result.configs)?.iter().all(is_inherited) {
-                return Err(format!("its records wait until the setting {ACL_INHERIT_FROM} is copied"));
+            if inherited(mirror, &result.configs)?.iter().all(is_inherited) {
+                Ok(())
+            } else {
+                Err(format!("its records wait until the setting {ACL_INHERIT_FROM} is copied"))
             }
-        }
-        Ok(())
+        };
+        topics
+            .iter()
+            .filter_map(|(name, &id)| Some((Rc::clone(name), check_topic(name, id).err()?)))
+            .collect()
     }
 
     /// Returns whether a drill copies a topic. The source's ACLs reach only those that a real mirror follows.

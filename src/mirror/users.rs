@@ -174,6 +174,7 @@ impl Service<'_> {
         let (plan, kept) = plan(&self.host.catalog(), mirror, &filter, &wanted);
         let is_missing = |name: &&String| {
             self.host.catalog().users().get(name).is_none()
+                && listed.results.iter().any(|it| it.user == **name)
                 && mirror.spec.source.login.as_ref().is_none_or(|it| it.user != **name)
         };
         let lists = [

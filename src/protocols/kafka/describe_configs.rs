@@ -11,6 +11,7 @@ use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_metadata::config_descriptions::{self, DescribedSetting, Kind};
 use ringmain_metadata::controller::default_replication_factor;
 use ringmain_metadata::group_settings::GroupSetting;
+use ringmain_metadata::inherited_acls::{HAS_TOPIC_ID_RESOURCE, TOPIC_ID_RESOURCE};
 use ringmain_metadata::mirror::{CLIENT_ID, SOURCE_CLUSTER};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
@@ -21,6 +22,7 @@ use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::Listener;
 use ringmain_wire::collections::SortedSet;
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
 };
@@ -100,6 +102,8 @@ impl LongList for PartialResponse {
         };
         let visible_settings = if resource.kind == user_export::RESOURCE {
             describe_user(host.authorizer(), &self.from, &resource)
+        } else if resource.kind == TOPIC_ID_RESOURCE {
+            describe_by_id(host.authorizer(), &self.from, &resource.name)
         } else if may() {
             visible_settings(host, &self.from, &resource, self.is_mirror)
         } else {
@@ -172,6 +176,13 @@ fn visible_settings<'a>(
                     setting.value = Vec::from_iter(names).join(",").into();
                 }
                 settings.extend(source_cluster(host.state.catalog.mirrors().source_of_topic(topic.id)));
+                if resource.keys.as_ref().is_some_and(|keys| keys.contains(HAS_TOPIC_ID_RESOURCE)) {
+                    settings.push(DescribedSetting::fixed(
+                        HAS_TOPIC_ID_RESOURCE,
+                        Kind::Boolean,
+                        "true".into(),
+                    ));
+                }
                 Ok(settings)
             }
             None => match host.state.refuse_if_metadata_stale() {
@@ -210,6 +221,24 @@ fn visible_settings<'a>(
 
 fn source_cluster(id: Option<&str>) -> Option<DescribedSetting<'_>> {
     id.map(|id| DescribedSetting::fixed(SOURCE_CLUSTER, Kind::Text, id.into()))
+}
+
+/// Tells a mirror which ACLs protect a topic that it has copied, and that may have been renamed or deleted since.
+fn describe_by_id<'a>(
+    authorizer: Authorizer<'a>,
+    from: &Requester,
+    id: &str,
+) -> Result<Vec<DescribedSetting<'a>>, (KafkaError, String)> {
+    let id = u128::from_str_radix(&id.replace('-', ""), 16)
+        .map_err(|_| (KafkaError::InvalidRequest, String::new()))?;
+    let (own, all) = authorizer.state.catalog.protecting_names(TopicId(id.to_be_bytes()));
+    let may_see = |name: &&str| {
+        authorizer.evaluator().grants(from, Operation::DescribeConfigs, permissions::Resource::topic(name))
+    };
+    if !own.iter().any(may_see) {
+        return Err((KafkaError::UnknownTopicId, String::new()));
+    }
+    Ok(vec![DescribedSetting::fixed(ACL_INHERIT_FROM, Kind::Text, Vec::from_iter(all).join(",").into())])
 }
 
 /// Describes a user for a mirror. Stored keys allow guessing passwords offline, so neither an anonymous client nor a trial of ACLs gets them.

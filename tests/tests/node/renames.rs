@@ -1,7 +1,9 @@
 //! Topics that are undeleted under another name, and what their clients and copies make of that.
 
+use rustix::process::Signal;
+
 use super::cluster::wait;
-use super::copies::{mirror_of, readers, start};
+use super::copies::{SECRET, mirror_of, readers, start};
 use super::directory;
 use super::reused_names::{DEAD_LETTER, create_users};
 use super::served::Served;
@@ -98,4 +100,31 @@ fn restored_letters_inherit_what_their_deleted_original_had_gained() {
         node.run(&format!("backup restore dead --as {name}"));
         assert_eq!(readers(&node, name), [""; 0], "{name}");
     }
+}
+
+#[test]
+fn a_standby_learns_what_a_topic_gained_before_the_source_deleted_it() {
+    let (source, mut node) = (start(""), Served::start(""));
+    create_users(&node);
+    let topics = ["altered", "renamed", "purged"];
+    for topic in topics {
+        source.run(&format!("topic create {topic}"));
+        source.produce(topic, SECRET);
+    }
+    node.run(&mirror_of(&source));
+    assert_eq!(topics.map(|topic| readers(&node, topic)), [["ann", "cy"]; 3]);
+    node.signal(Signal::KILL);
+    source.run(
+        "acl deny --user ann --operation read --topic hr --prefix
+         topic alter altered --set acl.inherit.from=payroll
+         topic delete altered
+         topic delete renamed
+         topic undelete renamed --as hr-1
+         topic delete hr-1
+         topic delete purged
+         topic undelete purged --as hr-2
+         topic delete hr-2 --now",
+    );
+    node.restart("");
+    wait(|| topics.map(|topic| readers(&node, topic)), |readers| *readers == [["cy"]; 3]);
 }

@@ -245,9 +245,24 @@ fn letters_do_not_return_to_a_namesake_that_lacks_what_their_topics_original_has
         node.run(DEAD_LETTER);
         assert_eq!(readers(&node, "dead"), ["cy"]);
         node.run(&format!("{changes}\ntopic create payroll --config acl.inherit.from=hr"));
-        let report = node.run("group redrive billing --topic payroll");
-        assert!(report.contains("sent 0") && report.contains("with other ACLs"), "{changes}: {report}");
+        // This user has no `describe-configs`.
+        node.run("acl allow --user cy --operation read --group billing");
+        let report = node
+            .run_as("cy", "group redrive billing --topic payroll --dead-letter-topic dead --dry-run")
+            .unwrap();
+        assert!(report.contains("would send 0") && report.contains("with other ACLs"), "{changes}: {report}");
     }
+}
+
+#[test]
+fn letters_return_to_a_new_topic_if_the_queues_other_topics_are_unrelated() {
+    let node = start("");
+    node.run(&format!("topic create other\n{DEAD_LETTER}"));
+    node.produce("other", "job");
+    node.run("topic consume other --queue billing -n 1 --ack reject\ntopic consume dead -n 2");
+    let report =
+        node.run("topic delete payroll\ntopic create payroll\ngroup redrive billing --topic payroll");
+    assert!(report.contains("sent 1"), "{report}");
 }
 
 #[test]
@@ -336,4 +351,20 @@ fn a_new_mirror_follows_the_users_of_a_deleted_one() {
     source.run("user delete bob");
     node.run(&create);
     wait(|| node.run("user list"), |users| !users.contains("bob") && users.contains("ann"));
+}
+
+#[test]
+fn a_standby_holds_back_the_first_letters_of_a_topic_that_it_already_follows() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    // Settings are copied every few seconds, which can happen between the two commands for one topic.
+    let topics = ["dead-1", "dead-2"];
+    topics.iter().for_each(|topic| drop(source.run(&format!("topic create {topic}"))));
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    for topic in topics {
+        source
+            .run(&DEAD_LETTER.replace("billing", topic).replace("topic dead\n", &format!("topic {topic}\n")));
+        assert_eq!(readers(&node, topic), ["cy"]);
+    }
 }
