@@ -19,7 +19,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
-use crate::mirror_acls::AclState;
+use crate::mirror_acls::{AclState, CopiedAccess};
 use crate::mirror_updates::StartKey;
 use crate::storage::ClusterRestore;
 
@@ -30,6 +30,8 @@ pub const SOURCE_CLUSTER: &str = "mirror.source.cluster.id";
 
 /// The leader epoch of a committed offset that no consumer has read up to since its topic became a copy, so that a mirror may set it back.
 pub const COPIED_EPOCH: LeaderEpoch = LeaderEpoch(-2);
+/// Like [`COPIED_EPOCH`], for an offset that a reversal has kept although the mirror's source has none. The mirror does not drop it.
+pub const KEPT_EPOCH: LeaderEpoch = LeaderEpoch(-3);
 
 /// A change to [`Mirrors`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -72,6 +74,8 @@ pub struct Mirrors {
     /// For each source cluster, the [users](Mirror::users) of mirrors that were deleted before their promotion. A new mirror follows them.
     pub left_users: SortedMap<String, SortedMap<String, Vec<String>>>,
     pub by_name: SortedMap<String, Mirror>,
+    /// What mirrors knew of this cluster's access control at their promotion, until their names are used again. A drill resumes from there.
+    pub(crate) before_promotion: SortedMap<String, CopiedAccess>,
     pub topics: SortedMap<TopicId, MirroredTopic>,
     /// The ACLs that mirrors have added or adopted. They remove no others.
     pub copied_acls: SortedSet<Acl>,
@@ -94,6 +98,8 @@ pub struct Mirror {
     pub is_paused: bool,
     pub options: MirrorOptions,
     pub acls: SortedMap<Acl, AclState>,
+    /// Only drills have reversed it, so the source's ACLs have never been derived from this cluster's.
+    pub has_only_drills: bool,
     /// The topics that this cluster has created for itself while the mirror existed, under the ACLs that it had copied.
     pub later_topics: SortedSet<TopicId>,
     /// The quotas that it has copied.
@@ -120,6 +126,7 @@ impl Mirror {
             scratch: self.scratch.clone(),
             is_promoted: self.is_promoted,
             is_paused: self.is_paused,
+            has_only_drills: self.has_only_drills,
             is_disconnected: self.is_disconnected,
             ..Self::default()
         }
@@ -221,9 +228,10 @@ impl Catalog {
     }
 
     pub(crate) fn apply_mirror(&mut self, change: MirrorChange) -> PartitionChanges {
-        let Mirrors { by_name, topics, left_users, .. } = &mut self.storage.mirrors;
+        let Mirrors { by_name, topics, left_users, before_promotion, .. } = &mut self.storage.mirrors;
         match change {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
+                before_promotion.remove(&spec.name);
                 let mirror = by_name.entry(spec.name.clone()).or_default();
                 (mirror.spec, mirror.cluster, mirror.scratch) = (spec, cluster, scratch);
                 mirror.is_paused = matches!(self.storage.restore, ClusterRestore::Running(_));
@@ -294,6 +302,9 @@ impl Catalog {
                     }
                 }
                 if let Some(promoted) = by_name.get_mut(&mirror).filter(|_| is_whole) {
+                    if !promoted.is_promoted && promoted.scratch.is_none() {
+                        before_promotion.insert(mirror.clone(), CopiedAccess::of(promoted));
+                    }
                     promoted.is_promoted = true;
                     // Those that differ from now on have changed while this cluster was the primary.
                     promoted.users.retain(|user, known| {

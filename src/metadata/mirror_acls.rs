@@ -1,11 +1,13 @@
 //! Which ACLs come from mirrors. It follows from the order of the records: a mirror tracks an ACL, and then adds it.
 
 use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
+use ringmain_access::quotas::Quotas;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{MirrorOptions, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 
-use crate::mirror::Mirrors;
+use crate::mirror::{Mirror, Mirrors};
 
 /// What has become of an ACL that concerns a mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +18,37 @@ pub enum AclState {
     Present,
     /// It was removed here. That is remembered even if the source lacks it, because the source may be about to copy it from here.
     Removed,
+}
+
+/// The fields of a [`Mirror`] that tell its copies from this cluster's own changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CopiedAccess {
+    acls: SortedMap<Acl, AclState>,
+    has_only_drills: bool,
+    later_topics: SortedSet<TopicId>,
+    quotas: Quotas,
+    users: SortedMap<String, Vec<String>>,
+}
+
+impl CopiedAccess {
+    pub(crate) fn of(mirror: &Mirror) -> Self {
+        let Mirror { acls, later_topics, quotas, users, .. } = mirror.clone();
+        let has_only_drills = mirror.has_only_drills || !mirror.options.adopts_acls;
+        Self { acls, has_only_drills, later_topics, quotas, users }
+    }
+
+    /// Gives them to a new mirror. ACLs may have been added to the `existing` ones, or removed, meanwhile.
+    pub(crate) fn resume(self, mirror: &mut Mirror, existing: &Permissions) {
+        let Self { mut acls, has_only_drills, later_topics, quotas, users } = self;
+        mirror.has_only_drills = has_only_drills;
+        acls.retain(|acl, state| {
+            *state == AclState::Present || *state == AclState::Removed && !existing.has(acl)
+        });
+        acls.iter_mut()
+            .filter(|(acl, _)| !existing.has(acl))
+            .for_each(|(_, state)| *state = AclState::Removed);
+        (mirror.acls, mirror.later_topics, mirror.quotas, mirror.users) = (acls, later_topics, quotas, users);
+    }
 }
 
 impl Mirrors {

@@ -107,6 +107,13 @@ impl Catalog {
         };
         mirror.users.iter().filter(is_followed).map(|(name, _)| name.clone()).collect()
     }
+
+    /// Returns the users that a mirror has copied, and that have been changed or deleted here since.
+    pub fn changed_users(&self, mirror: &Mirror) -> Vec<String> {
+        let changed =
+            mirror.users.iter().filter(|(name, known)| !known.contains(&fingerprint(self.users.get(name))));
+        changed.map(|(name, _)| name.clone()).collect()
+    }
 }
 
 /// Returns a mirror's pattern for topics, extended so that it also selects `names`.

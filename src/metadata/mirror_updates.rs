@@ -46,6 +46,8 @@ pub struct Definition {
     pub starts: Vec<(StartKey, Vec<Offset>)>,
     /// Adds to the mirror's [`returning`](Mirror::returning) topics.
     pub returning: Vec<StartKey>,
+    /// It continues with the users, ACLs and quotas that the promoted mirror of this name had copied.
+    pub resumes_access: bool,
 }
 
 impl Definition {
@@ -79,9 +81,16 @@ impl Catalog {
         let mirrors = &mut self.storage.mirrors;
         match update {
             MirrorUpdate::Set(definition) => {
+                let resumed = mirrors
+                    .before_promotion
+                    .remove(&definition.spec.name)
+                    .filter(|_| definition.resumes_access);
                 let changes = self.apply_mirror(definition.change());
                 let (Definition { spec, options, starts, returning, .. }, mirrors) =
                     (*definition, &mut self.storage.mirrors);
+                if let Some((access, mirror)) = resumed.zip(mirrors.by_name.get_mut(&spec.name)) {
+                    access.resume(mirror, &self.permissions);
+                }
                 mirrors.set_options(&spec.name, options);
                 mirrors.by_name.entry(spec.name).and_modify(|mirror| {
                     mirror.starts.extend(starts);

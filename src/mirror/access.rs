@@ -69,7 +69,8 @@ impl Service<'_> {
                 topics,
                 groups,
                 originals: plan.originals.clone(),
-                is_reversed: mirror.options.adopts_acls,
+                is_reversed: mirror.options.adopts_acls
+                    && !self.mirror(name).is_ok_and(|it| it.has_only_drills),
             })
         };
         // With a prefix, this cluster has clients of its own.

@@ -26,6 +26,8 @@ use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Position};
 use crate::{Result, Service, users};
 
+const REVERSED_BY_DRILL: &str = "a drill has reversed this mirror, so it copies no users or ACLs; promote and reverse it to finish the drill";
+
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;
 /// The limit on a mirror's options, most of which are certificates.
@@ -46,7 +48,9 @@ pub(crate) fn some_of(items: &[impl Display]) -> String {
 }
 
 pub(crate) fn access_problem(error: &str) -> String {
-    format!("ACLs and quotas are not copied: {error}; --no-access leaves them out")
+    format!(
+        "ACLs and quotas are not copied: {error}; allow the mirror's user that on the cluster that it reads, or create the mirror with --no-access"
+    )
 }
 
 fn check_mirror(mirror @ Mirror { spec, options, .. }: &Mirror) -> Result<()> {
@@ -136,7 +140,8 @@ impl Service<'_> {
     }
 
     pub(crate) async fn create(&self, request: CreateMirrorRequest) -> Result<MirrorStatus> {
-        let CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning } = request;
+        let CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning, resumes_access } =
+            request;
         let (before, start) = (self.mirror(&spec.name).unwrap_or_default().options, options.start);
         let options = MirrorOptions {
             adopts_acls: options.adopts_acls || before.adopts_acls,
@@ -179,7 +184,7 @@ impl Service<'_> {
         };
         let mut adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
         adopted.extend(adopt_users.into_iter().map(track));
-        self.define(mirror, adopted).await
+        self.define(mirror, adopted, resumes_access).await
     }
 
     async fn create_scratch(&self, of: &str, name: String, scratch: Scratch) -> Result<MirrorStatus> {
@@ -196,11 +201,12 @@ impl Service<'_> {
             adopts_acls: false,
             is_on_origin: false,
             users: None,
+            suspended: None,
             ..options
         };
         let mut mirror = Mirror { spec, options, scratch: Some(scratch), starts, ..Mirror::default() };
         self.connect(&mut mirror).await?;
-        self.define(mirror, Vec::new()).await
+        self.define(mirror, Vec::new(), false).await
     }
 
     /// Checks a new mirror, and gives it the id of its source.
@@ -226,7 +232,12 @@ impl Service<'_> {
     }
 
     /// Stores a mirror, has it follow the `adopted` topics and users, and copies what it can at once.
-    async fn define(&self, mirror: Mirror, adopted: Vec<Command>) -> Result<MirrorStatus> {
+    async fn define(
+        &self,
+        mirror: Mirror,
+        adopted: Vec<Command>,
+        resumes_access: bool,
+    ) -> Result<MirrorStatus> {
         let before = self.mirror(&mirror.spec.name).ok();
         let range = if mirror.scratch.is_some() { 0 } else { 1 + self.host.random() % PRODUCER_RANGES };
         let Mirror { spec, options, cluster, scratch, starts, returning, .. } = mirror.clone();
@@ -239,6 +250,7 @@ impl Service<'_> {
             producers_from,
             starts: starts.into_iter().collect(),
             returning: returning.into_iter().collect(),
+            resumes_access,
         };
         if rpc::encode(&definition.starts).len() > STARTS_BYTES_MAX {
             return Err(
@@ -379,6 +391,7 @@ impl Service<'_> {
             let groups = some_of(&Vec::from_iter(&report.before_start));
             format!("these groups have not reached the mirror's --start at the source, and skip the records before it here ({groups})")
         }));
+        status.notes.extend(mirror.options.suspended.as_ref().map(|_| REVERSED_BY_DRILL.to_owned()));
         status.groups = report.groups_with(&Committed::Done);
         if !mirror.is_promoted {
             status.notes.extend(report.is_fenced.then(|| FENCED.to_owned()));

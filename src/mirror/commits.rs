@@ -2,11 +2,14 @@
 
 use futures_util::future::join_all;
 use ringmain_coordinators::groups::{
-    self, Caller, CommitOffset, CommitOffsets, FetchOffsets, GroupError, GroupReply, OFFSETS_TOPIC, Request,
+    self, Caller, CommitOffset, CommitOffsets, DeleteOffsets, FetchOffsets, GroupError, GroupReply,
+    OFFSETS_TOPIC, Request,
 };
+use ringmain_metadata::level::Level;
+use ringmain_metadata::mirror::{COPIED_EPOCH, KEPT_EPOCH};
 use ringmain_service::rpc::{self, Rpc};
-use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{
     QueueAction, QueueDescription, QueueError, QueueGroupResponse, QueuePartition,
 };
@@ -26,23 +29,33 @@ fn keep_local(group: &mut GroupOffsets, read: &SortedMap<PartitionId, Offset>) -
 }
 
 impl Service<'_> {
-    /// Has each group's coordinator store its offsets. Groups that have no result can be tried again.
-    pub(crate) async fn store_offsets(&self, groups: &[Group]) -> SortedMap<String, Committed> {
+    /// Has each group's coordinator store its offsets. In the `complete` topics the source has no others, so those that were copied
+    /// earlier are dropped. Groups that have no result can be tried again.
+    pub(crate) async fn store_offsets(
+        &self,
+        groups: &[Group],
+        complete: &SortedSet<TopicId>,
+    ) -> SortedMap<String, Committed> {
         let of_kind =
             |is_queue| groups.iter().filter(move |it| it.is_queue == is_queue).map(|it| it.offsets.clone());
-        let nodes = rpc::call_all::<Vec<(String, Committed)>>(
-            &self.host.node,
-            &Rpc::Commit(of_kind(false).collect()),
-            rpc::TIMEOUT,
-        )
-        .await;
-        let queues = join_all(of_kind(true).map(|queue| self.move_queue(queue))).await;
+        let request = if self.host.node.role().await.level < Level::COPIES {
+            Rpc::Commit(of_kind(false).collect())
+        } else {
+            Rpc::ReplaceOffsets(Box::new((of_kind(false).collect(), complete.iter().copied().collect())))
+        };
+        let nodes = rpc::call_all::<Vec<(String, Committed)>>(&self.host.node, &request, rpc::TIMEOUT).await;
+        let queues = join_all(of_kind(true).map(|queue| self.move_queue(queue, complete))).await;
         nodes.into_values().flatten().chain(queues.into_iter().flatten()).collect()
     }
 
     /// Commits the offsets of those of `groups` that this node coordinates.
-    pub(crate) async fn commit_here(&self, groups: Vec<GroupOffsets>) -> Vec<(String, Committed)> {
-        join_all(groups.into_iter().map(|group| self.commit_group(group)))
+    pub(crate) async fn commit_here(
+        &self,
+        groups: Vec<GroupOffsets>,
+        complete: Vec<TopicId>,
+    ) -> Vec<(String, Committed)> {
+        let complete = SortedSet::from_iter(complete);
+        join_all(groups.into_iter().map(|group| self.commit_group(group, &complete)))
             .await
             .into_iter()
             .flatten()
@@ -79,15 +92,34 @@ impl Service<'_> {
         Some(offsets)
     }
 
-    async fn commit_group(&self, mut group: GroupOffsets) -> Option<(String, Committed)> {
+    async fn commit_group(
+        &self,
+        mut group: GroupOffsets,
+        complete: &SortedSet<TopicId>,
+    ) -> Option<(String, Committed)> {
         let local = self.local_offsets(&group.group).await?;
-        let is_copied = |it: &groups::Committed| it.leader_epoch == groups::Committed::COPIED_EPOCH;
+        let is_copied = |it: &groups::Committed| [COPIED_EPOCH, KEPT_EPOCH].contains(&it.leader_epoch);
+        let wanted: SortedSet<PartitionId> = group.offsets.iter().map(|(id, ..)| *id).collect();
+        let stale = local.iter().filter(|(id, it)| {
+            it.leader_epoch == COPIED_EPOCH && complete.contains(&id.topic) && !wanted.contains(id)
+        });
+        let partitions: Vec<_> =
+            stale.filter_map(|(id, _)| Some((self.unpromoted_name(*id)?, id.index))).collect();
+        if !partitions.is_empty() {
+            let delete = Request::DeleteOffsets(DeleteOffsets { group: group.group.clone(), partitions });
+            let GroupReply::DeleteOffsets(results) = self.host.call_group(delete).await else { return None };
+            if let Err(error) = results.and_then(|results| results.into_iter().collect::<Result<(), _>>()) {
+                return (!is_transient(&error)).then_some((group.group, Committed::InUse));
+            }
+        }
         let read = local.iter().filter(|(_, it)| !is_copied(it)).map(|(&id, it)| (id, it.offset)).collect();
         let result = if keep_local(&mut group, &read) { Committed::InUse } else { Committed::Done };
         let fresh_from = self.host.now().wall.get() - REFRESH_INTERVAL_MS;
         let is_stored = |(id, offset, metadata): &(PartitionId, Offset, String)| {
             local.get(id).is_some_and(|it| {
-                (it.offset, &it.metadata) == (*offset, metadata) && is_copied(it) && it.at.get() > fresh_from
+                (it.offset, &it.metadata) == (*offset, metadata)
+                    && it.leader_epoch == COPIED_EPOCH
+                    && it.at.get() > fresh_from
             })
         };
         if group.offsets.iter().all(is_stored) {
@@ -99,7 +131,7 @@ impl Service<'_> {
                 topic,
                 partition: id.index,
                 offset: *offset,
-                leader_epoch: groups::Committed::COPIED_EPOCH,
+                leader_epoch: COPIED_EPOCH,
                 metadata,
             })
         };
@@ -124,7 +156,11 @@ impl Service<'_> {
     }
 
     /// Sets the start offsets of a share group.
-    async fn move_queue(&self, mut queue: GroupOffsets) -> Option<(String, Committed)> {
+    async fn move_queue(
+        &self,
+        mut queue: GroupOffsets,
+        complete: &SortedSet<TopicId>,
+    ) -> Option<(String, Committed)> {
         let failed = |error| match error {
             QueueError::NotLeader
             | QueueError::Loading
@@ -144,7 +180,20 @@ impl Service<'_> {
         let local: SortedMap<_, _> = partitions.iter().map(|it| (it.partition, it.start)).collect();
         // A state has no epoch until a leader has delivered from it.
         let read = partitions.iter().zip(states).filter(|(_, state)| state.leader_epoch >= LeaderEpoch(0));
-        let read = read.map(|(it, _)| (it.partition, it.start)).collect();
+        let read: SortedMap<_, _> = read.map(|(it, _)| (it.partition, it.start)).collect();
+        let needed: SortedSet<TopicId> =
+            queue.offsets.iter().map(|(id, ..)| id).chain(read.keys()).map(|id| id.topic).collect();
+        let stale = local.keys().filter(|id| complete.contains(&id.topic) && !needed.contains(&id.topic));
+        let stale: SortedSet<TopicId> =
+            stale.filter_map(|id| self.unpromoted_name(*id).map(|_| id.topic)).collect();
+        if !stale.is_empty()
+            && let (QueueGroupResponse::Failed(error), _) = self
+                .host
+                .call_queue(&queue.group, QueueAction::DeleteOffsets(stale.into_iter().collect()))
+                .await
+        {
+            return Some((queue.group, failed(error)?));
+        }
         let is_in_use = keep_local(&mut queue, &read);
         // A state at the source's offset is replaced too, so that it follows a later seek backwards.
         let changed = queue

@@ -9,7 +9,7 @@ use core::time::Duration;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::mirror::TopicState;
 
 use crate::controller::{Copier, Session, about, leaders};
@@ -197,9 +197,17 @@ impl Service<'_> {
         groups.retain(|Group { offsets: it, .. }| {
             !it.offsets.is_empty() && copier.committed.get(&it.group).is_none_or(|(last, _)| last != it)
         });
+        let is_complete = |topic: &TopicId| {
+            let catalog = self.host.catalog();
+            catalog
+                .by_id(*topic)
+                .is_some_and(|it| it.partition_ids().all(|id| self.is_copied(id) && ends.contains_key(&id)))
+        };
+        let mut complete: SortedSet<TopicId> = ends.keys().map(|id| id.topic).collect();
+        complete.retain(is_complete);
         let mut pending = None;
         for page in groups.chunks(GROUPS_PER_COMMIT) {
-            let mut results = self.store_offsets(page).await;
+            let mut results = self.store_offsets(page, &complete).await;
             for Group { offsets: group, is_queue, .. } in page {
                 let Some((name, result)) = results.remove_entry(&group.group) else {
                     pending = Some(format!("the coordinator of group {:?} is not ready", group.group));

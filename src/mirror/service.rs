@@ -108,7 +108,8 @@ impl<'s> Service<'s> {
                     &self.create(*request).await.map(|status| StorageResponse::Mirrors(vec![status])),
                 ),
                 Rpc::MirrorProgress => rpc::encode(&self.progress().await),
-                Rpc::Commit(groups) => rpc::encode(&self.commit_here(groups).await),
+                Rpc::Commit(groups) => rpc::encode(&self.commit_here(groups, Vec::new()).await),
+                Rpc::ReplaceOffsets(request) => rpc::encode(&self.commit_here(request.0, request.1).await),
                 other => return Err(other),
             })
         })

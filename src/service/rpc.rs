@@ -67,6 +67,8 @@ pub enum Rpc {
     CreateMirror(Box<CreateMirrorRequest>),
     /// `Result<(), String>`, from the controller, once it has repeated the changes of the prefix's later history.
     AdoptChanges,
+    /// Like [`Self::Commit`], and drops the other offsets that the groups have been given in these topics.
+    ReplaceOffsets(Box<(Vec<GroupOffsets>, Vec<TopicId>)>),
 }
 
 /// A controller's request to upload a partition up to an offset.

@@ -122,6 +122,7 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
             (details.options, details.source_ids) = (mirror.options.clone(), source_ids);
             // A reverse mirror would delete one that has become a super user.
             details.users = catalog.users_to_follow_back(mirror);
+            details.changed_users = catalog.changed_users(mirror);
             BackupResponse::Mirror(details)
         }
         BackupRequest::DisconnectMirror { of, name } => {

@@ -294,7 +294,11 @@ impl Service {
                 Rpc::TierEnds => encode(&leader::tier_ends(self)),
                 Rpc::Repair(request) => encode(&repair::handle_request(self, *request).await),
                 Rpc::RestoreFailure(topic) => encode(&fill::failure(self, topic)),
-                Rpc::MirrorProgress | Rpc::Commit(_) | Rpc::CreateMirror(_) | Rpc::IsRunning(_) => {
+                Rpc::MirrorProgress
+                | Rpc::Commit(_)
+                | Rpc::ReplaceOffsets(_)
+                | Rpc::CreateMirror(_)
+                | Rpc::IsRunning(_) => {
                     return None;
                 }
             })

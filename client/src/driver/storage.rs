@@ -267,6 +267,16 @@ impl Client {
         }
     }
 
+    /// Returns whether the node knows the options that mirrors have gained since release 0.3.0. May change with any release.
+    #[doc(hidden)]
+    pub async fn has_mirror_options(&self) -> bool {
+        let request = AdminRequest::backup(BackupRequest::DescribeMirror(String::new()));
+        !self
+            .send_admin::<BackupResponse>(request)
+            .await
+            .is_err_and(|error| error.code() == ErrorCode::UnsupportedVersion)
+    }
+
     /// Simulates the loss of the source of the mirror `of`, on the drill's mirror `name`. May change with any release.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! The sequence of a drill.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ringmain_client::{Client, CreateTopicRequest, GroupOffset};
@@ -10,10 +10,11 @@ use ringmain_wire::native::mirror::{GROUPS_IN_USE, MirrorRequest, MirrorStatus, 
 use ringmain_wire::plural::counted;
 use uuid::Uuid;
 
+use super::access::AccessChanges;
 use super::checks::{self, Comparison, LAG_MAX_MS, Samples, failed};
 use super::report::{Finding, Report, Rpo, Step};
 use super::traffic::{self, Traffic};
-use super::{DrillArguments, hook};
+use super::{DrillArguments, access, hook};
 use crate::clock::{instant, now};
 use crate::common::Format;
 use crate::failure::{Failure, note};
@@ -80,6 +81,10 @@ pub(super) struct Drill<'a> {
     prefix: String,
     since: TimestampMs,
     traffic: Traffic,
+    /// The standby's users that differed from the primary's before the drill.
+    changed_users: BTreeSet<String>,
+    /// Set once the standby is promoted.
+    access_changes: Option<AccessChanges>,
     recorder: Recorder,
 }
 
@@ -98,7 +103,18 @@ impl<'a> Drill<'a> {
         let report = Report::new(&mirror.name, cluster, arguments.for_real, started);
         let recorder = Recorder { report, interrupts, is_interrupted: false, wait: arguments.wait, format };
         let traffic = Traffic::new(mirror.clone(), format!("__{scratch}.test"), arguments.sample);
-        Self { standby, mirror, arguments, prefix: format!("{scratch}."), scratch, since, traffic, recorder }
+        Self {
+            standby,
+            mirror,
+            arguments,
+            prefix: format!("{scratch}."),
+            scratch,
+            since,
+            traffic,
+            changed_users: BTreeSet::new(),
+            access_changes: None,
+            recorder,
+        }
     }
 
     /// Runs the drill: for real if there is a `reversal`.
@@ -116,7 +132,7 @@ impl<'a> Drill<'a> {
     }
 
     async fn check_readiness(&mut self, reversal: Option<&Reversal>) -> Option<()> {
-        let Self { standby, mirror, recorder, .. } = self;
+        let Self { standby, mirror, recorder, changed_users, .. } = self;
         checks::await_lag(standby, mirror).await;
         let lag_ms = checks::lag(mirror).map(|(_, lag_ms)| lag_ms);
         let results = [
@@ -145,7 +161,8 @@ impl<'a> Drill<'a> {
                         topic.name
                     )));
                 }
-                reversal.check_keeps_access(mirror).await?;
+                access::check_supported(reversal).await?;
+                *changed_users = access::changed_users(standby, &mirror.name).await?;
                 Ok("the primary can reach this cluster".to_owned())
             };
             recorder.step(Step::WAY_BACK, dry_run).await?;
@@ -280,6 +297,9 @@ impl<'a> Drill<'a> {
         self.detect().await;
         let promotion = async {
             let status = promoted.insert(promote(&standby, &name, None, !is_real, None, format).await?);
+            if is_real {
+                self.access_changes = Some(AccessChanges::since_now(&standby).await?);
+            }
             Ok(format!(
                 "{}, {}",
                 counted(status.topics.len(), "topic"),
@@ -352,21 +372,23 @@ impl<'a> Drill<'a> {
     async fn fail_back(&mut self, reversal: &Reversal, promoted: &MirrorStatus) -> Option<()> {
         let (name, format) = (&promoted.name, self.recorder.format);
         let (mut lost, mut returned) = (0, MirrorStatus::default());
+        let mut access = self.access_changes.take()?;
         let reverse = async {
-            lost = reversal.reverse(promoted, false, None, format).await?.saved_records();
+            lost = reversal.without_access().reverse(promoted, false, None, format).await?.saved_records();
             checks::caught_up(&reversal.old, name, promoted).await
         };
-        self.recorder.step(Step::REVERSE, reverse).await?;
+        self.recorder.step(Step::REVERSE, access.guard(reversal, reverse)).await?;
         self.record_rpo(Some((lost, 0)));
         let promotion = async {
             returned = promote(&reversal.old, name, None, false, None, format).await?;
             Ok("the primary accepts producers".to_owned())
         };
-        self.recorder.step(Step::FAILBACK, promotion).await?;
+        self.recorder.step(Step::FAILBACK, access.guard(reversal, promotion)).await?;
         // The standby is needed whether or not the clients have followed.
         self.switch(Step::SWITCH_BACK, "primary", &reversal.old_address, "").await;
         let opposite = reversal.opposite(self.arguments.broker.broker.clone(), promoted.brokers.clone());
         let restore = async {
+            access.finish(reversal).await?;
             let lost = opposite.reverse(&returned, false, None, format).await?.saved_records();
             if lost > 0 {
                 return Err(failed(format!(
@@ -377,6 +399,10 @@ impl<'a> Drill<'a> {
             checks::caught_up(&self.standby, name, &returned).await
         };
         self.recorder.step(Step::RESTORE, restore).await?;
+        let compare = async {
+            access.check_none(&self.changed_users, &access::changed_users(&self.standby, name).await?)
+        };
+        self.recorder.step(Step::ACCESS, compare).await;
         let moves_applications = self.moves_applications();
         let watch = async {
             if moves_applications {

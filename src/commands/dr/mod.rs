@@ -1,5 +1,6 @@
 //! `ringmain dr …`.
 
+mod access;
 mod checks;
 mod drill;
 mod hook;

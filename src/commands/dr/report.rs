@@ -50,6 +50,7 @@ impl Step {
     pub(super) const FAILBACK: Self = Self::new("failback", "fail back").within(5);
     pub(super) const SWITCH_BACK: Self = Self::new("switch_back", "switch clients back").within(1);
     pub(super) const RESTORE: Self = Self::new("restore", "restore the standby's mirror");
+    pub(super) const ACCESS: Self = Self::new("access", "users and ACLs are as they were");
     pub(super) const WATCH: Self = Self::new("watch", "watch the primary").within(5);
 
     const fn new(id: &'static str, title: &'static str) -> Self {

@@ -1,12 +1,9 @@
 //! The part of `mirror reverse` that takes rights away on the old primary, which the reverse mirror would not.
 
-use ringmain_access::permissions::{ANY, Acl, Force, Kind, Operation, denials_to_keep, without_memberships};
-use ringmain_admin::documents::mirror::printable;
+use ringmain_access::permissions::{ANY, Acl, Force, Kind, Operation, denials_to_keep};
 use ringmain_client::{Client, TopicSummary};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
 use ringmain_metadata::inherited_acls::for_earlier_records;
-use ringmain_metadata::mirror::Mirror;
-use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
@@ -17,18 +14,8 @@ use super::reverse::Reversal;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
-const ALIGN_ACLS: &str = "a failback would repeat that there, so first align the clusters with `ringmain acl remove`, `acl allow` or `acl deny`";
-
-/// What a reversal changes on the old primary.
-struct AclChanges {
-    /// Denials that keep closed the records that only it has.
-    added: Vec<Acl>,
-    /// The ACLs that only it has.
-    removed: SortedSet<Acl>,
-}
-
 /// Returns all ACLs of a cluster.
-async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
+pub(crate) async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
     Ok(client.list_acls().await?.acls.into_iter().flat_map(Acl::parse).collect())
 }
 
@@ -42,60 +29,13 @@ fn is_granted(acls: &SortedSet<Acl>, acl: &Acl, topic: &str) -> bool {
 }
 
 impl Reversal {
-    /// Fails if a reversal would change the old primary's users or ACLs.
-    pub(crate) async fn check_keeps_access(&self, status: &MirrorStatus) -> Result<(), Failure> {
-        let refuse = |what: String| Err(Failure::failed("check_failed", format!("this cluster {what}")));
-        if status.copies_access {
-            let (old, new) = (acls(&self.old).await?, acls(&self.new).await?);
-            let further = if self.options.limits_acls(&status.pattern) {
-                let old = without_memberships(&old);
-                let opens = |acl: &Acl| {
-                    status
-                        .topics
-                        .iter()
-                        .any(|it| acl.is_for_topic(&it.name) && !is_granted(&old, acl, &it.name))
-                };
-                without_memberships(&new).into_iter().find(|acl| acl.is_allowed && opens(acl))
-            } else {
-                new.difference(&old).next().cloned()
-            };
-            let lost = self
-                .acl_changes(status, &self.old.list_topics(false).await?)
-                .await?
-                .removed
-                .into_iter()
-                .next();
-            for (acl, what) in
-                [(further, "has ACLs that the primary lacks"), (lost, "lacks ACLs that the primary has")]
-            {
-                acl.map_or(Ok(()), |acl| {
-                    refuse(format!("{what}, such as: {}; {ALIGN_ACLS}", printable(&acl.to_string())))
-                })?;
-            }
-        }
-        if self.options.users.is_some() {
-            let filter = Filter::of_users(&Mirror { options: self.options.clone(), ..Mirror::default() });
-            let (filter, old) = (
-                filter.map_err(|problem| Failure::failed("invalid_pattern", problem))?,
-                self.old.list_users().await?,
-            );
-            let mut new = self.new.list_users().await?;
-            new.retain(|user| {
-                if user.is_super { filter.spells_out(&user.name) } else { filter.matches(&user.name) }
-            });
-            let further = new.iter().find(|user| old.iter().all(|it| it.name != user.name));
-            further.map_or(Ok(()), |user| {
-                refuse(format!("has users that the primary lacks, such as {:?}", user.name))
-            })?;
-        }
-        Ok(())
-    }
-
-    async fn acl_changes(
+    /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
+    pub(super) async fn prepare_acls(
         &self,
         status: &MirrorStatus,
         existing: &[TopicSummary],
-    ) -> Result<AclChanges, Failure> {
+        format: Format,
+    ) -> Result<(), Failure> {
         let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
         let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
         let mut trashed: SortedSet<String> =
@@ -147,18 +87,7 @@ impl Reversal {
         let after = before.difference(&removed).chain(added).cloned().collect();
         let mut add = denials_to_keep(&before, &after, &own);
         add.extend(removed.iter().flat_map(|acl| for_earlier_records(acl, &trashed)));
-        Ok(AclChanges { added: add.into_iter().collect(), removed })
-    }
-
-    /// Removes the ACLs that only the old primary has, and keeps the records that only it has closed.
-    pub(super) async fn prepare_acls(
-        &self,
-        status: &MirrorStatus,
-        existing: &[TopicSummary],
-        format: Format,
-    ) -> Result<(), Failure> {
-        let AclChanges { added, removed } = self.acl_changes(status, existing).await?;
-        let add: Vec<AclEntry> = added.iter().map(Acl::entry).collect();
+        let add: Vec<AclEntry> = add.iter().map(Acl::entry).collect();
         if !add.is_empty() {
             let message =
                 format!("added {} for records that only the old primary has", counted(add.len(), "deny ACL"));

@@ -104,6 +104,7 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
         copies_all_acls: arguments.all_acls,
         adopts_acls: false,
         is_on_origin: false,
+        suspended: None,
         prefix: arguments.prefix.clone().unwrap_or_default(),
         excluded_topics: arguments.exclude_topics.clone().unwrap_or_default(),
         groups: arguments.groups.clone(),

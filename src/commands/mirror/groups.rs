@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{Client, ClientError, GroupListing, GroupOffset, Start};
-use ringmain_metadata::mirror::COPIED_EPOCH;
+use ringmain_metadata::mirror::{COPIED_EPOCH, KEPT_EPOCH};
 
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueuePartition, SHARE_PROTOCOL_TYPE};
@@ -55,8 +55,10 @@ pub(super) async fn set_back(
         let mut is_behind = false;
         offsets.retain(|it| topics.contains_key(&*it.topic) && it.offset >= Offset::ZERO);
         for it in &mut offsets {
-            let earlier = match promoted.remove(&(it.topic.clone(), it.partition)) {
-                Some(promoted) => promoted,
+            let promoted = promoted.remove(&(it.topic.clone(), it.partition));
+            it.leader_epoch = if promoted.is_none() && is_copied(group) { KEPT_EPOCH } else { COPIED_EPOCH };
+            let earlier = match promoted {
+                Some(promoted) => GroupOffset { leader_epoch: COPIED_EPOCH, ..promoted },
                 None if has_gaps && is_copied(group) => {
                     let offset = old.offset_of(&it.topic, it.partition, Start::Beginning).await?;
                     repeated.extend(
@@ -120,7 +122,6 @@ pub(super) async fn set_offsets(
         let start = |it: &GroupOffset| (PartitionId::new(topics[&*it.topic], it.partition), it.offset);
         client.alter_queue_offsets(&listing.group, offsets.iter().map(start).collect()).await
     } else {
-        let offsets = offsets.into_iter().map(|it| GroupOffset { leader_epoch: COPIED_EPOCH, ..it });
-        client.commit_offsets(&listing.group, offsets.collect()).await
+        client.commit_offsets(&listing.group, offsets).await
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{AlterTopicRequest, Client, ConfigEntry, GroupListing, GroupOffset};
 use ringmain_metadata::config::is_for_tier;
+use ringmain_metadata::mirror::COPIED_EPOCH;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::mirror::MirrorStatus;
 
@@ -82,6 +83,7 @@ impl<'a> Replacements<'a> {
                     .get(&*it.topic)
                     .is_some_and(|topic| (it.partition.get() as usize) < topic.partitions.len())
             });
+            offsets.iter_mut().for_each(|it| it.leader_epoch = COPIED_EPOCH);
             if !offsets.is_empty()
                 && let Err(error) = groups::set_offsets(self.old, listing, offsets, &ids).await
             {

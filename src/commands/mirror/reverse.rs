@@ -15,7 +15,7 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
-    NAME_TAKEN, Source, TopicState, TopicStatus,
+    NAME_TAKEN, Source, SuspendedAccess, TopicState, TopicStatus,
 };
 use ringmain_wire::plural::counted;
 
@@ -100,6 +100,9 @@ pub(crate) struct Reversal {
     pub(crate) source: Source,
     /// The options of the reverse mirror.
     pub(crate) options: MirrorOptions,
+    copies_access: bool,
+    /// Whether it ends a drill, in which `old` has kept its users and ACLs as they were.
+    resumes_access: bool,
     security: Security,
     save_to: PathBuf,
     saves_plaintext: bool,
@@ -162,7 +165,11 @@ impl Reversal {
         route: &RouteArguments,
         security: Security,
     ) -> Result<Self, Failure> {
-        let options = new.mirror_details(&status.name).await?.options;
+        let mut options = new.mirror_details(&status.name).await?.options;
+        let (mut copies_access, resumes_access) = (status.copies_access, options.suspended.is_some());
+        if let Some(suspended) = options.suspended.take() {
+            (copies_access, options.users) = (suspended.copies_access, suspended.users);
+        }
         if !options.prefix.is_empty() {
             let failure = Failure::failed(
                 "not_reversible",
@@ -176,7 +183,7 @@ impl Reversal {
                 .hint("save those that are needed, and add --discard-history"));
         }
         let (adopts_acls, token_endpoint) =
-            (status.copies_access || options.users.is_some(), route.source.token_endpoint()?);
+            (copies_access || options.users.is_some(), route.source.token_endpoint()?);
         let options = MirrorOptions {
             adopts_acls,
             is_on_origin: !options.is_on_origin,
@@ -208,10 +215,34 @@ impl Reversal {
         }
         let source = route.source.read(brokers)?;
         let (save_to, saves_plaintext) = (route.save_to.clone(), route.save_plaintext);
-        Ok(Self { new, old, old_address, source, options, security, save_to, saves_plaintext })
+        Ok(Self {
+            new,
+            old,
+            old_address,
+            source,
+            options,
+            copies_access,
+            resumes_access,
+            security,
+            save_to,
+            saves_plaintext,
+        })
     }
 
-    /// Returns the opposite reversal, with the same credentials. The arguments are the addresses of `new` and the listeners of `old`.
+    /// Returns what a drill has to suspend, if anything.
+    pub(crate) fn suspended_access(&self) -> Option<SuspendedAccess> {
+        let (copies_access, users) = (self.copies_access, self.options.users.clone());
+        (copies_access || users.is_some()).then_some(SuspendedAccess { copies_access, users })
+    }
+
+    /// Returns this reversal for a drill, which must leave the users and ACLs of `old` as they are.
+    pub(crate) fn without_access(&self) -> Self {
+        let suspended = self.suspended_access();
+        let options = MirrorOptions { suspended, users: None, adopts_acls: false, ..self.options.clone() };
+        Self { options, copies_access: false, resumes_access: false, ..self.clone() }
+    }
+
+    /// Returns the reversal that undoes that one, with the same credentials. The arguments are the addresses of `new` and the listeners of `old`.
     pub(crate) fn opposite(&self, new_address: String, old_brokers: Vec<String>) -> Self {
         let source = Source { brokers: old_brokers, ..self.source.clone() };
         Self {
@@ -220,6 +251,7 @@ impl Reversal {
             old_address: new_address,
             source,
             options: MirrorOptions { is_on_origin: !self.options.is_on_origin, ..self.options.clone() },
+            resumes_access: self.suspended_access().is_some(),
             ..self.clone()
         }
     }
@@ -264,11 +296,13 @@ impl Reversal {
             source: self.source.clone(),
             topics: status.pattern.clone(),
             throttle: status.throttle,
-            copies_access: status.copies_access,
+            copies_access: self.copies_access,
         };
-        let (options, adopt_users) =
-            (self.options.clone(), self.new.mirror_details(&status.name).await?.users);
-        let request = CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning };
+        let (options, resumes_access) = (self.options.clone(), self.resumes_access);
+        let mut adopt_users = self.new.mirror_details(&status.name).await?.users;
+        adopt_users.retain(|_| options.suspended.is_none());
+        let request =
+            CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning, resumes_access };
         let created = self.old.create_mirror(request).await;
         let created = created.map_err(|error| super::escaped(error).into()).and_then(super::single);
         created.map_err(|failure| failure.followed_by(&format!(" (reverse mirror on {})", self.old_address)))
@@ -297,8 +331,8 @@ impl Reversal {
         }
         let namesakes =
             self.namesakes(status, &existing, earlier.as_ref(), replaces_diverged, format).await?;
-        let is_repeated = earlier.is_some();
-        if is_repeated {
+        let has_acls = self.resumes_access || earlier.as_ref().is_some_and(|it| it.copies_access);
+        if earlier.is_some() {
             // This fails if that mirror has another source.
             self.create(status, false, Continued::default()).await?;
         }
@@ -328,7 +362,7 @@ impl Reversal {
         .await?;
         // The new mirror follows only the ACLs that its source has, so one that was revoked since the promotion would return. They are
         // removed first, because the mirror would not copy again what was removed under it.
-        if status.copies_access && !is_repeated {
+        if self.copies_access && !has_acls {
             let mut kept = existing.clone();
             kept.retain(|topic| namesakes.iter().all(|it| it.name != topic.name));
             self.prepare_acls(status, &kept, format).await?;

@@ -413,9 +413,6 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// The epoch with which a mirror commits, so that it can tell its offsets from those of consumers.
-    pub const COPIED_EPOCH: LeaderEpoch = ringmain_metadata::mirror::COPIED_EPOCH;
-
     /// Returns the epoch for clients, which know only -1 for none.
     pub fn visible_epoch(&self) -> LeaderEpoch {
         self.leader_epoch.max(LeaderEpoch(-1))

@@ -124,7 +124,7 @@ fn a_group_without_promoted_offsets_begins_again_only_if_its_output_may_be_given
             east.produce("other", "4");
         }
         assert_eq!(reverse(&west, &east, "").unwrap().contains("it was in orders/0 at 3"), has_gap);
-        let group = east.run("group describe billing");
+        let group = east.run("mirror promote dr\ngroup describe billing");
         let expected = ["orders", "0", &offset.to_string()];
         assert!(group.lines().any(|line| line.split_whitespace().take(3).eq(expected)), "{group}");
     }
@@ -277,40 +277,4 @@ fn a_drill_passes_over_promoted_topics() {
         report.contains("1 group at or after the baseline") && report.contains("1 topic caught up"),
         "{report}"
     );
-}
-
-#[test]
-fn a_drill_for_real_is_refused_if_it_would_take_a_denial_from_the_primary() {
-    let (east, west) = start();
-    east.run("acl allow --user eve --operation read --topic *\nacl deny --user eve --operation read --topic orders");
-    west.run(&mirror_as("root", &east));
-    west.run("acl remove --user eve --operation read --topic orders");
-    let before = east.run("acl list");
-    let report = west.run_as("root", &drill_for_real(&east, &west)).unwrap_err();
-    assert!(report.contains("lacks ACLs that the primary has") && report.contains("acl deny"), "{report}");
-    assert_eq!(east.run("acl list"), before);
-}
-
-fn drill_for_real(east: &Served, west: &Served) -> String {
-    let route = format!("--to {} --from kafka://{}", east.address("native"), west.address("kafka"));
-    let info: serde_json::Value = serde_json::from_str(&west.run("cluster info --format json")).unwrap();
-    let cluster = info["cluster_id"].as_str().unwrap();
-    format!(
-        "dr drill dr --for-real --cluster {cluster} {route} --source-user root --source-password-file password --sample 200ms"
-    )
-}
-
-#[test]
-fn a_drill_for_real_is_refused_if_it_would_give_the_primary_users_or_rights() {
-    let (east, west) = start();
-    west.run(&format!("{} --topics orders --users *", mirror_as("root", &east)));
-    let drill = drill_for_real(&east, &west);
-    for (change, refusal) in [
-        ("user create local --password-file password", "users"),
-        ("acl allow --user local --operation read --topic *", "ACLs"),
-    ] {
-        west.run(change);
-        let report = west.run_as("root", &drill).unwrap_err();
-        assert!(report.contains(&format!("{refusal} that the primary lacks")), "{report}");
-    }
 }

@@ -337,3 +337,36 @@ fn a_promotion_reports_the_outcome_of_an_attempt_that_outlasts_its_timeout() {
     assert!(promotion.wait().unwrap().success(), "{rest:?}");
     west.produce("orders", "4");
 }
+
+#[test]
+fn groups_and_queues_that_have_started_over_in_one_topic_keep_no_offsets_in_another() {
+    let (east, west) = start();
+    east.run("topic create other");
+    east.produce("other", "1");
+    for reader in ["--group readers", "--queue mailers"] {
+        east.run(&format!("topic consume orders {reader} -n 3\ntopic consume other {reader} -n 1"));
+    }
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: mailers, readers");
+    west.signal(Signal::STOP);
+    east.run("group delete readers\ngroup delete mailers");
+    east.run("topic consume other --group readers -n 1\ntopic consume other --queue mailers -n 1");
+    west.signal(Signal::CONT);
+    west.run("mirror promote dr");
+    assert_eq!(["--group readers -e", "--queue mailers -e"].map(|it| consume(&west, it)), [[1, 2, 3]; 2]);
+}
+
+#[test]
+fn a_read_only_topic_delivers_no_further_jobs_while_a_dead_letter_waits() {
+    let (node, _) = start();
+    node.run(
+        "group configure mailers --dead-letter-topic dead
+         topic alter dead --set read.only=true
+         topic alter orders --set read.only=true
+         topic consume orders --queue mailers -n 1 --ack reject",
+    );
+    let waited = node.run_as("root", "topic consume orders --queue mailers -n 1 --timeout 2s");
+    assert!(waited.as_ref().is_err(), "{waited:?}");
+    node.run("topic alter dead --unset read.only");
+    assert_eq!(consume(&node, "--queue mailers -n 2"), [2, 3]);
+}

@@ -12,6 +12,7 @@ mod compatibility;
 mod copies;
 mod deployment;
 mod disaster_recovery;
+mod drill_access;
 mod encrypted_topics;
 mod encryption;
 mod failbacks;

@@ -73,6 +73,8 @@ bodies! {
         pub source_ids: Vec<(TopicId, TopicId)>,
         /// The users that it follows, or did at its promotion.
         pub users: Vec<String>,
+        /// The users that it has copied, and that have been changed or deleted here since.
+        pub changed_users: Vec<String>,
     }
     /// The times of the backups in a prefix, oldest first.
     #[non_exhaustive]

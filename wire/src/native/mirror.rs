@@ -69,8 +69,9 @@ impl MirrorRequest {
 impl CreateMirrorRequest {
     /// Returns the request for nodes that know no further options, unless it would then copy something else.
     pub fn without_options(self) -> Option<MirrorRequest> {
-        let Self { spec, options, is_dry_run, adopt, .. } = self;
-        (MirrorOptions { adopts_acls: false, is_on_origin: false, ..options } == MirrorOptions::default())
+        let Self { spec, options, is_dry_run, adopt, resumes_access, .. } = self;
+        (MirrorOptions { adopts_acls: false, is_on_origin: false, ..options } == MirrorOptions::default()
+            && !resumes_access)
             .then_some(MirrorRequest::Create { spec, is_dry_run, adopt })
     }
 
@@ -223,6 +224,16 @@ bodies! {
         pub start: Option<MirrorStart>,
         /// Set for [`OAUTHBEARER`]. The [`SourceLogin`] then has the client's id and secret.
         pub token_endpoint: Option<TokenEndpoint>,
+        /// Set if a drill has reversed it. It then copies no users, ACLs or quotas, and its own reversal resumes that.
+        pub suspended: Option<SuspendedAccess>,
+    }
+
+    /// What a mirror copied before a drill reversed it.
+    pub struct SuspendedAccess {
+        /// As in [`MirrorSpec`].
+        pub copies_access: bool,
+        /// As in [`MirrorOptions`].
+        pub users: Option<String>,
     }
 
     /// Where a mirror gets access tokens, with the client credentials grant.
@@ -249,6 +260,8 @@ bodies! {
         pub adopt_users: Vec<String>,
         /// The source's topics that continue the topics which this cluster has, or had, under their names.
         pub returning: Vec<TopicId>,
+        /// Continues with the users, ACLs and quotas that the promoted mirror of this name had copied.
+        pub resumes_access: bool,
     }
 
     /// The Kafka listeners of a source cluster.

@@ -1,0 +1,141 @@
+//! What a drill for real does to the users and ACLs of both clusters.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use super::cluster::wait;
+use super::failovers::{mirror_as, start};
+use super::served::Served;
+
+fn route(old: &Served, new: &Served) -> String {
+    let (to, from) = (old.address("native"), new.address("kafka"));
+    format!("--to {to} --from kafka://{from} --source-user root --source-password-file password")
+}
+
+fn drill_command(east: &Served, west: &Served, on_switch: &str) -> Command {
+    let info: serde_json::Value = serde_json::from_str(&west.run("cluster info --format json")).unwrap();
+    let cluster = info["cluster_id"].as_str().unwrap();
+    let mut command = west
+        .command(&format!("dr drill dr --for-real --cluster {cluster} {} --sample 200ms", route(east, west)));
+    command.args(["--on-switch", on_switch, "--user", "root", "--password-file", "password"]);
+    command
+}
+
+/// Calls `on_standby` while that is in production. Returns whether the drill has passed, and its report.
+fn drill(east: &Served, west: &Served, on_standby: impl FnOnce()) -> (bool, String) {
+    let mut command =
+        drill_command(east, west, "touch switched; until [ -f go ] || [ ! -f switched ]; do sleep 0.1; done");
+    let mut drill = command.stdout(Stdio::piped()).spawn().unwrap();
+    // Each step of the drill has a time limit.
+    while !west.files.path().join("switched").exists() && drill.try_wait().unwrap().is_none() {
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+    on_standby();
+    std::fs::write(west.files.path().join("go"), "").unwrap();
+    let output = drill.wait_with_output().unwrap();
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+fn access(node: &Served) -> String {
+    node.run("acl list\nuser list")
+}
+
+fn create_users(node: &Served) {
+    std::fs::write(node.files.path().join("other"), "crayon").unwrap();
+    for user in ["ann", "bob", "eve"] {
+        node.run(&format!("user create {user} --password-file password"));
+    }
+    node.run("acl allow --user * --operation read --topic *");
+}
+
+fn readers(node: &Served) -> [bool; 3] {
+    ["ann", "bob", "eve"].map(|user| node.run_as(user, "topic consume orders -n 1").is_ok())
+}
+
+#[test]
+fn each_cluster_keeps_what_differed_before_a_drill() {
+    for topics in ["*", "orders"] {
+        let (east, west) = start();
+        east.run(
+            "acl allow --user app --operation read --topic *
+             acl allow --user app --operation all --group billing
+             acl deny --user eve --operation read --topic orders
+             group seek billing --topic orders --to 1",
+        );
+        west.run(&format!("{} --topics {topics} --users *", mirror_as("root", &east)));
+        west.run(&format!(
+            "acl remove --user eve --operation read --topic orders
+             acl remove --user app --operation read --topic {topics}
+             user create local --password-file password
+             acl allow --user local --operation read --topic *"
+        ));
+        let before = [&east, &west].map(access);
+        let (has_passed, report) = drill(&east, &west, || {});
+        assert!(has_passed, "{report}");
+        assert_eq!([&east, &west].map(access), before, "--topics {topics}");
+    }
+}
+
+#[test]
+fn revocations_on_the_primary_during_a_drill_stay_and_reach_the_standby() {
+    let (east, west) = start();
+    create_users(&east);
+    east.run("acl allow --user app --operation read --topic orders");
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    let revoke = "user delete ann
+                  user password bob --password-file other
+                  acl deny --user eve --operation read --topic orders
+                  acl remove --user app --operation read --topic orders";
+    let (has_passed, report) = drill(&east, &west, || drop(east.run(revoke)));
+    assert!(has_passed, "{report}");
+    assert_eq!(readers(&east), [false; 3]);
+    wait(|| (readers(&west), access(&west)), |state| *state == ([false; 3], access(&east)));
+}
+
+#[test]
+fn revocations_on_the_standby_during_a_drill_are_reported_and_close_topics_on_the_primary() {
+    let (east, west) = start();
+    create_users(&east);
+    std::fs::write(west.files.path().join("other"), "crayon").unwrap();
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    let revoke = "user delete ann\nuser password bob --password-file other\nacl deny --user eve --operation read --topic orders";
+    let (has_passed, report) = drill(&east, &west, || drop(west.run(revoke)));
+    let changes = ["removed user \"ann\"", "changed user \"bob\"", "added ACL"];
+    assert!(!has_passed && changes.iter().all(|change| report.contains(change)), "{report}");
+    assert_eq!([&east, &west].map(readers), [[true, true, false], [false; 3]]);
+}
+
+#[test]
+fn the_standby_follows_revocations_after_a_drill_that_was_finished_by_hand() {
+    let (east, west) = start();
+    create_users(&east);
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    drill_command(&east, &west, "[ $RINGMAIN_DRILL_TARGET = standby ] || kill -9 $PPID").output().unwrap();
+    assert!(east.run("mirror status").contains("a drill has reversed this mirror"));
+    east.run("user delete ann\nacl deny --user eve --operation read --topic orders");
+    east.run(&format!("mirror reverse dr {}", route(&west, &east)));
+    wait(|| readers(&west), |readers| *readers == [false, true, false]);
+}
+
+#[test]
+fn a_topic_from_the_time_of_a_drill_is_no_more_readable_on_the_primary() {
+    let (east, west) = start();
+    create_users(&east);
+    east.run(
+        "acl remove --user * --operation read --topic *
+         acl allow --user ann --operation read --topic *
+         acl allow --user bob --operation read --topic *
+         acl allow --user eve --operation read --topic *",
+    );
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    let (_, report) = drill(&east, &west, || {
+        west.run(
+            "acl deny --user eve --operation read --topic hr
+             acl remove --user bob --operation read --topic *
+             topic create hr",
+        );
+        west.produce("hr", "salary");
+    });
+    let can_read = |user| east.run_as(user, "topic consume hr -n 1").is_ok();
+    assert_eq!(["ann", "bob", "eve"].map(can_read), [true, false, false], "{report}");
+}
