@@ -11,7 +11,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::catalog::{Catalog, Record};
+use crate::catalog::{Catalog, Record, Topic};
 use crate::decision::{Decided, Refusal};
 use crate::level::Level;
 use crate::storage::{Hidden, StorageChange};
@@ -207,6 +207,13 @@ impl Catalog {
             self.remember_encrypted(names.iter().cloned());
         }
         self.restores.apply(change);
+    }
+
+    /// Returns the size beyond which a topic's partitions lose records. A mirrored topic follows the source's log start instead, because the
+    /// source's segments end elsewhere.
+    pub fn retention_bytes(&self, topic: &Topic) -> Option<u64> {
+        let bytes = topic.settings_in_force().limits().retention_bytes;
+        bytes.filter(|_| self.mirrors().unpromoted(topic.id).is_none())
     }
 
     /// Returns the time until which none of a topic's records are deleted for their age.

@@ -122,9 +122,11 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
     if led.unreserved_end.get() < status.log_start && needs_reservation(service, status) {
         return Some(Due::Reserve);
     }
-    let limits = service.node.catalog().topic_of(status.partition)?.settings_in_force().limits();
-    let is_held = status.trusted_time < service.node.catalog().retention_from(status.partition.topic);
-    let age_ms = limits.retention_ms.filter(|_| !is_held);
+    let catalog = service.node.catalog();
+    let topic = catalog.topic_of(status.partition)?;
+    let is_held = status.trusted_time < catalog.retention_from(topic.id);
+    let age_ms = topic.settings_in_force().limits().retention_ms.filter(|_| !is_held);
+    let retention_bytes = catalog.retention_bytes(topic);
     let has_rested = |ms: u64| {
         led.trimmed_at
             .get()
@@ -134,11 +136,11 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
         is_expired(start.oldest, status.trusted_time, ms) && has_rested(ms / RETENTION_STEPS)
     });
     // A partition that this leader has not had to look at has not grown.
-    let is_large = limits.retention_bytes.is_some_and(|bytes| {
+    let is_large = retention_bytes.is_some_and(|bytes| {
         let exceeds = |remote| remote > bytes + bytes / RETENTION_STEPS;
         led.remote_bytes.get().map_or(led.uploaded.get().is_some(), exceeds) && has_rested(0)
     });
-    (is_old || is_large).then_some(Due::Trim(age_ms, limits.retention_bytes))
+    (is_old || is_large).then_some(Due::Trim(age_ms, retention_bytes))
 }
 
 /// Returns whether only one disk, and the objects themselves, show how far the records in the tier reach. A single node would lose its

@@ -203,7 +203,9 @@ pub fn limits(
         } else {
             pin
         };
-        PartitionLimits { pin, retention_from: catalog.retention_from(topic.id), ..limits }
+        let (retention_from, retention_bytes) =
+            (catalog.retention_from(topic.id), catalog.retention_bytes(topic));
+        PartitionLimits { pin, retention_from, retention_bytes, ..limits }
     }
 }
 

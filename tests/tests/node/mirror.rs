@@ -28,8 +28,12 @@ pub(super) const NAME: &str = "primary";
 
 /// Starts a single node whose Kafka port is the same after a restart.
 pub(super) fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
+    start_with_retention(data_dir, port, Duration::from_millis(20))
+}
+
+fn start_with_retention(data_dir: &Path, port: &LoopbackPorts, interval: Duration) -> (Beside, Client) {
     let mut options = ServeOptions::small(data_dir.to_owned(), 1);
-    options.upkeep.retention_every = Duration::from_millis(20);
+    options.upkeep.retention_every = interval;
     let setup = Setup::new(options);
     let node = setup.with_kafka(port.addresses().next().unwrap(), KafkaSettings::default()).start().unwrap();
     let client = client_of(&node);
@@ -321,6 +325,30 @@ fn a_mirrored_topic_deletes_only_what_its_source_does_until_it_is_promoted() {
     assert_eq!(read(&mirror, "brief").unwrap().len(), 1);
     promote(&mirror, true);
     wait_until_empty("brief");
+    west.stop().unwrap();
+}
+
+#[test]
+fn a_mirrored_topic_keeps_what_its_source_has_beyond_the_size_limit() {
+    let (directory, ports) = (directory(), [(); 2].map(|()| LoopbackPorts::reserve(1).unwrap()));
+    let (east, source) =
+        start_with_retention(&directory.path().join("east"), &ports[0], Duration::from_hours(1));
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    let fill = |client, topic| {
+        create(client, topic, "retention.bytes=1 segment.bytes=1048576");
+        (0..4).for_each(|_| assert!(send(client, topic, &"x".repeat(600_000)).is_ok()));
+    };
+    let wait_for_retention =
+        |topic| wait(|| read(&mirror, topic).map(|it| it.len()), |count| matches!(count, Some(0..4)));
+    fill(&source, "sized");
+    create_mirror(&mirror, &east);
+    wait_until_equal(&mirror, &source, "sized");
+    fill(&mirror, "clock");
+    wait_for_retention("clock");
+    assert_eq!(read(&mirror, "sized").unwrap().len(), 4);
+    promote(&mirror, true);
+    wait_for_retention("sized");
+    east.stop().unwrap();
     west.stop().unwrap();
 }
 
