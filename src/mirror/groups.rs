@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use ringmain_metadata::mirror::{CLIENT_ID, Mirror};
 use ringmain_metadata::mirror_pattern::Filter;
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -39,6 +39,18 @@ pub(crate) struct Group {
     pub(crate) has_members: bool,
     /// Why its offsets are not known, such as an open transaction.
     pub(crate) problem: Option<String>,
+    /// The partitions in which a queue has no lag.
+    finished: SortedSet<PartitionId>,
+}
+
+impl Group {
+    /// Moves a queue to the `ends` of the partitions in which it has no lag. Kafka's start offsets trail the finished jobs. The ends must not
+    /// have changed since before the group was read.
+    pub(crate) fn skip_finished_jobs(&mut self, ends: &SortedMap<PartitionId, Offset>) {
+        for (id, offset, _) in self.offsets.offsets.iter_mut().filter(|(id, ..)| self.finished.contains(id)) {
+            *offset = ends[id];
+        }
+    }
 }
 
 impl Service<'_> {
@@ -70,10 +82,17 @@ impl Service<'_> {
                 let has_members = !["Empty", "Dead"].contains(&&*group.group_state);
                 groups.insert(
                     group.group_id.to_string(),
-                    Group { offsets, is_queue: is_queue(group), has_members, problem: None },
+                    Group {
+                        offsets,
+                        is_queue: is_queue(group),
+                        has_members,
+                        problem: None,
+                        finished: SortedSet::new(),
+                    },
                 );
             }
             let (queues, listed): (Vec<_>, Vec<_>) = listed.into_iter().partition(is_queue);
+            let mut finished = Vec::new();
             let mut add = |id: &str, code: ErrorCode, offset: Option<(&str, i32, i64, Option<&str>)>| {
                 let Some(group) = groups.get_mut(id) else { return };
                 let partition = offset.map(|(topic, index, ..)| partitions.get(&(Rc::from(topic), index)));
@@ -111,6 +130,10 @@ impl Service<'_> {
                                 .iter()
                                 .map(|it| (it.partition_index, (it.error_code, it.start_offset))),
                         );
+                        let without_lag = topic.partitions.iter().filter(|it| it.lag == 0);
+                        let ids = without_lag
+                            .filter_map(|it| partitions.get(&(Rc::from(name), it.partition_index)));
+                        finished.extend(ids.map(|&id| (queue.group_id.to_string(), id)));
                         for (index, (code, start)) in starts {
                             add(&queue.group_id, code, Some((name, index, start, None)));
                         }
@@ -160,6 +183,9 @@ impl Service<'_> {
                     }
                 }
             }
+            for (queue, id) in finished {
+                groups.entry(queue).and_modify(|group| group.finished.extend([id]));
+            }
         }
         groups.values_mut().for_each(|group| group.offsets.offsets.sort_unstable());
         Ok(groups
@@ -201,5 +227,27 @@ impl Service<'_> {
             );
         }
         Ok(notes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_queue_moves_to_the_end_only_where_it_has_no_lag() {
+        let ids = [0, 1].map(|index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index)));
+        let offsets = ids.map(|id| (id, Offset(3), String::new())).into();
+        let mut queue = Group {
+            offsets: GroupOffsets { group: "mailers".to_owned(), offsets },
+            is_queue: true,
+            has_members: false,
+            problem: None,
+            finished: SortedSet::from_iter([ids[1]]),
+        };
+        queue.skip_finished_jobs(&ids.map(|id| (id, Offset(9))).into_iter().collect());
+        assert_eq!(Vec::from_iter(queue.offsets.offsets.iter().map(|(_, offset, _)| offset.get())), [3, 9]);
     }
 }

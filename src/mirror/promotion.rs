@@ -228,7 +228,7 @@ impl Service<'_> {
                 .is_none_or(|at| self.host.now().mono < at + MARKER_DELAY_MAX);
         let ends = self.all_offsets(client, &leaders, Position::LogEnd).await?;
         self.host.sleep(STILL_FOR[usize::from(!is_fenced)]).await;
-        let groups = self.source_groups(client, mirror, &metadata, &partitions, require_stable).await?;
+        let mut groups = self.source_groups(client, mirror, &metadata, &partitions, require_stable).await?;
         let stable = self.all_offsets(client, &leaders, Position::StableEnd).await?;
         let later = self.all_offsets(client, &leaders, Position::LogEnd).await?;
         let progress = self.cluster_progress().await;
@@ -256,6 +256,7 @@ impl Service<'_> {
             fence.drained_at.get_or_insert(self.host.now().mono);
         }
         groups.iter().find_map(|group| group.problem.clone()).map_or(Ok(()), Err)?;
+        groups.iter_mut().filter(|_| !is_fenced).for_each(|group| group.skip_finished_jobs(&ends));
         // Their next commits would not be copied, and they would read those records twice.
         let is_reading = |it: &&Group| {
             it.has_members && it.offsets.offsets.iter().any(|(id, offset, _)| *offset < ends[id])
