@@ -108,7 +108,8 @@ pub struct Mirror {
     pub users: SortedMap<String, Vec<String>>,
     /// The [starts](MirroredTopic::starts) of topics that it has not created yet.
     pub starts: SortedMap<StartKey, Vec<Offset>>,
-    /// The source's topics that it does not create: those that were deleted here after their promotion, and copies of this cluster's own.
+    /// The source's topics that it does not create: those that were deleted or failed over after their promotion, and copies of this
+    /// cluster's own.
     pub left_out: SortedSet<StartKey>,
     /// The source's topics that a reversal brings back. Copies of their earlier records here are copies of the same topics.
     pub returning: SortedSet<StartKey>,
@@ -202,6 +203,21 @@ impl Catalog {
         topics.filter_map(|(&id, topic)| Some((self.by_id(id)?, topic)))
     }
 
+    /// Returns the topics that a mirror has promoted, and that the reversal of another mirror has taken over or replaced since.
+    pub fn failed_over_topics(&self, name: &str) -> impl Iterator<Item = &Topic> {
+        let Mirrors { by_name, topics, .. } = self.mirrors();
+        by_name.get(name).into_iter().flat_map(move |mirror| {
+            let is_reversed = |it: &MirroredTopic| {
+                it.mirror != mirror.spec.name
+                    && by_name.get(&it.mirror).is_some_and(|it| it.options.is_on_origin)
+            };
+            let existing = mirror.left_out.iter().filter_map(|(name, _)| self.by_name(name));
+            existing.filter(move |it| {
+                !mirror.later_topics.contains(&it.id) && topics.get(&it.id).is_none_or(is_reversed)
+            })
+        })
+    }
+
     /// Returns why clients must not append to a topic, if they must not.
     pub fn refuse_writes(&self, topic: &Topic) -> Option<Refusal> {
         let name = &topic.name;
@@ -241,6 +257,12 @@ impl Catalog {
                 let (state, stopped, promoted, fenced_at) = Default::default();
                 let name =
                     new.as_ref().map(|new| &new.name).or(self.topics.get(&id).map(|topic| &topic.name));
+                if let Some((earlier, name)) = topics.get(&id).filter(|it| it.mirror != mirror).zip(name)
+                    && let Some(earlier_mirror) =
+                        by_name.get_mut(&earlier.mirror).filter(|it| !it.is_promoted)
+                {
+                    earlier_mirror.left_out.insert((name.clone(), earlier.source));
+                }
                 let starts = by_name
                     .get_mut(&mirror)
                     .zip(name)

@@ -44,7 +44,7 @@ const RESERVED: &str =
     "topics whose names begin with two underscores are copied only if --topics spells them out";
 const ABSENT: &str = "the source has no such topics, or hides them from the mirror's user";
 const CYCLE: &str = "these topics are not copied, because they are copies of what this cluster has";
-const LEFT_OUT: &str = "these topics are not copied, because they were deleted here after their promotion, or come from this cluster";
+const LEFT_OUT: &str = "these topics are not copied, because they were deleted here after their promotion, have failed over since, or come from this cluster";
 const SHORT_TOMBSTONE_LIFETIME: &str = "a key that is deleted during the first copy can stay if that takes longer than delete.retention.ms; raise it at the source until then";
 
 /// Kafka's codes for the resource type of topics, and for a value that is set on the topic itself.
@@ -239,8 +239,8 @@ impl Service<'_> {
         let catalog = self.host.catalog();
         let is_listed =
             catalog.mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| it.left_out.contains(key));
-        is_listed
-            && catalog.by_name(&key.0).is_none_or(|topic| !catalog.mirrors().topics.contains_key(&topic.id))
+        let local = catalog.by_name(&key.0).and_then(|topic| catalog.mirrors().topics.get(&topic.id));
+        is_listed && local.is_none_or(|it| it.mirror != mirror.spec.name)
     }
 
     /// Returns the source's names of the topics that a mirror has and has not promoted.

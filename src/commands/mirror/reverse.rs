@@ -15,12 +15,13 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
-    NAME_TAKEN, Source, SuspendedAccess, TopicState, TopicStatus,
+    NAME_TAKEN, Source, SuspendedAccess, TopicStatus,
 };
 use ringmain_wire::plural::counted;
 
 use super::fence::{connect_to_all, fence};
 use super::gap::{self, Gap};
+use super::preconditions::{check_promoted, is_promoted, require_no_other_source};
 use super::replace::Replacements;
 use super::reversed::{ReversedDocument, TopicDocument};
 use super::source::{Brokers, SourceArguments, parse_brokers};
@@ -123,19 +124,6 @@ pub(super) fn run(arguments: &ReverseArguments, format: Format) -> Result<(), Fa
         Format::Json => write_document(&reversed),
         Format::Text => write_text(&reversed.text()),
     }
-}
-
-fn is_promoted(topic: &TopicStatus) -> bool {
-    topic.state == TopicState::Promoted
-}
-
-fn check_promoted(status: &MirrorStatus) -> Result<(), Failure> {
-    if status.is_promoted && status.topics.iter().all(is_promoted) {
-        return Ok(());
-    }
-    let name = &status.name;
-    Err(Failure::failed("not_promoted", format!("mirror {name} has not been promoted as a whole"))
-        .hint(format!("run `ringmain mirror promote {name}` first")))
 }
 
 /// Returns the hosts of the source's Kafka listeners, with the default native port.
@@ -259,6 +247,7 @@ impl Reversal {
     /// Checks that the old primary can mirror the new one. Returns what that would do.
     pub(crate) async fn dry_run(&self, status: &MirrorStatus) -> Result<MirrorStatus, Failure> {
         connect_to_all(&self.old, &self.security).await?;
+        require_no_other_source(&self.old, status).await?;
         let planned = self.create(status, true, Continued::default()).await?;
         if planned.source_cluster != kafka_id(&self.new).await? {
             let message = format!("{} is not the promoted cluster", self.source.brokers.join(","));

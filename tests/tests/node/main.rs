@@ -29,6 +29,7 @@ mod http_queues;
 mod identity;
 mod kafka_cluster;
 mod members;
+mod migrations;
 mod mirror;
 mod mirror_compaction;
 mod mirror_options;
