@@ -203,17 +203,22 @@ impl Catalog {
         topics.filter_map(|(&id, topic)| Some((self.by_id(id)?, topic)))
     }
 
-    /// Returns the topics that a mirror has promoted, and that the reversal of another mirror has taken over or replaced since.
-    pub fn failed_over_topics(&self, name: &str) -> impl Iterator<Item = &Topic> {
+    /// Returns the names of the topics that a mirror has promoted, and that the reversal of another mirror has taken over or replaced since.
+    /// One that is being replaced is in the trash.
+    pub fn failed_over_topics(&self, name: &str) -> impl Iterator<Item = &String> {
         let Mirrors { by_name, topics, .. } = self.mirrors();
         by_name.get(name).into_iter().flat_map(move |mirror| {
             let is_reversed = |it: &MirroredTopic| {
-                it.mirror != mirror.spec.name
-                    && by_name.get(&it.mirror).is_some_and(|it| it.options.is_on_origin)
+                let other = by_name.get(&it.mirror).filter(|other| other.spec.name != mirror.spec.name);
+                other.is_some_and(|Mirror { options, .. }| {
+                    options.is_on_origin || options.adopts_acls || options.suspended.is_some()
+                })
             };
-            let existing = mirror.left_out.iter().filter_map(|(name, _)| self.by_name(name));
-            existing.filter(move |it| {
-                !mirror.later_topics.contains(&it.id) && topics.get(&it.id).is_none_or(is_reversed)
+            mirror.left_out.iter().map(|(name, _)| name).filter(move |name| match self.by_name(name) {
+                Some(it) => {
+                    !mirror.later_topics.contains(&it.id) && topics.get(&it.id).is_none_or(is_reversed)
+                }
+                None => self.trashed().any(|(_, it)| it.name == **name),
             })
         })
     }

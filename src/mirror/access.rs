@@ -57,7 +57,7 @@ impl Service<'_> {
         } else {
             let mut topics = planned.clone();
             topics.extend(self.host.catalog().topics_of_mirror(name).map(|(topic, _)| topic.name.clone()));
-            topics.extend(self.host.catalog().failed_over_topics(name).map(|topic| topic.name.clone()));
+            topics.extend(self.host.catalog().failed_over_topics(name).cloned());
             let mut groups = SortedSet::new();
             if acls.iter().flatten().any(|acl| acl.kind == Kind::Group) {
                 // The ACLs on topics must not wait for a coordinator.
@@ -111,7 +111,7 @@ impl Service<'_> {
                 detached.insert(topic.name.clone());
             }
         }
-        detached.extend(catalog.failed_over_topics(name).map(|topic| topic.name.clone()));
+        detached.extend(catalog.failed_over_topics(name).cloned());
         // Records stay under the ACLs of their former names in the trash, and when they come back under another.
         let trashed = catalog
             .stored_topics()

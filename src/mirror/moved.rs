@@ -18,9 +18,8 @@ pub(crate) struct Moved<'a> {
 impl<'a> Moved<'a> {
     pub(crate) fn of(catalog: &'a Catalog, mirror: &str) -> Self {
         let promoted = catalog.topics_of_mirror(mirror).filter(|(_, it)| it.state != TopicState::Mirroring);
-        let promoted = promoted.map(|(topic, _)| topic).chain(catalog.failed_over_topics(mirror));
-        let mut moved =
-            Self { topics: promoted.map(|topic| topic.name.clone()).collect(), principals: SortedSet::new() };
+        let promoted = promoted.map(|(topic, _)| &topic.name).chain(catalog.failed_over_topics(mirror));
+        let mut moved = Self { topics: promoted.cloned().collect(), principals: SortedSet::new() };
         let grants = catalog.permissions().iter().filter(|acl| acl.is_allowed && moved.is_reached_by(acl));
         moved.principals = grants.map(|acl| &acl.principal).collect();
         moved

@@ -32,11 +32,10 @@ pub(crate) fn of_source<'a>(
 /// created here later falls under the ACLs that exist then, so an application that has moved can use its own new topics.
 pub(crate) fn unrelated_topics(catalog: &Catalog, mirror: &Mirror) -> SortedSet<String> {
     let stored = catalog.mirrors().by_name.get(&mirror.spec.name);
-    let failed_over: SortedSet<TopicId> =
-        catalog.failed_over_topics(&mirror.spec.name).map(|it| it.id).collect();
+    let failed_over = SortedSet::from_iter(catalog.failed_over_topics(&mirror.spec.name));
     let is_unrelated = |topic: &&Topic| {
         !topic.name.starts_with("__")
-            && !failed_over.contains(&topic.id)
+            && !failed_over.contains(&topic.name)
             && of_source(catalog, mirror, topic).is_none()
             && stored.is_none_or(|it| !it.later_topics.contains(&topic.id))
     };

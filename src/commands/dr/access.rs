@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringmain_access::permissions::{Acl, Kind, Operation};
+use ringmain_access::permissions::{Acl, Force, Kind, Operation, USER, denials_to_keep};
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::Client;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::SortedSet;
+use ringmain_wire::native::mirror::{MirrorSpec, MirrorStatus};
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
 use super::checks::failed;
@@ -44,43 +47,90 @@ async fn entries(client: &Client, acls: &SortedSet<Acl>) -> Result<BTreeSet<Stri
     Ok(acls.iter().map(|acl| format!("ACL {acl}")).chain(users).collect())
 }
 
+/// What decides who reads the standby's records.
+#[derive(Clone, PartialEq, Eq)]
+struct Snapshot {
+    acls: SortedSet<Acl>,
+    /// The topics that go back to the primary.
+    topics: SortedSet<String>,
+}
+
+impl Snapshot {
+    async fn take(standby: &Client, filter: &Filter) -> Result<Self, Failure> {
+        let topics = standby.list_topics(false).await?.into_iter().map(|topic| topic.name);
+        Ok(Self { topics: topics.filter(|name| filter.matches(name)).collect(), acls: acls(standby).await? })
+    }
+
+    /// Returns the deny ACLs for those whom only the `primary` lets read these topics.
+    fn further_readers(&self, primary: &SortedSet<Acl>) -> SortedSet<Acl> {
+        let denials = denials_to_keep(&self.acls, primary, &self.topics).into_iter().filter(is_on_reading);
+        denials.map(|acl| Acl { operation: Operation::Read, ..acl }).collect()
+    }
+}
+
+fn is_on_reading(acl: &Acl) -> bool {
+    acl.kind == Kind::Topic && [Operation::Read, Operation::All].contains(&acl.operation)
+}
+
+/// Adds the denials among `acls`, and removes the grants.
+async fn revoke(client: &Client, acls: &[&Acl]) -> Result<(), Failure> {
+    for page in acls.chunks(CHANGED_MAX) {
+        let (remove, add): (Vec<AclEntry>, _) =
+            page.iter().map(|acl| acl.entry()).partition(|acl| acl.is_allowed);
+        client.alter_acls(AlterAclsRequest { add, remove, ..AlterAclsRequest::default() }).await?;
+    }
+    Ok(())
+}
+
 /// The changes of the standby's users and ACLs since its promotion.
 pub(super) struct AccessChanges {
-    at_promotion: BTreeSet<String>,
-    /// The ACLs at the last look.
-    acls: SortedSet<Acl>,
+    filter: Filter,
+    first_entries: BTreeSet<String>,
+    first: Snapshot,
+    last: Snapshot,
     changes: Vec<String>,
 }
 
 impl AccessChanges {
-    pub(super) async fn since_now(standby: &Client) -> Result<Self, Failure> {
-        let acls = acls(standby).await?;
-        Ok(Self { at_promotion: entries(standby, &acls).await?, acls, changes: Vec::new() })
+    pub(super) async fn since_now(standby: &Client, mirror: &MirrorStatus) -> Result<Self, Failure> {
+        let spec = MirrorSpec { topics: mirror.pattern.clone(), ..MirrorSpec::default() };
+        let options = standby.mirror_details(&mirror.name).await?.options;
+        let filter = Filter::of_topics(&Mirror { spec, options, ..Mirror::default() }).map_err(failed)?;
+        let first = Snapshot::take(standby, &filter).await?;
+        let first_entries = entries(standby, &first.acls).await?;
+        Ok(Self { filter, first_entries, last: first.clone(), first, changes: Vec::new() })
     }
 
-    /// Repeats on the primary what has closed topics to readers since the last look. Their records are about to be copied there.
-    async fn repeat_revocations(&mut self, reversal: &Reversal) -> Result<(), Failure> {
-        if !reversal.suspended_access().is_some_and(|it| it.copies_access) {
+    /// Closes topics on the primary as the standby has since the last look. Their records are about to be copied there.
+    async fn repeat_revocations(
+        &mut self,
+        reversal @ Reversal { new, old, source, .. }: &Reversal,
+    ) -> Result<(), Failure> {
+        let current = Snapshot::take(new, &self.filter).await?;
+        if current == self.last
+            || !reversal.suspended_access().is_some_and(|it| it.copies_access)
+            || new.list_acls().await?.force == Force::Open.number()
+        {
             return Ok(());
         }
-        let current = acls(&reversal.new).await?;
-        let on_reading = |acl: &&Acl| {
-            acl.kind == Kind::Topic && [Operation::Read, Operation::All].contains(&acl.operation)
-        };
-        let denials =
-            Vec::from_iter(current.difference(&self.acls).filter(on_reading).filter(|acl| !acl.is_allowed));
-        let grants =
-            Vec::from_iter(self.acls.difference(&current).filter(on_reading).filter(|acl| acl.is_allowed));
-        let page = |acls: &[&Acl]| acls.iter().map(|acl| acl.entry()).collect::<Vec<AclEntry>>();
-        for add in denials.chunks(CHANGED_MAX).map(page) {
-            reversal.old.alter_acls(AlterAclsRequest { add, ..AlterAclsRequest::default() }).await?;
-        }
-        for remove in grants.chunks(CHANGED_MAX).map(page) {
-            reversal.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
-        }
-        self.changes.extend(denials.iter().map(|acl| format!("added ACL {acl}")));
-        self.changes.extend(grants.iter().map(|acl| format!("removed ACL {acl}")));
-        self.acls = current;
+        let denials = current.acls.difference(&self.last.acls).filter(|acl| !acl.is_allowed);
+        let grants = self.last.acls.difference(&current.acls).filter(|acl| acl.is_allowed);
+        let repeated = Vec::from_iter(denials.chain(grants).filter(|acl| is_on_reading(acl)));
+        revoke(old, &repeated).await?;
+        let verb = |acl: &Acl| if acl.is_allowed { "removed" } else { "added" };
+        self.changes.extend(repeated.iter().map(|acl| format!("{} ACL {acl}", verb(acl))));
+
+        // That misses the members of roles, grants that the mirror has narrowed, and new topics.
+        let (primary, login) =
+            (acls(old).await?, source.login.as_ref().map(|it| format!("{USER}{}", it.user)));
+        let (earlier, mut denials) =
+            (self.first.further_readers(&primary), current.further_readers(&primary));
+        denials.retain(|acl| {
+            !earlier.contains(acl) && !primary.contains(acl) && Some(&acl.principal) != login.as_ref()
+        });
+        revoke(old, &Vec::from_iter(&denials)).await?;
+        self.changes.extend(denials.iter().map(|acl| format!("the primary got the ACL {acl}")));
+        self.last = current;
         Ok(())
     }
 
@@ -108,8 +158,8 @@ impl AccessChanges {
     pub(super) async fn finish(&mut self, reversal: &Reversal) -> Result<(), Failure> {
         self.repeat_revocations(reversal).await?;
         let current = entries(&reversal.new, &acls(&reversal.new).await?).await?;
-        self.changes.extend(self.at_promotion.difference(&current).map(|entry| format!("removed {entry}")));
-        self.changes.extend(current.difference(&self.at_promotion).map(|entry| format!("added {entry}")));
+        self.changes.extend(self.first_entries.difference(&current).map(|entry| format!("removed {entry}")));
+        self.changes.extend(current.difference(&self.first_entries).map(|entry| format!("added {entry}")));
         Ok(())
     }
 

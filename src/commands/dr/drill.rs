@@ -83,7 +83,7 @@ pub(super) struct Drill<'a> {
     traffic: Traffic,
     /// The standby's users that differed from the primary's before the drill.
     changed_users: BTreeSet<String>,
-    /// Set once the standby is promoted.
+    /// Set before the standby is promoted.
     access_changes: Option<AccessChanges>,
     recorder: Recorder,
 }
@@ -296,9 +296,13 @@ impl<'a> Drill<'a> {
         let (started, moves_applications) = (instant(), self.moves_applications());
         self.detect().await;
         let promotion = async {
-            let status = promoted.insert(promote(&standby, &name, None, !is_real, None, format).await?);
             if is_real {
-                self.access_changes = Some(AccessChanges::since_now(&standby).await?);
+                self.access_changes = Some(AccessChanges::since_now(&standby, &self.mirror).await?);
+            }
+            let status = promoted.insert(promote(&standby, &name, None, !is_real, None, format).await?);
+            // The mirror may have copied changes meanwhile. Without this look they count as the standby's.
+            if is_real && let Ok(changes) = AccessChanges::since_now(&standby, status).await {
+                self.access_changes = Some(changes);
             }
             Ok(format!(
                 "{}, {}",

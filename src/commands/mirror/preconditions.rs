@@ -18,10 +18,13 @@ pub(super) fn check_promoted(status: &MirrorStatus) -> Result<(), Failure> {
         .hint(format!("run `ringmain mirror promote {name}` first")))
 }
 
-/// Fails if another mirror of the old primary still copies one of the topics of `status`, as in a migration that is under way.
-pub(super) async fn require_no_other_source(old: &Client, status: &MirrorStatus) -> Result<(), Failure> {
-    let is_taken =
-        |it: &&TopicStatus| !is_promoted(it) && status.topics.iter().any(|topic| topic.name == it.name);
+/// Fails if another mirror of the old primary still copies one of the `topics` that the reversal of `status` needs, as in a migration that is under way.
+pub(super) async fn require_no_other_source(
+    old: &Client,
+    status: &MirrorStatus,
+    topics: &[TopicStatus],
+) -> Result<(), Failure> {
+    let is_taken = |it: &&TopicStatus| !is_promoted(it) && topics.iter().any(|topic| topic.name == it.name);
     for other in old.mirror(MirrorRequest::Status(None)).await?.iter().filter(|it| it.name != status.name) {
         let Some(TopicStatus { name, .. }) = other.topics.iter().find(is_taken) else { continue };
         let message = format!("mirror {} of the primary still copies {name} from elsewhere", other.name);

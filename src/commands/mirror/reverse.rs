@@ -247,7 +247,7 @@ impl Reversal {
     /// Checks that the old primary can mirror the new one. Returns what that would do.
     pub(crate) async fn dry_run(&self, status: &MirrorStatus) -> Result<MirrorStatus, Failure> {
         connect_to_all(&self.old, &self.security).await?;
-        require_no_other_source(&self.old, status).await?;
+        require_no_other_source(&self.old, status, &status.topics).await?;
         let planned = self.create(status, true, Continued::default()).await?;
         if planned.source_cluster != kafka_id(&self.new).await? {
             let message = format!("{} is not the promoted cluster", self.source.brokers.join(","));
@@ -414,6 +414,7 @@ impl Reversal {
         // Without promoted ends, all their records are saved.
         let topics: Vec<_> =
             names.map(|name| TopicStatus { name: name.clone(), ..TopicStatus::default() }).collect();
+        require_no_other_source(&self.old, status, &topics).await?;
         match topics.first().filter(|_| !replaces_diverged) {
             None => Ok(topics),
             Some(TopicStatus { name, .. }) => Err(Failure::failed("diverged", format!("each cluster has created its own topic {name}"))

@@ -139,3 +139,29 @@ fn a_topic_from_the_time_of_a_drill_is_no_more_readable_on_the_primary() {
     let can_read = |user| east.run_as(user, "topic consume hr -n 1").is_ok();
     assert_eq!(["ann", "bob", "eve"].map(can_read), [true, false, false], "{report}");
 }
+
+#[test]
+fn the_primary_denies_who_loses_a_role_or_is_denied_a_new_topic_on_the_standby() {
+    let (east, west) = start();
+    for user in ["ann", "bob", "eve"] {
+        east.run(&format!("user create {user} --password-file password"));
+    }
+    east.run(
+        "acl allow --user ann --operation read --topic *
+         acl allow --user bob --operation read --topic *
+         acl allow --role readers --operation read --topic *
+         role add readers eve",
+    );
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    west.run("acl deny --user bob --operation read --topic hr --prefix");
+    let (has_passed, report) = drill(&east, &west, || {
+        west.run("role remove readers eve\ntopic create hr-1");
+        west.produce("hr-1", "salary");
+    });
+    assert!(!has_passed && report.contains("the primary got the ACL"), "{report}");
+    let can_read = |user| east.run_as(user, "topic consume hr-1 -n 1").is_ok();
+    assert_eq!(
+        [readers(&east), ["ann", "bob", "eve"].map(can_read)],
+        [[true, true, false], [true, false, false]]
+    );
+}

@@ -49,10 +49,24 @@ fn a_reversal_leaves_a_topic_to_the_mirror_that_still_copies_it() {
     wait_for_values(&east, "later", &[1, 2]);
     let refusal = reverse(&west, &east, "").unwrap_err();
     assert!(refusal.contains("mirror old of the primary still copies later"), "{refusal}");
+    west.run("topic delete later\ntopic create later");
+    assert!(reverse(&west, &east, " --replace-diverged").unwrap_err().contains("still copies later"));
     west.run("topic delete later");
     reverse(&west, &east, "").unwrap();
     east.run("mirror promote dr");
     reverse(&east, &west, "").unwrap();
     former.produce("later", "3");
     wait_for_values(&west, "later", &[1, 2, 3]);
+}
+
+#[test]
+fn a_migrated_topic_gets_no_denials_while_a_reversal_replaces_it() {
+    let [former, east, west] = start_migration(" --topics orders");
+    west.run("mirror promote dr --force");
+    // As an interrupted reversal leaves it.
+    east.run("topic delete orders");
+    former.run("acl deny --user app --operation read --topic orders\nacl allow --user marker --operation read --topic later");
+    wait(|| east.run("acl list"), |acls| acls.contains("marker"));
+    reverse(&west, &east, "").unwrap();
+    east.run_as("app", "topic consume orders -n 1").unwrap();
 }
