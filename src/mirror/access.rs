@@ -19,6 +19,7 @@ use ringmain_wire::native::permissions::AclEntry;
 use crate::acls::AclMemory;
 use crate::admin::some_of;
 use crate::connection::check;
+use crate::moved::Moved;
 use crate::scope::{Limits, Scope, for_each_of, with_prefix};
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
@@ -69,7 +70,7 @@ impl Service<'_> {
             Scope::Limited(Limits {
                 topics,
                 groups,
-                originals: plan.originals.clone(),
+                originals: plan.originals.keys().cloned().collect(),
                 is_reversed: mirror.options.adopts_acls
                     && !self.mirror(name).is_ok_and(|it| it.has_only_drills),
             })
@@ -125,7 +126,8 @@ impl Service<'_> {
                 })
                 .map(str::to_owned),
         );
-        let plan = |source| {
+        let plan = |mut source: SortedSet<Acl>| {
+            source.extend(Moved::of(&catalog, name).deny_copies(&source, &catalog, name, &plan.originals));
             memory.plan(&catalog, name, &source, (&scope, &followed, &detached), self.host.now().mono, notes)
         };
         let mut commands = namesakes::protect_copies(&catalog, mirror, metadata, &planned);

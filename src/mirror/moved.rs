@@ -1,7 +1,7 @@
 //! Keeps the source's later changes of ACLs from locking out the applications that have moved here. Its operators deny or remove their
 //! rights there, while the mirror goes on copying other topics.
 
-use ringmain_access::permissions::{Acl, Kind, Operation};
+use ringmain_access::permissions::{Acl, Kind, Operation, denials_to_keep};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -57,6 +57,38 @@ impl<'a> Moved<'a> {
             wanted.extend(for_each_of(acl, &others));
         }
         denials
+    }
+
+    /// Returns deny ACLs on the `copies` of these topics that still follow the source, for those who have lost the original only there.
+    pub(crate) fn deny_copies(
+        &self,
+        source: &SortedSet<Acl>,
+        catalog: &Catalog,
+        mirror: &str,
+        copies: &SortedMap<String, Vec<String>>,
+    ) -> Vec<Acl> {
+        let originals: SortedSet<String> =
+            copies.keys().filter(|name| self.topics.contains(*name)).cloned().collect();
+        let Some(mirror) = catalog.mirrors().by_name.get(mirror).filter(|_| !originals.is_empty()) else {
+            return Vec::new();
+        };
+        // A denial that an operator has removed here must not come back on the copies.
+        let copied =
+            mirror.acls.iter().filter(|&(acl, state)| *state == AclState::Present || !acl.is_allowed);
+        let denials = denials_to_keep(source, &copied.map(|(acl, _)| acl.clone()).collect(), &originals);
+        let on_copies = |acl: &Acl| {
+            let followed = copies[&acl.name].iter().filter(|name| !self.topics.contains(*name));
+            Vec::from_iter(followed.map(|name| Acl {
+                name: name.clone(),
+                operation: Operation::Read,
+                ..acl.clone()
+            }))
+        };
+        denials
+            .iter()
+            .filter(|acl| [Operation::Read, Operation::All].contains(&acl.operation))
+            .flat_map(on_copies)
+            .collect()
     }
 
     /// Returns whether an ACL allows one of these topics by its name, or lets their clients use a group or transactions.

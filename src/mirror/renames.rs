@@ -190,7 +190,7 @@ impl Service<'_> {
                     };
                     plan.renames.push((source_name(mirror, &copy.name).into(), command));
                 }
-                plan.originals.insert(name);
+                plan.originals.entry(name).or_default();
             }
         }
         Ok(())

@@ -69,8 +69,8 @@ pub(crate) struct Plan {
     pub(crate) encrypted: Vec<Rc<str>>,
     /// The source's compacted topics.
     pub(crate) compacted: SortedSet<Rc<str>>,
-    /// The local names whose ACLs the topics inherit.
-    pub(crate) originals: SortedSet<String>,
+    /// The local names whose ACLs topics inherit, with the local names of those.
+    pub(crate) originals: SortedMap<String, Vec<String>>,
     /// The source's topics that are read-only.
     pub(crate) read_only: SortedSet<Rc<str>>,
     /// The mirrored topics that the source has deleted.
@@ -404,7 +404,9 @@ impl Service<'_> {
             let names = Vec::from_iter(names).join(",");
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
             settings.insert(ACL_INHERIT_FROM.to_owned(), names);
-            plan.originals.extend(inherited);
+            for original in inherited {
+                plan.originals.entry(original).or_default().push(local_name(mirror, name));
+            }
         }
         // Only an operator of this cluster takes names out.
         for original in local.into_iter().flat_map(Topic::originals) {

@@ -180,7 +180,7 @@ impl AccessChanges {
             changes.push(format!("{more} more, which its audit log has"));
         }
         Err(failed(format!(
-            "repeat on the primary what was done on the standby, of which it only got what closes topics to readers: {}",
+            "repeat on the primary what was done on the standby: {}",
             printable(&changes.join("; "))
         )))
     }

@@ -368,3 +368,20 @@ fn a_standby_holds_back_the_first_letters_of_a_topic_that_it_already_follows() {
         assert_eq!(readers(&node, topic), ["cy"]);
     }
 }
+
+#[test]
+fn mirrored_letters_follow_the_revocations_that_spare_their_promoted_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(&format!(
+        "acl allow --user bob --operation read --topic payroll\nacl allow --user bob --operation read --topic dead\n{DEAD_LETTER}"
+    ));
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "dead"), ["bob", "cy"]);
+    node.run("mirror promote m --topics payroll");
+    source.run("acl deny --user cy --operation read --topic payroll\nacl remove --user bob --operation read --topic payroll");
+    wait(|| readers(&node, "dead"), Vec::is_empty);
+    assert_eq!(readers(&node, "payroll"), ["bob", "cy"]);
+    source.run("acl allow --user bob --operation read --topic payroll");
+    wait(|| readers(&node, "dead"), |readers| *readers == ["bob"]);
+}
