@@ -46,10 +46,14 @@ pub(crate) struct GroupWait {
 }
 
 impl GroupWait {
+    /// Handles the request for an attempt. Only a pause between attempts ends the wait, however long they take while a broker hangs.
+    fn handle_request(wait: &mut Option<Self>, at: Mono) {
+        wait.take_if(|wait| at >= wait.seen_at + ATTEMPT_INTERVAL_MAX);
+    }
+
     /// Handles an attempt that has found groups at `offsets`. Returns whether to wait for them. An application that writes what it reads
     /// cannot reach the end of a read-only source, and neither does a consumer that commits before a transaction marker.
     fn update(wait: &mut Option<Self>, now: Mono, offsets: Vec<GroupOffsets>, is_fenced: bool) -> bool {
-        wait.take_if(|wait| now >= wait.seen_at + ATTEMPT_INTERVAL_MAX);
         let wait =
             wait.get_or_insert(Self { offsets: Vec::new(), since: now, changed_at: now, seen_at: now });
         if wait.offsets != offsets {
@@ -113,7 +117,9 @@ impl Service<'_> {
                 "a partition is stopped; see `ringmain mirror status {name}`, and delete its topic here to copy it again, or use --force"
             ));
         } else {
+            let requested_at = self.host.now().mono;
             let mut copier = session.copier.lock().await;
+            GroupWait::handle_request(&mut copier.group_wait, requested_at);
             let drained = self.drain(&session, &mut copier, &mirror, &is_selected, &mut notes).await;
             match drained {
                 Ok(()) if mirroring().all(|(.., is_running)| is_running) => begin().await?,
@@ -308,4 +314,19 @@ impl Service<'_> {
 fn require<'a>(partitions: impl Iterator<Item = (&'a Name, &'a PartitionId)>, problem: &str) -> Result<()> {
     let names: Vec<String> = partitions.map(|((topic, index), _)| format!("{topic}/{index}")).collect();
     if names.is_empty() { Ok(()) } else { Err(format!("{problem} ({})", some_of(&names))) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_attempts_end_the_wait_for_a_group_and_a_pause_begins_it_again() {
+        let (mut wait, at) = (None, |seconds| Mono(0) + Duration::from_secs(seconds));
+        let waits = [(0, 11), (11, 22), (40, 41)].map(|(requested, found)| {
+            GroupWait::handle_request(&mut wait, at(requested));
+            GroupWait::update(&mut wait, at(found), Vec::new(), true)
+        });
+        assert_eq!(waits, [true, false, true]);
+    }
 }
