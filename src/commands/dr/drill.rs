@@ -391,18 +391,24 @@ impl<'a> Drill<'a> {
         // The standby is needed whether or not the clients have followed.
         self.switch(Step::SWITCH_BACK, "primary", &reversal.old_address, "").await;
         let opposite = reversal.opposite(self.arguments.broker.broker.clone(), promoted.brokers.clone());
+        let mut left_out = 0;
         let restore = async {
             access.finish(reversal).await?;
-            let lost = opposite.reverse(&returned, false, None, format).await?.saved_records();
-            if lost > 0 {
+            left_out = opposite.reverse(&returned, false, None, format).await?.saved_records();
+            if left_out > 0 {
                 return Err(failed(format!(
                     "the failback left out {}: see --save-to",
-                    counted(lost, "record")
+                    counted(left_out, "record")
                 )));
             }
             checks::caught_up(&self.standby, name, &returned).await
         };
-        self.recorder.step(Step::RESTORE, restore).await?;
+        let restored = self.recorder.step(Step::RESTORE, restore).await;
+        if left_out > 0 {
+            self.recorder.report.remove(Step::RPO_PLANNED);
+            self.record_rpo(Some((lost + left_out, 0)));
+        }
+        restored?;
         let compare = async {
             access.check_none(&self.changed_users, &access::changed_users(&self.standby, name).await?)
         };

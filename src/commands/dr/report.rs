@@ -155,6 +155,10 @@ impl Report {
         self.steps.push(Row { id, title, took_ms, target_ms: minutes.map(|it| it * 60_000), finding });
     }
 
+    pub(super) fn remove(&mut self, step: Step) {
+        self.steps.retain(|row| row.id != step.id);
+    }
+
     pub(super) fn set_rto(&mut self, took: Duration) {
         self.rto_ms = Some(took.as_millis() as u64);
         self.add(Step::RTO, took, "without the steps that were not measured".to_owned().into());

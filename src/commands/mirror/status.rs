@@ -49,13 +49,16 @@ fn text(mirror: &MirrorDocument) -> String {
     }
     let throttle = mirror.throttle.map(|rate| format!(", at most {}/s for each node", size(rate)));
     let groups_lag = mirror.groups_lag_ms.map(|ms| format!(" (offsets of {} s ago)", seconds(ms)));
+    let is_unknown = groups_lag.is_none() && !mirror.promoted && !mirror.all_problems().is_empty();
+    let no_groups =
+        if is_unknown { "not known; `ringmain group list` shows those that are here" } else { "none" };
     let has_stopped = topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.stopped);
     format!(
         "mirror {name} from {source}, topics {pattern}{}{}\n{}groups: {}{}\n{}{}{}",
         throttle.unwrap_or_default(),
         if mirror.promoted { ", promoted" } else { "" },
         if topics.is_empty() { "no topics\n".to_owned() } else { table.render() },
-        if groups.is_empty() { "none".to_owned() } else { groups.join(", ") },
+        if groups.is_empty() { no_groups.to_owned() } else { groups.join(", ") },
         groups_lag.filter(|_| !groups.is_empty()).unwrap_or_default(),
         labelled("note", &mirror.notes),
         labelled("problem", &mirror.all_problems()),

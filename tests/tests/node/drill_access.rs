@@ -1,4 +1,4 @@
-//! What a drill for real does to the users and ACLs of both clusters.
+//! What a drill for real does to the users and ACLs of both clusters, and what it reports of changes meanwhile.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -23,14 +23,19 @@ fn drill_command(east: &Served, west: &Served, on_switch: &str) -> Command {
 
 /// Calls `on_standby` while that is in production. Returns whether the drill has passed, and its report.
 fn drill(east: &Served, west: &Served, on_standby: impl FnOnce()) -> (bool, String) {
+    drill_with_pause(east, west, "standby", on_standby)
+}
+
+fn drill_with_pause(east: &Served, west: &Served, target: &str, on_switch: impl FnOnce()) -> (bool, String) {
+    let pause = "touch switched; until [ -f go ] || [ ! -f switched ]; do sleep 0.1; done";
     let mut command =
-        drill_command(east, west, "touch switched; until [ -f go ] || [ ! -f switched ]; do sleep 0.1; done");
+        drill_command(east, west, &format!("[ $RINGMAIN_DRILL_TARGET = {target} ] || exit 0; {pause}"));
     let mut drill = command.stdout(Stdio::piped()).spawn().unwrap();
     // Each step of the drill has a time limit.
     while !west.files.path().join("switched").exists() && drill.try_wait().unwrap().is_none() {
         std::thread::park_timeout(Duration::from_millis(20));
     }
-    on_standby();
+    on_switch();
     std::fs::write(west.files.path().join("go"), "").unwrap();
     let output = drill.wait_with_output().unwrap();
     (output.status.success(), String::from_utf8(output.stdout).unwrap())
@@ -163,5 +168,19 @@ fn the_primary_denies_who_loses_a_role_or_is_denied_a_new_topic_on_the_standby()
     assert_eq!(
         [readers(&east), ["ann", "bob", "eve"].map(can_read)],
         [[true, true, false], [true, false, false]]
+    );
+}
+
+#[test]
+fn the_rpo_counts_a_record_that_the_failback_leaves_out() {
+    let (east, west) = start();
+    west.run(&mirror_as("root", &east));
+    let (has_passed, report) = drill_with_pause(&east, &west, "primary", || {
+        west.run("topic alter orders --unset read.only");
+        west.produce("orders", "late");
+    });
+    assert!(
+        !has_passed && report.contains("RPO: 1 record") && !report.contains("no record is missing"),
+        "{report}"
     );
 }

@@ -370,3 +370,14 @@ fn a_read_only_topic_delivers_no_further_jobs_while_a_dead_letter_waits() {
     node.run("topic alter dead --unset read.only");
     assert_eq!(consume(&node, "--queue mailers -n 2"), [2, 3]);
 }
+
+#[test]
+fn a_standby_that_restarts_without_its_source_does_not_claim_to_have_no_groups() {
+    let (east, mut west) = start();
+    east.run("group seek billing --topic orders --to 1");
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: billing");
+    drop(east);
+    west.restart("");
+    wait_for_status(&west, "groups: not known");
+}
