@@ -32,6 +32,7 @@ const PREFIXED: i8 = 4;
 const ALLOW: i8 = 3;
 
 const NOT_GRANTED: &str = "no ACL of the source allows applications these topics; those that rely on allow.everyone.if.no.acl.found need ACLs here";
+const COPIES_DENIED: &str = "these ACLs keep users who have lost a promoted topic at the source from its copies, and stay after their promotion";
 const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
 
 impl Service<'_> {
@@ -112,7 +113,7 @@ impl Service<'_> {
                 detached.insert(topic.name.clone());
             }
         }
-        detached.extend(catalog.failed_over_topics(name).cloned());
+        detached.extend(catalog.failed_over_topics(name).filter(|it| !planned.contains(*it)).cloned());
         // Records stay under the ACLs of their former names in the trash, and when they come back under another.
         let trashed = catalog
             .stored_topics()
@@ -127,7 +128,11 @@ impl Service<'_> {
                 .map(str::to_owned),
         );
         let plan = |mut source: SortedSet<Acl>| {
-            source.extend(Moved::of(&catalog, name).deny_copies(&source, &catalog, name, &plan.originals));
+            let moved = Moved::of(&catalog, name, &followed);
+            let denials = moved.deny_copies(&source, (&catalog, name), &followed, &plan.originals);
+            let added = Vec::from_iter(denials.difference(&source));
+            notes.extend((!added.is_empty()).then(|| format!("{COPIES_DENIED}: {}", some_of(&added))));
+            source.extend(denials);
             memory.plan(&catalog, name, &source, (&scope, &followed, &detached), self.host.now().mono, notes)
         };
         let mut commands = namesakes::protect_copies(&catalog, mirror, metadata, &planned);

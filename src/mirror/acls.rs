@@ -69,7 +69,7 @@ impl AclMemory {
         let (mut wanted, expanded) = (scope.narrow(source, catalog, is_removed), without_memberships(source));
         let is_detached = |acl: &Acl| is_on(detached, acl);
         wanted.retain(|acl| !acl.is_allowed || !is_detached(acl));
-        let moved = Moved::of(catalog, name);
+        let moved = Moved::of(catalog, name, attached);
         let spared = moved.spare(&mut wanted, (catalog, tracked), attached.iter().chain(detached));
         let no_topics = SortedSet::new();
         let unrelated = scope.unrelated_topics().unwrap_or(&no_topics);

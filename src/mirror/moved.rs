@@ -16,9 +16,11 @@ pub(crate) struct Moved<'a> {
 }
 
 impl<'a> Moved<'a> {
-    pub(crate) fn of(catalog: &'a Catalog, mirror: &str) -> Self {
+    /// The `attached` topics follow the source, or are about to, which may have given one the name of a moved topic.
+    pub(crate) fn of(catalog: &'a Catalog, mirror: &str, attached: &SortedSet<String>) -> Self {
         let promoted = catalog.topics_of_mirror(mirror).filter(|(_, it)| it.state != TopicState::Mirroring);
-        let promoted = promoted.map(|(topic, _)| &topic.name).chain(catalog.failed_over_topics(mirror));
+        let failed_over = catalog.failed_over_topics(mirror).filter(|name| !attached.contains(*name));
+        let promoted = promoted.map(|(topic, _)| &topic.name).chain(failed_over);
         let mut moved = Self { topics: promoted.cloned().collect(), principals: SortedSet::new() };
         let grants = catalog.permissions().iter().filter(|acl| acl.is_allowed && moved.is_reached_by(acl));
         moved.principals = grants.map(|acl| &acl.principal).collect();
@@ -59,36 +61,42 @@ impl<'a> Moved<'a> {
         denials
     }
 
-    /// Returns deny ACLs on the `copies` of these topics that still follow the source, for those who have lost the original only there.
+    /// Returns deny ACLs on the `attached` copies of these topics, for those who have lost the original only at the source. The `planned`
+    /// copies of each original may not inherit from it yet.
     pub(crate) fn deny_copies(
         &self,
         source: &SortedSet<Acl>,
-        catalog: &Catalog,
-        mirror: &str,
-        copies: &SortedMap<String, Vec<String>>,
-    ) -> Vec<Acl> {
-        let originals: SortedSet<String> =
-            copies.keys().filter(|name| self.topics.contains(*name)).cloned().collect();
-        let Some(mirror) = catalog.mirrors().by_name.get(mirror).filter(|_| !originals.is_empty()) else {
-            return Vec::new();
+        (catalog, mirror): (&Catalog, &str),
+        attached: &SortedSet<String>,
+        planned: &SortedMap<String, Vec<String>>,
+    ) -> SortedSet<Acl> {
+        let existing = catalog
+            .topics_of_mirror(mirror)
+            .flat_map(|(topic, _)| topic.originals().map(move |it| (it, &topic.name)));
+        let planned =
+            planned.iter().flat_map(|(original, copies)| copies.iter().map(move |it| (&**original, it)));
+        let mut copies = SortedMap::<String, Vec<&String>>::new();
+        for (original, copy) in existing.chain(planned) {
+            if self.topics.contains(original) && attached.contains(copy) {
+                copies.entry(original.to_owned()).or_default().push(copy);
+            }
+        }
+        let Some(mirror) = catalog.mirrors().by_name.get(mirror).filter(|_| !copies.is_empty()) else {
+            return SortedSet::new();
         };
         // A denial that an operator has removed here must not come back on the copies.
         let copied =
             mirror.acls.iter().filter(|&(acl, state)| *state == AclState::Present || !acl.is_allowed);
-        let denials = denials_to_keep(source, &copied.map(|(acl, _)| acl.clone()).collect(), &originals);
-        let on_copies = |acl: &Acl| {
-            let followed = copies[&acl.name].iter().filter(|name| !self.topics.contains(*name));
-            Vec::from_iter(followed.map(|name| Acl {
-                name: name.clone(),
-                operation: Operation::Read,
-                ..acl.clone()
-            }))
-        };
+        let copied = copied.map(|(acl, _)| acl.clone()).collect();
+        let mut denials = SortedSet::new();
+        for acl in denials_to_keep(source, &copied, &copies.keys().cloned().collect()) {
+            if [Operation::Read, Operation::All].contains(&acl.operation) {
+                let on_copy =
+                    |name: &&String| Acl { name: (*name).clone(), operation: Operation::Read, ..acl.clone() };
+                denials.extend(copies[&acl.name].iter().map(on_copy));
+            }
+        }
         denials
-            .iter()
-            .filter(|acl| [Operation::Read, Operation::All].contains(&acl.operation))
-            .flat_map(on_copies)
-            .collect()
     }
 
     /// Returns whether an ACL allows one of these topics by its name, or lets their clients use a group or transactions.

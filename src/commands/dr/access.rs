@@ -128,8 +128,9 @@ impl AccessChanges {
         denials.retain(|acl| {
             !earlier.contains(acl) && !primary.contains(acl) && Some(&acl.principal) != login.as_ref()
         });
-        revoke(old, &Vec::from_iter(&denials)).await?;
+        // A request that is cancelled may still take effect.
         self.changes.extend(denials.iter().map(|acl| format!("the primary got the ACL {acl}")));
+        revoke(old, &Vec::from_iter(&denials)).await?;
         self.last = current;
         Ok(())
     }

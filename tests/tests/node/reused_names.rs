@@ -382,6 +382,19 @@ fn mirrored_letters_follow_the_revocations_that_spare_their_promoted_topic() {
     source.run("acl deny --user cy --operation read --topic payroll\nacl remove --user bob --operation read --topic payroll");
     wait(|| readers(&node, "dead"), Vec::is_empty);
     assert_eq!(readers(&node, "payroll"), ["bob", "cy"]);
+    wait(|| node.run("mirror status"), |status| status.contains("from its copies"));
     source.run("acl allow --user bob --operation read --topic payroll");
     wait(|| readers(&node, "dead"), |readers| *readers == ["bob"]);
+}
+
+#[test]
+fn a_topic_with_the_name_of_a_promoted_and_deleted_one_arrives_with_its_denials() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    node.run(&format!("{}\nmirror promote m --topics payroll\ntopic delete payroll", mirror_of(&source)));
+    source.run(
+        "acl deny --user cy --operation read --topic payroll\ntopic delete payroll\ntopic create payroll",
+    );
+    source.produce("payroll", SECRET);
+    assert_eq!(readers(&node, "payroll"), [""; 0]);
 }
