@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::iter;
 
-use ringmain_access::permissions::{Acl, AclFilter, AlterAcls, CLUSTER, Kind, NamedBy, Operation};
+use ringmain_access::permissions::{
+    Acl, AclFilter, AlterAcls, CLUSTER, Kind, NamedBy, Operation, ROLE, USER,
+};
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::controller::{Command, Decision};
 use ringmain_metadata::permissions::CHANGED_MAX;
@@ -296,12 +298,18 @@ fn read_filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Refused> {
     Ok(AclFilter {
         principal: owned(filter.principal_filter),
         kind,
-        name: owned(filter.resource_name_filter),
+        name: owned(filter.resource_name_filter.map(|name| stored_name(kind, filter.principal_filter, name))),
         by,
         operation,
         is_allowed,
         host: owned(filter.host_filter),
     })
+}
+
+/// Returns the name of a resource as it is stored. Kafka's tools write the member of a role as a principal.
+fn stored_name<'a>(kind: Option<Kind>, principal: Option<&str>, name: &'a str) -> &'a str {
+    let is_member = kind == Some(Kind::User) && principal.is_some_and(|it| it.starts_with(ROLE));
+    name.strip_prefix(USER).filter(|_| is_member).unwrap_or(name)
 }
 
 /// Interprets a code in a filter: `None` if it is unknown, `Some(None)` if it matches anything.
@@ -352,7 +360,7 @@ fn read_creation(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
         is_allowed: read_permission(permission_type)
             .ok_or_else(|| invalid("permissionType", permission_type))?,
         principal: creation.principal.to_owned(),
-        name: resource_name.to_owned(),
+        name: stored_name(kind, Some(creation.principal), resource_name).to_owned(),
         host: creation.host.to_owned(),
     };
     if !acl.principal.contains(':') {

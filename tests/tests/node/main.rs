@@ -49,6 +49,7 @@ mod restores;
 mod resumes;
 mod reused_names;
 mod rewinds;
+mod roles;
 mod served;
 mod snapshots;
 mod store_faults;
