@@ -19,7 +19,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
-use crate::mirror_acls::{AclState, CopiedAccess};
+use crate::mirror_acls::{AclState, CopiedAccess, SourceAccess};
 use crate::mirror_updates::StartKey;
 use crate::storage::ClusterRestore;
 
@@ -76,6 +76,8 @@ pub struct Mirrors {
     pub by_name: SortedMap<String, Mirror>,
     /// What mirrors knew of this cluster's access control at their promotion, until their names are used again. A drill resumes from there.
     pub(crate) before_promotion: SortedMap<String, CopiedAccess>,
+    /// For each mirror that a drill has reversed, or is about to.
+    pub source_access: SortedMap<String, SourceAccess>,
     pub topics: SortedMap<TopicId, MirroredTopic>,
     /// The ACLs that mirrors have added or adopted. They remove no others.
     pub copied_acls: SortedSet<Acl>,
@@ -350,6 +352,7 @@ impl Catalog {
                     left_users.entry(deleted.cluster).or_default().extend(deleted.users);
                 }
                 topics.retain(|_, topic| topic.mirror != name);
+                self.storage.mirrors.source_access.remove(&name);
             }
         }
         PartitionChanges::default()

@@ -8,6 +8,7 @@ use ringmain_wire::native::mirror::{MirrorOptions, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 
 use crate::mirror::{Mirror, Mirrors};
+use crate::mirror_updates::SourceAccessChange;
 
 /// What has become of an ACL that concerns a mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +19,30 @@ pub enum AclState {
     Present,
     /// It was removed here. That is remembered even if the source lacks it, because the source may be about to copy it from here.
     Removed,
+}
+
+/// Who may read the source's topics, as far as a mirror that a drill has reversed has copied its revocations.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SourceAccess {
+    /// The source's ACLs, and the grants that it has revoked but that still apply here.
+    pub acls: SortedSet<Acl>,
+    /// The topics that the source has had.
+    pub topics: SortedSet<String>,
+    /// The denials that the mirror has added here, and the grants that it has removed.
+    pub copied: SortedSet<Acl>,
+}
+
+impl SourceAccess {
+    pub(crate) fn apply(&mut self, change: SourceAccessChange) {
+        let parse = |entries: Vec<AclEntry>| entries.into_iter().flat_map(Acl::parse);
+        match change {
+            SourceAccessChange::Clear => *self = Self::default(),
+            SourceAccessChange::AddAcls(acls) => self.acls.extend(parse(acls)),
+            SourceAccessChange::RemoveAcls(acls) => parse(acls).for_each(|acl| drop(self.acls.take(&acl))),
+            SourceAccessChange::AddTopics(topics) => self.topics.extend(topics),
+            SourceAccessChange::AddCopied(acls) => self.copied.extend(parse(acls)),
+        }
+    }
 }
 
 /// The fields of a [`Mirror`] that tell its copies from this cluster's own changes.

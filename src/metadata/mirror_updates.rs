@@ -4,6 +4,7 @@
 
 use ringmain_wire::ids::{Offset, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, Scratch};
+use ringmain_wire::native::permissions::AclEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, PartitionChanges};
@@ -29,6 +30,18 @@ pub enum MirrorUpdate {
     LeaveOut { mirror: String, topics: Vec<StartKey> },
     /// Has a hidden topic and its copies inherit the ACLs of a further name, such as the one that the source has given to their original.
     Inherit { topic: TopicId, name: String },
+    /// Changes a mirror's [`SourceAccess`](crate::mirror_acls::SourceAccess), also before the mirror is created.
+    TrackSource { mirror: String, change: SourceAccessChange },
+}
+
+/// A change to a [`SourceAccess`](crate::mirror_acls::SourceAccess).
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum SourceAccessChange {
+    Clear,
+    AddAcls(Vec<AclEntry>),
+    RemoveAcls(Vec<AclEntry>),
+    AddTopics(Vec<String>),
+    AddCopied(Vec<AclEntry>),
 }
 
 /// A topic's local name, and its id at the source.
@@ -120,6 +133,9 @@ impl Catalog {
             MirrorUpdate::Inherit { topic, name } => {
                 self.handle_renamed(topic, &name);
                 self.topics.entry(topic).and_modify(|topic| inherit(&mut topic.configs, &name));
+            }
+            MirrorUpdate::TrackSource { mirror, change } => {
+                mirrors.source_access.entry(mirror).or_default().apply(change);
             }
             MirrorUpdate::Pause(name) => {
                 mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);

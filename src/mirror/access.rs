@@ -1,5 +1,7 @@
 //! Reads the source's ACLs and users, and decides which topics the ACLs may reach.
 
+use std::rc::Rc;
+
 use ringmain_access::permissions::{self, Acl, Kind, USER};
 use ringmain_access::quotas::Quotas;
 use ringmain_metadata::catalog::Topic;
@@ -33,7 +35,16 @@ const ALLOW: i8 = 3;
 
 const NOT_GRANTED: &str = "no ACL of the source allows applications these topics; those that rely on allow.everyone.if.no.acl.found need ACLs here";
 const COPIES_DENIED: &str = "these ACLs keep users who have lost a promoted topic at the source from its copies, and stay after their promotion";
+const UNCOMPARED: &str = "these topics have failing or stopped partitions, and may have records that the source has lost, so its ACLs open them to no further readers";
 const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
+
+/// The ACLs of a source.
+#[derive(Default)]
+pub(crate) struct SourceAcls {
+    pub(crate) supported: SortedSet<Acl>,
+    unsupported_grants: Vec<String>,
+    unsupported_denial: Option<String>,
+}
 
 impl Service<'_> {
     /// Returns the commands that bring ACLs and quotas up to date, and adds `notes` on what is left out.
@@ -45,6 +56,7 @@ impl Service<'_> {
         memory: &mut AclMemory,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
+        memory.uncompared = self.find_uncompared(mirror, metadata, &memory.uncompared).await;
         let (name, acls) = (&mirror.spec.name, self.source_acls(client, metadata, memory, notes).await?);
         let acls: Option<SortedSet<Acl>> =
             acls.map(|acls| acls.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect());
@@ -113,6 +125,14 @@ impl Service<'_> {
                 detached.insert(topic.name.clone());
             }
         }
+        let is_open = |name: &str| followed.contains(name) && !memory.uncompared.contains(name);
+        for topic in memory.uncompared.iter().filter_map(|name| catalog.by_name(name)) {
+            let names = topic.originals().chain([&*topic.name]);
+            detached.extend(names.filter(|name| !is_open(name)).map(str::to_owned));
+        }
+        if acls.is_some() && !memory.uncompared.is_empty() {
+            notes.push(format!("{UNCOMPARED}: {}", some_of(&Vec::from_iter(&memory.uncompared))));
+        }
         detached.extend(catalog.failed_over_topics(name).filter(|it| !planned.contains(*it)).cloned());
         // Records stay under the ACLs of their former names in the trash, and when they come back under another.
         let trashed = catalog
@@ -158,7 +178,7 @@ impl Service<'_> {
         Ok(groups.map(|group| group.offsets).filter(|it| !it.offsets.is_empty()).map(|it| it.group).collect())
     }
 
-    /// Returns `None` if the source has no authorizer.
+    /// Returns the source's supported ACLs, and reports the others.
     async fn source_acls(
         &self,
         client: &mut Client,
@@ -167,6 +187,21 @@ impl Service<'_> {
         notes: &mut Vec<String>,
     ) -> Result<Option<SortedSet<Acl>>> {
         memory.unsupported_denial = None;
+        let Some(acls) = self.describe_acls(client, &metadata.origin).await? else { return Ok(None) };
+        let SourceAcls { supported, unsupported_grants: grants, unsupported_denial } = acls;
+        memory.unsupported_denial = unsupported_denial;
+        notes.extend(
+            (!grants.is_empty()).then(|| format!("these ACLs are not supported: {}", some_of(&grants))),
+        );
+        Ok(Some(supported))
+    }
+
+    /// Returns `None` if the source has no authorizer.
+    pub(crate) async fn describe_acls(
+        &self,
+        client: &mut Client,
+        address: &Rc<str>,
+    ) -> Result<Option<SourceAcls>> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
             pattern_type_filter: ANY,
@@ -174,13 +209,13 @@ impl Service<'_> {
             permission_type: ANY,
             ..Default::default()
         };
-        let reply = client.send(self.host, &metadata.origin, &request).await?;
+        let reply = client.send(self.host, address, &request).await?;
         let response: DescribeAclsResponse<'_> = reply.decode()?;
         if response.error_code == ErrorCode::SecurityDisabled {
             return Ok(None);
         }
         check(response.error_code, "its ACLs")?;
-        let (mut acls, mut unsupported) = (SortedSet::new(), Vec::new());
+        let mut acls = SourceAcls::default();
         for (resource, acl) in response
             .resources
             .iter()
@@ -196,22 +231,19 @@ impl Service<'_> {
                 host: acl.host.to_string(),
             });
             match parsed.and_then(|acl| acl.check().map(|()| acl)) {
-                Ok(acl) => drop(acls.replace(acl)),
+                Ok(acl) => drop(acls.supported.replace(acl)),
                 Err(problem) if acl.permission_type != ALLOW => {
-                    memory.unsupported_denial = Some(format!(
+                    acls.unsupported_denial = Some(format!(
                         "an ACL that denies {} is not supported, so only revocations arrive: {problem}",
                         acl.principal
                     ));
                 }
                 Err(problem) => {
-                    unsupported.push(format!("{} on {} ({problem})", acl.principal, resource.resource_name));
+                    acls.unsupported_grants
+                        .push(format!("{} on {} ({problem})", acl.principal, resource.resource_name));
                 }
             }
         }
-        notes.extend(
-            (!unsupported.is_empty())
-                .then(|| format!("these ACLs are not supported: {}", some_of(&unsupported))),
-        );
         Ok(Some(acls))
     }
 }

@@ -20,7 +20,7 @@ use crate::moved::Moved;
 use crate::namesakes;
 use crate::scope::{Scope, for_each_of, implies};
 
-const ACLS_PER_COMMAND: usize = 200;
+pub(crate) const ACLS_PER_COMMAND: usize = 200;
 /// The number of ACLs that a dry run lists.
 const LISTED_MAX: usize = 5_000;
 /// A removal is forgotten once the source has lacked the ACL for this long. A source that mirrors this cluster may copy it until then.
@@ -33,6 +33,8 @@ pub(crate) struct AclMemory {
     pub(crate) has_new_scope: bool,
     /// Describes a deny ACL of the source that cannot be copied. The other ACLs could grant what it denies, so only revocations are copied.
     pub(crate) unsupported_denial: Option<String>,
+    /// See [`Service::find_uncompared`](crate::Service::find_uncompared).
+    pub(crate) uncompared: SortedSet<String>,
     /// Since when the source has lacked each ACL that was removed here.
     absent_since: SortedMap<Acl, Mono>,
 }
@@ -52,8 +54,8 @@ struct Changes {
 impl AclMemory {
     /// Returns the commands for the mirror `name`, and adds `notes` on the ACLs in which the clusters differ.
     ///
-    /// The `attached` topics follow a topic of the source, or are about to. The `detached` ones no longer do, so what happens to their
-    /// names there opens them to nobody. Revocations reach them unless they have [`Moved`].
+    /// The `attached` topics follow a topic of the source, or are about to. The `detached` ones no longer do, or may not, so what happens to
+    /// their names there opens them to nobody. Revocations reach them unless they have [`Moved`].
     pub(crate) fn plan(
         &mut self,
         catalog: &Catalog,
@@ -85,7 +87,9 @@ impl AclMemory {
         };
         let too_wide: Vec<Acl> = wanted.iter().filter(|acl| reaches_detached(acl)).cloned().collect();
         wanted.retain(|acl| !too_wide.contains(acl));
-        wanted.extend(too_wide.iter().flat_map(|acl| for_each_of(acl, attached)));
+        wanted.extend(
+            too_wide.iter().flat_map(|acl| for_each_of(acl, attached)).filter(|acl| !is_detached(acl)),
+        );
         let dropped =
             tracked.iter().filter(|&(acl, state)| *state == AclState::Present && !source.contains(acl));
         let denials = dropped.filter(|(acl, _)| !acl.is_allowed && acl.kind == Kind::Topic);

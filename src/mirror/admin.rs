@@ -24,9 +24,9 @@ use crate::host::{Committed, Progress};
 use crate::namesakes::with_copies;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Position};
-use crate::{Result, Service, users};
+use crate::{Result, Service, revocations, users};
 
-const REVERSED_BY_DRILL: &str = "a drill has reversed this mirror, so it copies no users or ACLs; promote and reverse it to finish the drill";
+const REVERSED_BY_DRILL: &str = "a drill has reversed this mirror, so it copies no users, and only the ACLs that close topics; promote and reverse it to finish the drill";
 
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;
@@ -140,8 +140,16 @@ impl Service<'_> {
     }
 
     pub(crate) async fn create(&self, request: CreateMirrorRequest) -> Result<MirrorStatus> {
-        let CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning, resumes_access } =
-            request;
+        let CreateMirrorRequest {
+            spec,
+            options,
+            is_dry_run,
+            adopt,
+            adopt_users,
+            returning,
+            resumes_access,
+            promoted_access,
+        } = request;
         let (before, start) = (self.mirror(&spec.name).unwrap_or_default().options, options.start);
         let options = MirrorOptions {
             adopts_acls: options.adopts_acls || before.adopts_acls,
@@ -184,6 +192,9 @@ impl Service<'_> {
         };
         let mut adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
         adopted.extend(adopt_users.into_iter().map(track));
+        if revocations::are_copied(&mirror) && self.mirror(&mirror.spec.name).is_err() {
+            self.start_revocations(&mirror.spec.name, promoted_access).await?;
+        }
         self.define(mirror, adopted, resumes_access).await
     }
 
@@ -392,6 +403,7 @@ impl Service<'_> {
             format!("these groups have not reached the mirror's --start at the source, and skip the records before it here ({groups})")
         }));
         status.notes.extend(mirror.options.suspended.as_ref().map(|_| REVERSED_BY_DRILL.to_owned()));
+        status.notes.extend(revocations::describe(&catalog, &mirror));
         status.groups = report.groups_with(&Committed::Done);
         if !mirror.is_promoted {
             status.notes.extend(report.is_fenced.then(|| FENCED.to_owned()));

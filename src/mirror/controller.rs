@@ -24,7 +24,7 @@ use crate::promotion::GroupWait;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Leader, Metadata, Name};
 use crate::topics::Plan;
-use crate::{Result, Service, namesakes};
+use crate::{Result, Service, namesakes, revocations};
 
 const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
@@ -240,6 +240,7 @@ impl Service<'_> {
         let survey = async {
             let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
             let mut plan = self.plan_topics(client, mirror, &metadata).await?;
+            acls.uncompared.retain(|_| mirror.spec.copies_access);
             // A new topic's deny ACLs must be here before its records.
             if mirror.spec.copies_access {
                 let copy = async {
@@ -253,6 +254,9 @@ impl Service<'_> {
                     Ok(())
                 };
                 problems.extend(copy.await.err().map(|error: String| crate::admin::access_problem(&error)));
+            } else if revocations::are_copied(mirror) {
+                let copied = self.copy_revocations(client, (mirror, &metadata.origin), &mut plan).await;
+                problems.extend(copied.err().map(|error| format!("revocations are not copied: {error}")));
             }
             let lacks_acls = !problems.is_empty();
             // A new user's deny ACLs must be here before it can log in.

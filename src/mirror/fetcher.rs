@@ -22,7 +22,7 @@ use crate::connection::{Reply, check};
 use crate::follower::{Compaction, Cursor, FETCH_WAIT, Failure, Follower};
 use crate::host::Log;
 use crate::source::{Client, Position, by_topic};
-use crate::{Result, Service};
+use crate::{Result, Service, revocations};
 
 /// The size limits of a response, and of one partition in it.
 const FETCH_BYTES_MAX: u64 = 8 << 20;
@@ -106,7 +106,10 @@ impl Service<'_> {
                         Ok(metadata.leader(name)?.clone())
                     });
                 match leader {
-                    Ok(leader) => follower.borrow_mut().leader = Some(leader),
+                    Ok(leader) => {
+                        let mut follower = follower.borrow_mut();
+                        (follower.leader, follower.cluster) = (Some(leader), mirror.cluster.clone());
+                    }
                     Err(failure) => self.fail(&follower, failure).await,
                 }
             }
@@ -143,12 +146,16 @@ impl Service<'_> {
             followers
                 .retain(|it| it.borrow().leader.as_ref().is_some_and(|leader| leader.address == *address));
             let results = self.handle_response(mirror, followers, reply);
-            let with_letters = results.iter().filter_map(|(follower, result)| {
-                let Follower { name, log, may_have_letters, .. } = &*follower.borrow();
-                (*may_have_letters && result.is_ok()).then(|| (Rc::clone(&name.0), log.partition.topic))
-            });
-            let unprotected =
-                self.check_originals(&mut client, (mirror, address), with_letters.collect()).await;
+            let topics_with = |is_wanted: &dyn Fn(&Follower) -> bool| {
+                let fetched =
+                    results.iter().filter(|(_, result)| result.as_ref().is_ok_and(|it| !it.is_empty()));
+                let wanted = fetched.map(|(follower, _)| follower.borrow()).filter(|it| is_wanted(it));
+                wanted.map(|it| (Rc::clone(&it.name.0), it.log.partition.topic)).collect()
+            };
+            let (with_letters, of_drill) =
+                (topics_with(&|it| it.may_have_letters), topics_with(&|_| revocations::are_copied(mirror)));
+            let mut unprotected = self.check_originals(&mut client, (mirror, address), with_letters).await;
+            unprotected.extend(self.check_revocations(&mut client, (mirror, address), of_drill).await);
             for (follower, result) in results {
                 let problem = unprotected.get(&follower.borrow().name.0).cloned();
                 let result =

@@ -31,6 +31,8 @@ pub(crate) struct Follower {
     pub(crate) log: Log,
     /// `None` until the source's metadata has named one.
     pub(crate) leader: Option<Leader>,
+    /// The id of the cluster whose metadata that was.
+    pub(crate) cluster: String,
     /// `None` until both logs have been looked at.
     pub(crate) cursor: Option<Cursor>,
     /// Records below this offset are to be deleted.
@@ -118,6 +120,7 @@ impl Follower {
             source_id,
             log,
             leader,
+            cluster: String::new(),
             cursor,
             source_start,
             source_end,
@@ -135,6 +138,19 @@ impl Follower {
     pub(crate) fn handle_error(&mut self, now: Mono, message: String) {
         (self.leader, self.cursor) = (None, None);
         self.error = Some((message, self.error.take().map_or(now, |(_, since)| since)));
+    }
+
+    /// Starts over if the mirror has been given a restored source, while the former one may still respond.
+    pub(crate) fn handle_source(&mut self, cluster: &str) {
+        if self.cluster != cluster {
+            (self.leader, self.cursor) = (None, None);
+        }
+    }
+
+    /// Returns whether the log is empty, or has been compared with that of `cluster` since the last error.
+    pub(crate) fn is_prefix_in(&self, cluster: &str) -> bool {
+        self.log.end == Offset::ZERO
+            || self.cluster == cluster && self.cursor.is_some_and(|cursor| cursor.last.is_none())
     }
 
     /// Handles the response to a fetch at the cursor. Returns the batches to append, and moves the cursor past them.

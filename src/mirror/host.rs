@@ -184,6 +184,13 @@ impl Host {
         nodes.into_values().flatten().collect()
     }
 
+    /// Returns the partitions that are known to be a prefix of those of `cluster`.
+    pub(crate) async fn gather_compared(&self, cluster: &str) -> Vec<PartitionId> {
+        let request = Rpc::ComparedPartitions(cluster.into());
+        let nodes = rpc::call_all::<Vec<PartitionId>>(&self.node, &request, PROGRESS_TIMEOUT).await;
+        nodes.into_values().flatten().collect()
+    }
+
     /// Publishes the node's counters. There are none without a mirror.
     pub(crate) fn publish(&self, values: Option<[u64; COUNTERS.len()]>) {
         self.node.publish(COUNTERS.into_iter().zip(values.into_iter().flatten()).collect());

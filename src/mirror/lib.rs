@@ -8,8 +8,8 @@
 //! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
-//! `renames`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `namesakes`, `users` and `controller` (the rest), `promotion`,
-//! `fence`, `admin`, and `service`, which runs them.
+//! `renames`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `users`
+//! and `controller` (the rest), `promotion`, `fence`, `admin`, and `service`, which runs them.
 
 pub mod host;
 
@@ -18,6 +18,7 @@ mod acls;
 mod admin;
 mod batches;
 mod commits;
+mod comparison;
 mod connection;
 mod controller;
 mod fence;
@@ -31,6 +32,7 @@ mod offsets;
 mod promotion;
 mod quotas;
 mod renames;
+mod revocations;
 mod scope;
 mod service;
 mod source;

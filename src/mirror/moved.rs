@@ -1,7 +1,9 @@
 //! Keeps the source's later changes of ACLs from locking out the applications that have moved here. Its operators deny or remove their
 //! rights there, while the mirror goes on copying other topics.
 
-use ringmain_access::permissions::{Acl, Kind, Operation, denials_to_keep};
+use ringmain_access::permissions::{
+    ANY, Acl, Kind, Operation, USER, denials_to_keep, further_shared_grants, without_memberships,
+};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -88,12 +90,29 @@ impl<'a> Moved<'a> {
         let copied =
             mirror.acls.iter().filter(|&(acl, state)| *state == AclState::Present || !acl.is_allowed);
         let copied = copied.map(|(acl, _)| acl.clone()).collect();
+        let originals = copies.keys().cloned().collect();
+        let mut lost = denials_to_keep(source, &copied, &originals);
+        lost.extend(further_shared_grants(source, &copied, &originals));
+        let (everybody, expanded) = (format!("{USER}{ANY}"), without_memberships(source));
+        let readers = |topic: &str| -> SortedSet<&String> {
+            let grants = expanded.iter().filter(|acl| acl.is_allowed && acl.is_for_reading());
+            grants.filter(|acl| acl.is_for_topic(topic)).map(|acl| &acl.principal).collect()
+        };
         let mut denials = SortedSet::new();
-        for acl in denials_to_keep(source, &copied, &copies.keys().cloned().collect()) {
-            if [Operation::Read, Operation::All].contains(&acl.operation) {
-                let on_copy =
-                    |name: &&String| Acl { name: (*name).clone(), operation: Operation::Read, ..acl.clone() };
-                denials.extend(copies[&acl.name].iter().map(on_copy));
+        for acl in lost.iter().filter_map(Acl::for_reading) {
+            for &copy in &copies[&acl.name] {
+                // Denying everybody would include those who have kept a right of their own.
+                let principals = if acl.is_allowed && acl.principal == everybody {
+                    readers(copy).difference(&readers(&acl.name)).copied().collect()
+                } else {
+                    vec![&acl.principal]
+                };
+                denials.extend(principals.into_iter().map(|principal| Acl {
+                    principal: principal.clone(),
+                    name: copy.clone(),
+                    is_allowed: false,
+                    ..acl.clone()
+                }));
             }
         }
         denials

@@ -1,6 +1,6 @@
 //! Keeps the ACLs of one source from opening the records of another, or this cluster's own. ACLs go by name, and all share one set of names.
 
-use ringmain_access::permissions::{ANY, Acl, Kind, Operation, USER, denials_to_keep};
+use ringmain_access::permissions::{ANY, Acl, USER, denials_to_keep};
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::config::originals::qualified;
 use ringmain_metadata::controller::Command;
@@ -77,8 +77,7 @@ pub(crate) fn further_readers<'a>(
     source: &'a SortedSet<Acl>,
     topics: &'a SortedSet<String>,
 ) -> impl Iterator<Item = &'a Acl> {
-    let reads =
-        |acl: &&Acl| acl.kind == Kind::Topic && [Operation::Read, Operation::All].contains(&acl.operation);
+    let reads = |acl: &&Acl| acl.is_for_reading();
     // By principal, the source's grants and this cluster's denials.
     let mut deciding = SortedMap::<&str, Vec<&Acl>>::new();
     let denials = catalog.permissions().iter().filter(|acl| !acl.is_allowed);
@@ -189,8 +188,7 @@ pub(crate) fn reused_names(catalog: &Catalog, attached: &SortedSet<String>) -> S
 
 /// Fails if somebody could read a new topic of `mirror` only by an ACL of another source.
 pub(crate) fn check_new_topic(catalog: &Catalog, mirror: &Mirror, topic: &str) -> Result<()> {
-    let applies =
-        |acl: &&Acl| [Operation::Read, Operation::All].contains(&acl.operation) && acl.is_for_topic(topic);
+    let applies = |acl: &&Acl| acl.is_for_reading() && acl.is_for_topic(topic);
     let mirrors = catalog.mirrors();
     let own = mirrors.by_name.get(&mirror.spec.name);
     for other in mirrors.by_name.values().filter(|it| it.cluster != mirror.cluster && !it.is_promoted) {

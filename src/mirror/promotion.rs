@@ -18,7 +18,7 @@ use crate::controller::{Copier, REFUSAL_REMEDY, Report, Session, about, leaders}
 use crate::fence::ATTEMPT_INTERVAL_MAX;
 use crate::groups::Group;
 use crate::host::GroupOffsets;
-use crate::service::source_name;
+use crate::service::{local_name, source_name};
 use crate::source::{Client, Leader, Name, Position};
 use crate::topics::RECREATED;
 use crate::{Result, Service};
@@ -220,8 +220,9 @@ impl Service<'_> {
                     || it.status.problem.is_none() && it.status.end >= Some(stable[name])
             })
         };
+        let lacks_grants = |(topic, _): &Name| copier.acls.uncompared.contains(&local_name(mirror, topic));
         require(
-            partitions.iter().filter(|(name, id)| !is_near(name, id)),
+            partitions.iter().filter(|(name, id)| !is_near(name, id) || lacks_grants(name)),
             "the mirror is still catching up",
         )?;
         let is_fenced = mirror.scratch.is_none()

@@ -108,6 +108,7 @@ impl<'s> Service<'s> {
                     &self.create(*request).await.map(|status| StorageResponse::Mirrors(vec![status])),
                 ),
                 Rpc::MirrorProgress => rpc::encode(&self.progress().await),
+                Rpc::ComparedPartitions(cluster) => rpc::encode(&self.compared_here(&cluster).await),
                 Rpc::Commit(groups) => rpc::encode(&self.commit_here(groups, Vec::new()).await),
                 Rpc::ReplaceOffsets(request) => rpc::encode(&self.commit_here(request.0, request.1).await),
                 other => return Err(other),
@@ -255,6 +256,7 @@ impl<'s> Service<'s> {
                     )))
                 });
             follower.borrow_mut().log = log;
+            follower.borrow_mut().handle_source(&catalog.mirrors().by_name[&mirrored.mirror].cluster);
             let mut status = follower.borrow().status(now, mirrored.current_at);
             if let Some(reason) = mirrored.stopped.get(&id.index) {
                 (status.problem, status.is_stopped) = (Some(reason.clone()), true);

@@ -69,6 +69,8 @@ pub enum Rpc {
     AdoptChanges,
     /// Like [`Self::Commit`], and drops the other offsets that the groups have been given in these topics.
     ReplaceOffsets(Box<(Vec<GroupOffsets>, Vec<TopicId>)>),
+    /// `Vec<PartitionId>`: the mirrored partitions that the node leads, and knows to be a prefix of those of the cluster with this id.
+    ComparedPartitions(Box<str>),
 }
 
 /// A controller's request to upload a partition up to an offset.

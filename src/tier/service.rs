@@ -297,6 +297,7 @@ impl Service {
                 Rpc::MirrorProgress
                 | Rpc::Commit(_)
                 | Rpc::ReplaceOffsets(_)
+                | Rpc::ComparedPartitions(_)
                 | Rpc::CreateMirror(_)
                 | Rpc::IsRunning(_) => {
                     return None;

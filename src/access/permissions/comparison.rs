@@ -44,9 +44,7 @@ pub fn denials_to_keep(
             }
             let literal =
                 |name: &String| Acl { name: name.clone(), is_prefix: false, operation, ..acl.clone() };
-            let first = if acl.name == ANY { "" } else { &acl.name };
-            let candidates = topics.range::<str, _>((Bound::Included(first), Bound::Unbounded));
-            literals.extend(candidates.take_while(|name| acl.is_for_topic(name)).map(literal));
+            literals.extend(matching(acl, topics).map(literal));
         }
         literals
     };
@@ -82,4 +80,49 @@ pub fn denials_to_keep(
         Acl { operation: if is_whole { Operation::All } else { acl.operation }, ..acl.clone() }
     };
     denials.iter().map(merge).collect()
+}
+
+/// Returns an ACL for each of `topics` that `after` lets everybody or a role read, and `before` does not. [`denials_to_keep`] leaves those out.
+pub fn further_shared_grants(
+    before: &SortedSet<Acl>,
+    after: &SortedSet<Acl>,
+    topics: &SortedSet<String>,
+) -> SortedSet<Acl> {
+    let everybody = format!("{USER}{ANY}");
+    let is_shared = |acl: &&Acl| acl.principal == everybody || acl.principal.starts_with(ROLE);
+    let mut grants = SortedSet::new();
+    for grant in after.iter().filter(is_shared).filter_map(Acl::for_reading).filter(|acl| acl.is_allowed) {
+        let closing = after.iter().filter(|acl| !acl.is_allowed && [&*grant.host, ANY].contains(&&*acl.host));
+        let others: Vec<&Acl> = (before.iter().filter(|acl| acl.is_allowed).chain(closing))
+            .filter(|acl| acl.is_for_reading() && [&grant.principal, &everybody].contains(&&acl.principal))
+            .collect();
+        let names = matching(&grant, topics).filter(|name| !others.iter().any(|acl| acl.is_for_topic(name)));
+        grants.extend(names.map(|name| Acl { name: name.clone(), is_prefix: false, ..grant.clone() }));
+    }
+    grants
+}
+
+/// Returns those of `topics` to which an ACL applies.
+fn matching<'a>(acl: &'a Acl, topics: &'a SortedSet<String>) -> impl Iterator<Item = &'a String> {
+    let first = if acl.name == ANY { "" } else { &acl.name };
+    topics
+        .range::<str, _>((Bound::Included(first), Bound::Unbounded))
+        .take_while(|name| acl.is_for_topic(name))
+}
+
+impl Acl {
+    /// Returns whether it allows or denies reading topics.
+    pub fn is_for_reading(&self) -> bool {
+        self.kind == Kind::Topic && [Operation::Read, Operation::All].contains(&self.operation)
+    }
+
+    /// Returns whether it can decide who reads a topic: directly, or as a membership of a role.
+    pub fn affects_readers(&self) -> bool {
+        self.is_for_reading() || self.membership().is_some()
+    }
+
+    /// Returns the part of it that allows or denies reading topics.
+    pub fn for_reading(&self) -> Option<Self> {
+        self.is_for_reading().then(|| Self { operation: Operation::Read, ..self.clone() })
+    }
 }

@@ -162,6 +162,9 @@ impl<'a> Drill<'a> {
                     )));
                 }
                 access::check_supported(reversal).await?;
+                // The standby's ACLs must fit into one request.
+                let promoted = AccessChanges::since_now(standby, mirror).await?.first;
+                reversal.without_access(promoted).dry_run(mirror).await?;
                 *changed_users = access::changed_users(standby, &mirror.name).await?;
                 Ok("the primary can reach this cluster".to_owned())
             };
@@ -378,22 +381,23 @@ impl<'a> Drill<'a> {
         let (mut lost, mut returned) = (0, MirrorStatus::default());
         let mut access = self.access_changes.take()?;
         let reverse = async {
-            lost = reversal.without_access().reverse(promoted, false, None, format).await?.saved_records();
+            let reversal = reversal.without_access(access.first.clone());
+            lost = reversal.reverse(promoted, false, None, format).await?.saved_records();
             checks::caught_up(&reversal.old, name, promoted).await
         };
-        self.recorder.step(Step::REVERSE, access.guard(reversal, reverse)).await?;
+        self.recorder.step(Step::REVERSE, reverse).await?;
         self.record_rpo(Some((lost, 0)));
         let promotion = async {
             returned = promote(&reversal.old, name, None, false, None, format).await?;
             Ok("the primary accepts producers".to_owned())
         };
-        self.recorder.step(Step::FAILBACK, access.guard(reversal, promotion)).await?;
+        self.recorder.step(Step::FAILBACK, promotion).await?;
         // The standby is needed whether or not the clients have followed.
         self.switch(Step::SWITCH_BACK, "primary", &reversal.old_address, "").await;
         let opposite = reversal.opposite(self.arguments.broker.broker.clone(), promoted.brokers.clone());
         let mut left_out = 0;
         let restore = async {
-            access.finish(reversal).await?;
+            access.finish(&reversal.new, &returned).await?;
             left_out = opposite.reverse(&returned, false, None, format).await?.saved_records();
             if left_out > 0 {
                 return Err(failed(format!(

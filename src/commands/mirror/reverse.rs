@@ -15,7 +15,7 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
-    NAME_TAKEN, Source, SuspendedAccess, TopicStatus,
+    NAME_TAKEN, PromotedAccess, Source, SuspendedAccess, TopicStatus,
 };
 use ringmain_wire::plural::counted;
 
@@ -104,6 +104,8 @@ pub(crate) struct Reversal {
     copies_access: bool,
     /// Whether it ends a drill, in which `old` has kept its users and ACLs as they were.
     resumes_access: bool,
+    /// Set by a drill.
+    promoted_access: PromotedAccess,
     security: Security,
     save_to: PathBuf,
     saves_plaintext: bool,
@@ -211,6 +213,7 @@ impl Reversal {
             options,
             copies_access,
             resumes_access,
+            promoted_access: PromotedAccess::default(),
             security,
             save_to,
             saves_plaintext,
@@ -220,14 +223,21 @@ impl Reversal {
     /// Returns what a drill has to suspend, if anything.
     pub(crate) fn suspended_access(&self) -> Option<SuspendedAccess> {
         let (copies_access, users) = (self.copies_access, self.options.users.clone());
-        (copies_access || users.is_some()).then_some(SuspendedAccess { copies_access, users })
+        (copies_access || users.is_some()).then_some(SuspendedAccess {
+            copies_access,
+            users,
+            copies_revocations: false,
+        })
     }
 
-    /// Returns this reversal for a drill, which must leave the users and ACLs of `old` as they are.
-    pub(crate) fn without_access(&self) -> Self {
-        let suspended = self.suspended_access();
+    /// Returns this reversal for a drill, which leaves the users and ACLs of `old` as they are, but for revocations since the promotion.
+    pub(crate) fn without_access(&self, promoted_access: Option<PromotedAccess>) -> Self {
+        let promoted_access = promoted_access.filter(|_| self.copies_access);
+        let copies_revocations = promoted_access.is_some();
+        let suspended = self.suspended_access().map(|it| SuspendedAccess { copies_revocations, ..it });
+        let promoted_access = promoted_access.unwrap_or_default();
         let options = MirrorOptions { suspended, users: None, adopts_acls: false, ..self.options.clone() };
-        Self { options, copies_access: false, resumes_access: false, ..self.clone() }
+        Self { options, copies_access: false, resumes_access: false, promoted_access, ..self.clone() }
     }
 
     /// Returns the reversal that undoes that one, with the same credentials. The arguments are the addresses of `new` and the listeners of `old`.
@@ -290,8 +300,16 @@ impl Reversal {
         let (options, resumes_access) = (self.options.clone(), self.resumes_access);
         let mut adopt_users = self.new.mirror_details(&status.name).await?.users;
         adopt_users.retain(|_| options.suspended.is_none());
-        let request =
-            CreateMirrorRequest { spec, options, is_dry_run, adopt, adopt_users, returning, resumes_access };
+        let request = CreateMirrorRequest {
+            spec,
+            options,
+            is_dry_run,
+            adopt,
+            adopt_users,
+            returning,
+            resumes_access,
+            promoted_access: self.promoted_access.clone(),
+        };
         let created = self.old.create_mirror(request).await;
         let created = created.map_err(|error| super::escaped(error).into()).and_then(super::single);
         created.map_err(|failure| failure.followed_by(&format!(" (reverse mirror on {})", self.old_address)))

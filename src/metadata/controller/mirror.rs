@@ -61,6 +61,7 @@ pub(super) fn decide_update(
         | MirrorUpdate::AddLaterTopics { .. }
         | MirrorUpdate::LeaveOut { .. }
         | MirrorUpdate::Inherit { .. }
+        | MirrorUpdate::TrackSource { .. }
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

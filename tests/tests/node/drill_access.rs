@@ -1,10 +1,10 @@
 //! What a drill for real does to the users and ACLs of both clusters, and what it reports of changes meanwhile.
 
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use super::cluster::wait;
-use super::failovers::{mirror_as, start};
+use super::failovers::{mirror_as, start, wait_for_status};
 use super::served::Served;
 
 fn route(old: &Served, new: &Served) -> String {
@@ -27,6 +27,11 @@ fn drill(east: &Served, west: &Served, on_standby: impl FnOnce()) -> (bool, Stri
 }
 
 fn drill_with_pause(east: &Served, west: &Served, target: &str, on_switch: impl FnOnce()) -> (bool, String) {
+    let output = start_drill(east, west, target, on_switch).wait_with_output().unwrap();
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+fn start_drill(east: &Served, west: &Served, target: &str, on_switch: impl FnOnce()) -> Child {
     let pause = "touch switched; until [ -f go ] || [ ! -f switched ]; do sleep 0.1; done";
     let mut command =
         drill_command(east, west, &format!("[ $RINGMAIN_DRILL_TARGET = {target} ] || exit 0; {pause}"));
@@ -37,8 +42,7 @@ fn drill_with_pause(east: &Served, west: &Served, target: &str, on_switch: impl 
     }
     on_switch();
     std::fs::write(west.files.path().join("go"), "").unwrap();
-    let output = drill.wait_with_output().unwrap();
-    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+    drill
 }
 
 fn access(node: &Served) -> String {
@@ -183,4 +187,31 @@ fn the_rpo_counts_a_record_that_the_failback_leaves_out() {
         !has_passed && report.contains("RPO: 1 record") && !report.contains("no record is missing"),
         "{report}"
     );
+}
+
+#[test]
+fn an_interrupted_drill_copies_no_record_ahead_of_the_standbys_revocations() {
+    let (east, west) = start();
+    create_users(&east);
+    east.run("topic create hr");
+    west.run(&format!("{} --topics orders,hr --users *", mirror_as("root", &east)));
+    // The primary has this grant for all topics, and denying everybody is no substitute for its removal.
+    let mut drill = start_drill(&east, &west, "standby", || {
+        west.run("acl remove --user * --operation read --topic hr");
+        west.produce("hr", "salary");
+    });
+    wait_for_status(&east, "User:* may read it here, but not at the source");
+    drill.kill().unwrap();
+    drill.wait().unwrap();
+    let sees = |user, topic, value| {
+        east.run_as(user, &format!("topic consume {topic} -e")).is_ok_and(|records| records.contains(value))
+    };
+    west.run("acl deny --user eve --operation read --topic orders");
+    west.produce("orders", "secret");
+    wait(|| sees("root", "orders", "secret"), |&sees| sees);
+    assert_eq!([sees("eve", "orders", "secret"), sees("ann", "orders", "secret")], [false, true]);
+    assert!(!sees("ann", "hr", "salary"));
+
+    east.run("acl remove --user * --operation read --topic *\nmirror promote dr");
+    assert_eq!([sees("root", "hr", "salary"), sees("ann", "hr", "salary")], [true, false]);
 }

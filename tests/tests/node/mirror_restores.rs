@@ -126,3 +126,35 @@ fn a_reversal_replaces_a_topic_that_only_the_promoted_cluster_encrypts() {
     east.run("mirror promote dr --timeout 60s");
     wait_for_values(&east, "orders", &[1]);
 }
+
+#[test]
+fn a_source_with_older_acls_does_not_open_the_later_records_of_its_standby() {
+    // The restored topic is shorter than its copy, or has other records.
+    for replacements in [0, 3] {
+        let (bucket, west) = (directory(), Served::start(""));
+        let east = Served::start(&format!("--tier {}", url(&bucket)));
+        for node in [&east, &west] {
+            node.run("user create ann --password-file password\nuser create bob --password-file password");
+        }
+        east.run("topic create orders\ntopic create prices");
+        east.run("acl allow --user ann --operation read --topic *\nacl allow --user bob --operation read --topic orders");
+        for topic in ["orders", "prices"] {
+            east.produce(topic, "1");
+        }
+        back_up(&east);
+        east.run("acl deny --user ann --operation read --topic *\nacl remove --user bob --operation read --topic orders");
+        east.produce("orders", "2");
+        west.run(&mirror_as("root", &east));
+        wait_for_values(&west, "orders", &[1, 2]);
+        wait_for_values(&west, "prices", &[1]);
+        // The former source may still respond.
+        let _former = (replacements > 0).then_some(east);
+        let east = Served::start(&format!("--restore {}", url(&bucket)));
+        (0..replacements).for_each(|_| east.produce("orders", "7"));
+        west.run(&mirror_as("root", &east));
+        let can_read = |user, topic| west.run_as(user, &format!("topic consume {topic} -n 1")).is_ok();
+        wait(|| can_read("ann", "prices"), |&can_read| can_read);
+        assert_eq!([can_read("ann", "orders"), can_read("bob", "orders")], [false; 2]);
+        wait_for_status(&west, "open them to no further readers: orders");
+    }
+}

@@ -398,3 +398,19 @@ fn a_topic_with_the_name_of_a_promoted_and_deleted_one_arrives_with_its_denials(
     source.produce("payroll", SECRET);
     assert_eq!(readers(&node, "payroll"), [""; 0]);
 }
+
+#[test]
+fn mirrored_letters_are_closed_when_everybody_loses_their_promoted_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    let grant = "--user * --operation read --topic payroll";
+    source.run(&format!(
+        "acl allow {grant}\nacl allow --user bob --operation read --topic dead\n{DEAD_LETTER}"
+    ));
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "dead"), ["bob", "cy"]);
+    node.run("mirror promote m --topics payroll");
+    source.run(&format!("acl remove {grant}"));
+    wait(|| readers(&node, "dead"), |readers| *readers == ["cy"]);
+    assert_eq!(readers(&node, "payroll"), ["bob", "cy"]);
+}

@@ -7,6 +7,7 @@ use core::fmt;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
+use super::permissions::AclEntry;
 use crate::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 
 /// A request about mirrors. The response is the status of each mirror that it concerns.
@@ -156,6 +157,9 @@ pub const ALL_ACLS: &str = "all ACLs of the source are copied, also those beyond
 /// The SASL mechanism of a source that takes tokens.
 pub const OAUTHBEARER: &str = "OAUTHBEARER";
 
+/// The start of the note on the ACLs that a mirror has changed during a drill.
+pub const COPIED_REVOCATIONS: &str = "by revocations on the standby, the primary";
+
 /// Where a mirror begins in the partitions that exist when it is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum MirrorStart {
@@ -224,7 +228,7 @@ bodies! {
         pub start: Option<MirrorStart>,
         /// Set for [`OAUTHBEARER`]. The [`SourceLogin`] then has the client's id and secret.
         pub token_endpoint: Option<TokenEndpoint>,
-        /// Set if a drill has reversed it. It then copies no users, ACLs or quotas, and its own reversal resumes that.
+        /// Set if a drill has reversed it. It then copies revocations, but no users, other ACLs or quotas, and its own reversal resumes that.
         pub suspended: Option<SuspendedAccess>,
     }
 
@@ -234,6 +238,8 @@ bodies! {
         pub copies_access: bool,
         /// As in [`MirrorOptions`].
         pub users: Option<String>,
+        /// It had copied ACLs, and its source applies them.
+        pub copies_revocations: bool,
     }
 
     /// Where a mirror gets access tokens, with the client credentials grant.
@@ -262,6 +268,16 @@ bodies! {
         pub returning: Vec<TopicId>,
         /// Continues with the users, ACLs and quotas that the promoted mirror of this name had copied.
         pub resumes_access: bool,
+        /// For a new mirror with [`MirrorOptions::suspended`]: it copies the revocations that the source has made since then.
+        pub promoted_access: PromotedAccess,
+    }
+
+    /// What decided who could read a standby's records when a drill promoted it.
+    pub struct PromotedAccess {
+        /// Its ACLs on reading topics, and the members of its roles.
+        pub acls: Vec<AclEntry>,
+        /// Its topics.
+        pub topics: Vec<String>,
     }
 
     /// The Kafka listeners of a source cluster.
