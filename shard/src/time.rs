@@ -25,7 +25,7 @@ impl Add<Duration> for Mono {
     }
 }
 
-/// Readings of both clocks. The monotonic clock is read before every event, and the wall clock once per iteration.
+/// Readings of both clocks. The monotonic one is at most a few microseconds of work old, and the wall clock is read between iterations.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
     /// For deadlines.

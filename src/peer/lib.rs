@@ -425,6 +425,12 @@ impl Links {
         }
     }
 
+    /// Returns whether [`poll_event`](Self::poll_event) or [`poll_hung_up`](Self::poll_hung_up) has something.
+    #[inline]
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty() || !self.disconnected.is_empty()
+    }
+
     /// Returns the next change in the state of a link.
     #[inline]
     pub fn poll_event(&mut self) -> Option<LinkEvent> {

@@ -66,7 +66,10 @@ impl Links {
     fn start_sends<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         let mut ready_links = core::mem::take(&mut self.ready_links);
         // Sends run sequentially. Start with the smallest, so that a response does not wait behind old records for another node.
-        ready_links.sort_by_key(|to| self.links.get(to).map_or(0, Link::held_bytes));
+        let held_bytes = |to: &Peer| self.links.get(to).map_or(0, Link::held_bytes);
+        if !ready_links.is_sorted_by_key(held_bytes) {
+            ready_links.sort_by_key(held_bytes);
+        }
         for to in ready_links.drain(..) {
             let Some(link) = self.links.get_mut(&to) else { continue };
             if let Some((connection, segments)) = link.poll_send(now) {

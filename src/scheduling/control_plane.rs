@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, earliest};
 
 /// The control plane runs at the latest this long after an iteration without it, for the checks that have no deadline of their own.
 const SKIP_TIME_MAX: Duration = Duration::from_millis(100);
@@ -53,10 +53,21 @@ impl ControlSchedule {
         matches!(self.input, Input::Sent | Input::Records) && !self.is_busy
     }
 
+    /// Returns whether the control plane's next run has been given a time.
+    #[inline]
+    pub const fn is_scheduled(&self) -> bool {
+        self.due.is_some()
+    }
+
+    /// Gives it one, which is no later than the deadline of its `background` work.
+    pub fn schedule(&mut self, now: Mono, background: Option<Mono>) {
+        self.due = earliest([Some(now + SKIP_TIME_MAX), background]);
+    }
+
     /// Ends an iteration without the control plane, unless that is due or the shard's `deadline` has come. Returns whether it has.
     #[inline]
     pub fn try_skip(&mut self, now: Mono, deadline: Option<Mono>) -> bool {
-        let due = *self.due.get_or_insert_with(|| now + SKIP_TIME_MAX);
+        let due = self.due.unwrap_or(now);
         let deadline = deadline.map_or(due, |deadline| deadline.min(due));
         if !self.may_skip() || deadline <= now {
             return false;
@@ -83,6 +94,9 @@ mod tests {
 
     fn skips(schedule: &mut ControlSchedule, inputs: &[Input], now: Mono, deadline: Option<Mono>) -> bool {
         inputs.iter().for_each(|&input| schedule.note(input));
+        if !schedule.is_scheduled() {
+            schedule.schedule(now, None);
+        }
         schedule.try_skip(now, deadline)
     }
 
@@ -103,6 +117,15 @@ mod tests {
         schedule.handle_run(false);
         assert_eq!(schedule.deadline(), None);
         assert!(skips(&mut schedule, &[Input::Records], latest, None));
+    }
+
+    #[test]
+    fn background_work_is_due_although_later_iterations_do_not_ask_for_it() {
+        let mut schedule = ControlSchedule::default();
+        schedule.schedule(Mono(1), Some(Mono(5)));
+        assert!(skips(&mut schedule, &[Input::Records], Mono(4), None));
+        assert_eq!(schedule.deadline(), Some(Mono(5)));
+        assert!(!skips(&mut schedule, &[Input::Records], Mono(5), None));
     }
 
     #[test]

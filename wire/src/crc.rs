@@ -7,6 +7,7 @@ pub fn checksum(bytes: &[u8]) -> u32 {
 }
 
 /// Returns the checksum of some bytes whose checksum is `crc`, followed by `bytes`.
+#[inline]
 #[cfg_attr(
     target_arch = "x86_64",
     expect(unsafe_code, reason = "a function that needs a feature of the CPU")
@@ -22,19 +23,28 @@ pub fn append(crc: u32, bytes: &[u8]) -> u32 {
 
 #[cfg(target_arch = "x86_64")]
 mod serial {
-    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u64};
+    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
 
     /// Beyond this size, the crate's three interleaved checksums are faster.
     pub(super) const BYTES_MAX: usize = 2048;
 
     #[target_feature(enable = "sse4.2")]
     pub(super) fn append(crc: u32, bytes: &[u8]) -> u32 {
-        let (words, rest) = bytes.as_chunks();
+        let (blocks, rest) = bytes.as_chunks::<64>();
         let mut crc = u64::from(!crc);
+        for block in blocks {
+            for &word in block.as_chunks().0 {
+                crc = _mm_crc32_u64(crc, u64::from_le_bytes(word));
+            }
+        }
+        let (words, mut rest) = rest.as_chunks();
         for &word in words {
             crc = _mm_crc32_u64(crc, u64::from_le_bytes(word));
         }
         let mut crc = crc as u32;
+        if let Some((&word, bytes)) = rest.split_first_chunk() {
+            (crc, rest) = (_mm_crc32_u32(crc, u32::from_le_bytes(word)), bytes);
+        }
         for &byte in rest {
             crc = _mm_crc32_u8(crc, byte);
         }

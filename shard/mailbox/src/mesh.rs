@@ -136,7 +136,8 @@ impl<M> Mailbox<M> {
     pub fn has_mail(&self) -> bool {
         let has_some =
             |&from: &usize| self.incoming[from].as_ref().is_some_and(|receiver| !receiver.is_empty());
-        self.signals[usize::from(self.shard.get())].is_any() || self.ready_senders.iter().any(has_some)
+        self.signals[usize::from(self.shard.get())].is_any()
+            || !self.ready_senders.is_empty() && self.ready_senders.iter().any(has_some)
     }
 
     /// Announces that the shard is about to sleep. Check [`has_mail`](Self::has_mail) afterwards and sleep only if there is no mail.

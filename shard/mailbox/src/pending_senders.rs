@@ -22,6 +22,7 @@ impl PendingSenders {
         self.0[from / BITS].0.fetch_or(1 << (from % BITS), Ordering::Release);
     }
 
+    #[inline]
     pub(super) fn is_any(&self) -> bool {
         self.0.iter().any(|Word(word)| word.load(Ordering::Relaxed) != 0)
     }

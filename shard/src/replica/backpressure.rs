@@ -29,7 +29,7 @@ impl Replicas {
     pub(super) fn apply_offsets_while_full(
         &self,
         id: PartitionId,
-        append: &Append,
+        append: &Append<&[u8]>,
         store: &mut Store,
     ) -> bool {
         if let Some(Role::Follower(following)) = self.local_replicas.get(&id).map(|replica| &replica.role) {
@@ -98,7 +98,14 @@ mod tests {
     fn append(previous: Position, entries: Vec<Entry>, [high_watermark, log_start]: [i64; 2]) -> Body {
         let (high_watermark, log_start) = (Offset(high_watermark), Offset(log_start));
         let forgotten_upto = Offset::ZERO;
-        Body::Append(Append { round: 0, previous, entries, high_watermark, log_start, forgotten_upto })
+        Body::Append(Append {
+            round: 0,
+            previous,
+            entries: entries.into(),
+            high_watermark,
+            log_start,
+            forgotten_upto,
+        })
     }
 
     /// Delivers a message from `node` in `epoch` and returns the replica's response.
@@ -109,7 +116,7 @@ mod tests {
     ) -> Option<Body> {
         let message = Message { partition: ID, epoch: LeaderEpoch(epoch), from: replica_on(node), body };
         let peer = Peer { node: NodeId(node), shard: ShardId(0) };
-        replicas.handle_message::<()>(Mono(1), peer, message, store, &mut Vec::new());
+        replicas.handle_message::<()>(Mono(1), peer, &message.as_received(), store, &mut Vec::new());
         replicas.poll_message(store).map(|(_, message)| message.body)
     }
 

@@ -156,6 +156,10 @@ impl CatchUpReads {
 
     /// Returns the next partition whose follower may get a read now.
     pub(super) fn next_turn(&mut self, now: Mono) -> Option<PartitionId> {
+        if self.waiting.order.is_empty() {
+            self.turn = None;
+            return None;
+        }
         let is_urgent = self.waiting.order.first().is_some_and(|(lacks, _)| *lacks == 0);
         self.turn = if self.is_free(now, is_urgent) { self.waiting.pop() } else { None };
         self.turn

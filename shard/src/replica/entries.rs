@@ -6,7 +6,7 @@ use ringmain_wire::ids::Offset;
 use crate::partition::Partition;
 
 use super::empty_batches::clipped;
-use super::message::Entry;
+use super::message::{Entries, Entry};
 use super::position::Position;
 
 /// The maximum size of the batches in one append. At least one batch is always sent.
@@ -16,13 +16,13 @@ const APPEND_BYTES_MAX: usize = 1 << 20;
 pub(super) fn entries_after_position(
     partition: &Partition,
     position: Position,
-) -> Option<(Vec<Entry>, Position, usize)> {
+) -> Option<(Entries, Position, usize)> {
     let tail = partition.tail();
     if !tail.starts_at_or_before(position.offset) && partition.in_memory_from() > position.offset {
         return None;
     }
     if position.offset == partition.end() && position == partition.shape().end_position() {
-        return Some((Vec::new(), position, 0));
+        return Some((Entries::new(), position, 0));
     }
     let batches = tail.from(position.offset);
     let batches = batches.map(|batch| (batch.base_offset, batch.next_offset, batch.bytes.clone()));
@@ -34,8 +34,8 @@ pub(super) fn entries_of(
     partition: &Partition,
     position: Position,
     batches: impl Iterator<Item = (Offset, Offset, Bytes)>,
-) -> (Vec<Entry>, Position, usize) {
-    let (mut entries, mut at, mut bytes) = (Vec::new(), position, 0);
+) -> (Entries, Position, usize) {
+    let (mut entries, mut at, mut bytes) = (Entries::new(), position, 0);
     let epochs = partition.epochs().rows();
     let mut next_epochs =
         epochs[epochs.partition_point(|&(epoch, _)| epoch <= position.epoch)..].iter().peekable();

@@ -13,7 +13,7 @@ use crate::time::Mono;
 use super::entries::entries_after_position;
 use super::in_sync::LagTracker;
 use super::leadership_check::Confirmations;
-use super::message::{Append, Body, Entry, Restart};
+use super::message::{Append, Body, Entries, Restart};
 use super::position::Position;
 use super::status::ReportedProgress;
 
@@ -216,11 +216,11 @@ impl Follower {
         if news.is_none() && self.is_new && self.lags == Some(Lag::Segment) {
             // It must wait for a segment read, but is told immediately that there is more.
             (self.is_new, self.sent_high_watermark) = (false, partition.high_watermark());
-            return Some(self.append(partition, self.next, Vec::new()));
+            return Some(self.append(partition, self.next, Entries::new()));
         }
         if news.is_none() && self.requested == ProbeState::Soon {
             self.requested = ProbeState::Yes;
-            return Some(self.append(partition, self.next, Vec::new()));
+            return Some(self.append(partition, self.next, Entries::new()));
         }
         news
     }
@@ -260,7 +260,7 @@ impl Follower {
     }
 
     /// Builds an append with the entries after `previous` and the leader's current offsets.
-    pub(super) fn append(&self, partition: &Partition, previous: Position, entries: Vec<Entry>) -> Body {
+    pub(super) fn append(&self, partition: &Partition, previous: Position, entries: Entries) -> Body {
         Body::Append(Append {
             round: self.round,
             previous,

@@ -14,7 +14,7 @@ use super::Replicas;
 use super::catching_up::appended_cost;
 use super::election::Head;
 use super::empty_batches::empty_batch_suffix;
-use super::message::{Append, AppendResult, Body, Entry, Message, Restart};
+use super::message::{Append, AppendResult, Body, Entries, Entry, Message, Restart};
 use super::position::{LogShape, Position};
 use super::refill::{is_refill_vote, refill_vote};
 use super::replica_state::{FollowerState, Role};
@@ -26,7 +26,7 @@ impl Replicas {
         now: Mono,
         peer: Peer,
         (id, epoch, leader): Head,
-        append: Append,
+        append: &Append<&[u8]>,
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
@@ -57,10 +57,10 @@ impl Replicas {
         {
             replica.note_leader(peer.node, epoch, append.previous.epoch);
         }
-        if let Some(rejection_reason) = self.rejection_reason(id, epoch, &append, store) {
+        if let Some(rejection_reason) = self.rejection_reason(id, epoch, append, store) {
             let is_reported_later =
                 matches!(rejection_reason, AppendResult::Lacks(_)) && self.is_awaiting_capacity(id, store);
-            if !is_reported_later || self.apply_offsets_while_full(id, &append, store) {
+            if !is_reported_later || self.apply_offsets_while_full(id, append, store) {
                 self.outbox.send(leader.node, response(epoch, rejection_reason));
             } else {
                 self.acknowledge_new_round(id, append.round, store);
@@ -68,10 +68,10 @@ impl Replicas {
             return;
         }
         let appended_before = appended_cost(store);
-        let (proven, rejected_bytes) = take(id, &append, store, effects);
+        let (proven, rejected_bytes) = take(id, append, store, effects);
         self.note_capacity(id, rejected_bytes);
         self.catching_up.handle_replicated(appended_cost(store) - appended_before);
-        apply_leader_offsets(id, &append, proven, store);
+        apply_leader_offsets(id, append, proven, store);
         // After a pause, the first messages read are stale.
         let is_current = !self.was_recently_paused();
         if let Some(replica) = self.local_replicas.get_mut(&id)
@@ -95,7 +95,7 @@ impl Replicas {
         &mut self,
         id: PartitionId,
         epoch: LeaderEpoch,
-        append: &Append,
+        append: &Append<&[u8]>,
         store: &mut Store,
     ) -> Option<AppendResult> {
         let shape = store.partition(id)?.shape();
@@ -199,7 +199,7 @@ impl Replicas {
 
     /// Returns whether following this message would truncate records that this replica knows to be committed. That means the others have
     /// continued without it, from another replica's log.
-    pub fn would_truncate_committed(&self, message: &Message, store: &Store) -> bool {
+    pub fn would_truncate_committed(&self, message: &Message<&[u8]>, store: &Store) -> bool {
         let Body::Append(append) = &message.body else { return false };
         let id = message.partition;
         let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
@@ -210,7 +210,7 @@ impl Replicas {
     }
 
     /// Returns whether applying this message would drop any records, committed or not.
-    pub fn would_lose_records(&self, message: &Message, store: &Store) -> bool {
+    pub fn would_lose_records(&self, message: &Message<&[u8]>, store: &Store) -> bool {
         let id = message.partition;
         let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
@@ -249,7 +249,12 @@ impl Replicas {
 }
 
 /// Applies the leader's high watermark and log start, up to `proven`, where both logs are known to match.
-pub(super) fn apply_leader_offsets(id: PartitionId, append: &Append, proven: Position, store: &mut Store) {
+pub(super) fn apply_leader_offsets(
+    id: PartitionId,
+    append: &Append<&[u8]>,
+    proven: Position,
+    store: &mut Store,
+) {
     store.commit(id, append.high_watermark.min(proven.offset));
     if let Some(partition) = store.partition(id)
         && append.log_start > partition.log_start_logged()
@@ -263,13 +268,13 @@ pub(super) fn apply_leader_offsets(id: PartitionId, append: &Append, proven: Pos
 
 /// Returns whether the leader's log never contained this replica's start position, because a newer epoch begins before it. A majority then
 /// lost committed but unflushed data, and nothing from the leader could ever be appended here.
-fn leader_never_had_start(start: Position, append: &Append) -> bool {
+fn leader_never_had_start(start: Position, append: &Append<&[u8]>) -> bool {
     let next = append.entries.first();
     append.previous < start && matches!(next, Some(Entry::EpochStart { epoch, .. }) if *epoch > start.epoch)
 }
 
 /// Returns where a log diverges from the leader's, if it has the position before these entries but not all of them.
-fn divergence_point(shape: LogShape<'_>, append: &Append) -> Option<Position> {
+fn divergence_point(shape: LogShape<'_>, append: &Append<&[u8]>) -> Option<Position> {
     let mut at = append.previous;
     if !shape.holds(at) {
         return None;
@@ -291,7 +296,7 @@ fn divergence_point(shape: LogShape<'_>, append: &Append) -> Option<Position> {
 /// and the size of the next batch if there is no capacity for it.
 fn take<M>(
     id: PartitionId,
-    append: &Append,
+    append: &Append<&[u8]>,
     store: &mut Store,
     effects: &mut Effects<M>,
 ) -> (Position, Option<usize>) {
@@ -303,7 +308,7 @@ fn take<M>(
             // The leader may have appended this entry after a deletion. A replica that has it can lead next, and must not bring the records
             // back.
             let log_start = append.log_start.min(at.offset);
-            apply_leader_offsets(id, &Append { log_start, entries: Vec::new(), ..*append }, at, store);
+            apply_leader_offsets(id, &Append { log_start, entries: Entries::new(), ..*append }, at, store);
         }
         match take_next(id, at, entry, store, effects) {
             Some(next) => at = next,
@@ -314,7 +319,7 @@ fn take<M>(
 }
 
 /// Returns the size of an entry if it was not appended for lack of capacity.
-fn rejected_bytes(id: PartitionId, entry: &Entry, store: &Store) -> Option<usize> {
+fn rejected_bytes(id: PartitionId, entry: &Entry<&[u8]>, store: &Store) -> Option<usize> {
     match entry {
         Entry::Batch(batch) if !store.has_capacity_as_follower(id, batch.len()) => Some(batch.len()),
         Entry::Batch(_) | Entry::EpochStart { .. } => None,
@@ -325,7 +330,7 @@ fn rejected_bytes(id: PartitionId, entry: &Entry, store: &Store) -> Option<usize
 fn take_next<M>(
     id: PartitionId,
     at: Position,
-    entry: &Entry,
+    entry: &Entry<&[u8]>,
     store: &mut Store,
     effects: &mut Effects<M>,
 ) -> Option<Position> {
@@ -411,13 +416,20 @@ mod tests {
         replicas.add(now, &store, id, me, voters);
         assert_eq!(replicas.committed_by_leader(id, &store), None, "no leader is heard");
 
-        let mut hear = |previous, entries, high_watermark| {
+        let mut hear = |previous, entries: Vec<Entry>, high_watermark| {
             let (log_start, forgotten_upto) = (Offset::ZERO, Offset::ZERO);
-            let append = Append { round: 0, previous, entries, high_watermark, log_start, forgotten_upto };
+            let append = Append {
+                round: 0,
+                previous,
+                entries: entries.into(),
+                high_watermark,
+                log_start,
+                forgotten_upto,
+            };
             let (epoch, body) = (LeaderEpoch(2), Body::Append(append));
             let message = Message { partition: id, epoch, from: leader, body };
             let peer = Peer { node: leader.node, shard: ShardId(0) };
-            replicas.handle_message::<()>(now, peer, message, &mut store, &mut Vec::new());
+            replicas.handle_message::<()>(now, peer, &message.as_received(), &mut store, &mut Vec::new());
             replicas.committed_by_leader(id, &store)
         };
         let before = Position { epoch: LeaderEpoch(1), offset: Offset(1) };

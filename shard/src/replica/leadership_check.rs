@@ -175,7 +175,7 @@ mod tests {
                 body: Body::Appended { round, response },
             };
             let peer = Peer { node: NodeId(2), shard: ShardId(0) };
-            self.1.handle_message::<()>(Mono(1), peer, message, &mut self.0, &mut Vec::new());
+            self.1.handle_message::<()>(Mono(1), peer, &message.as_received(), &mut self.0, &mut Vec::new());
         }
 
         fn has_all(&self) -> AppendResult {

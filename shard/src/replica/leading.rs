@@ -6,6 +6,7 @@ use core::time::Duration;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
+use smallvec::SmallVec;
 
 use crate::effect::Effects;
 use crate::partition::Partition;
@@ -36,8 +37,6 @@ pub(super) struct LeaderState {
     pub(super) unheard: SortedMap<ReplicaId, SortedSet<ReplicaId>>,
     /// The number of leadership confirmations that it has started.
     pub(super) leadership_checks: u64,
-    /// Memory for sorting the voters' offsets.
-    sorted: Vec<Option<Offset>>,
 }
 
 impl LeaderState {
@@ -51,7 +50,6 @@ impl LeaderState {
             first_round: 0,
             unheard: SortedMap::new(),
             leadership_checks: 0,
-            sorted: Vec::new(),
         }
     }
 
@@ -131,6 +129,12 @@ impl LeaderState {
     }
 }
 
+/// Returns the highest offset that at least `count` of the `offsets` reach. For so few, that is faster than sorting them.
+fn reached_by(offsets: &[Offset], count: usize) -> Option<Offset> {
+    let is_reached = |offset: &Offset| offsets.iter().filter(|other| *other >= offset).count() >= count;
+    offsets.iter().copied().filter(is_reached).max()
+}
+
 impl Replicas {
     /// Handles a follower's response to an append.
     pub(super) fn handle_response(
@@ -201,16 +205,20 @@ impl Replicas {
         let Role::Leader(leading) = &mut replica.role else { return };
         let durable = partition.durable();
         let own = (durable.epoch == replica.epoch).then_some(durable.offset);
-        let matched = &mut leading.sorted;
-        matched.clear();
-        matched.extend(voters.0.iter().map(|voter| {
-            let follower = leading.followers.iter().find(|follower| follower.id == *voter);
-            if *voter == replica.me { own } else { follower.and_then(|follower| follower.matched) }
-        }));
-        matched.sort_unstable_by(|a, b| b.cmp(a));
-        let majority = voters.0.len() / 2;
-        let Some(&Some(committed)) = matched.get(majority) else { return };
-        let responded = matched.get(majority.max(replica.in_sync_min - 1)).copied().flatten();
+        let mut matched = SmallVec::<[Offset; 5]>::new();
+        for voter in &voters.0 {
+            let of_follower = || leading.followers.iter().find(|follower| follower.id == *voter)?.matched;
+            if let Some(offset) = if *voter == replica.me { own } else { of_follower() } {
+                matched.push(offset);
+            }
+        }
+        let majority = voters.0.len() / 2 + 1;
+        let Some(committed) = reached_by(&matched, majority) else { return };
+        let responded = if replica.in_sync_min > majority {
+            reached_by(&matched, replica.in_sync_min)
+        } else {
+            Some(committed)
+        };
         let is_first = !core::mem::replace(&mut leading.is_confirmed, true);
         let before = partition.high_watermark();
         store.commit_as_leader(id, committed, responded.unwrap_or(Offset(-1)));

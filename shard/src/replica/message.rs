@@ -3,12 +3,15 @@
 use bytes::Bytes;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+use smallvec::SmallVec;
 
 use super::position::Position;
 
 /// A message about one partition. It may be lost or delayed, but not duplicated or altered.
+///
+/// `B` holds a batch. A received message borrows its batches from the receive buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Message {
+pub struct Message<B = Bytes> {
     /// The partition.
     pub partition: PartitionId,
     /// The newest epoch that the sender knows or stands for.
@@ -16,14 +19,45 @@ pub struct Message {
     /// The sending replica.
     pub from: ReplicaId,
     /// The contents.
-    pub body: Body,
+    pub body: Body<B>,
+}
+
+impl Message {
+    /// Returns the message as its receiver gets it.
+    pub fn as_received(&self) -> Message<&[u8]> {
+        let body = match self.body {
+            Body::Append(Append {
+                round,
+                previous,
+                ref entries,
+                high_watermark,
+                log_start,
+                forgotten_upto,
+            }) => {
+                let entries = entries.iter().map(|entry| match entry {
+                    Entry::EpochStart { epoch, voters } => {
+                        Entry::EpochStart { epoch: *epoch, voters: voters.clone() }
+                    }
+                    Entry::Batch(batch) => Entry::Batch(&**batch),
+                });
+                let entries = entries.collect();
+                Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto })
+            }
+            Body::Restart(ref restart) => Body::Restart(restart.clone()),
+            Body::Appended { round, response } => Body::Appended { round, response },
+            Body::RequestVote { position, is_real } => Body::RequestVote { position, is_real },
+            Body::Voted { granted, is_real } => Body::Voted { granted, is_real },
+            Body::TimeoutNow => Body::TimeoutNow,
+        };
+        Message { partition: self.partition, epoch: self.epoch, from: self.from, body }
+    }
 }
 
 /// The contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Body {
+pub enum Body<B = Bytes> {
     /// From the leader: entries that follow a position.
-    Append(Append),
+    Append(Append<B>),
     /// From the leader, to a replica that lacks the start of the leader's log.
     Restart(Restart),
     /// To the leader: the response to an append.
@@ -53,13 +87,13 @@ pub enum Body {
 
 /// Entries of the leader's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Append {
+pub struct Append<B = Bytes> {
     /// Incremented whenever the leader rewinds. Responses to earlier rounds are outdated.
     pub round: u32,
     /// The position before the entries.
     pub previous: Position,
     /// The entries, in order. Empty if only the other fields are being sent.
-    pub entries: Vec<Entry>,
+    pub entries: Entries<B>,
     /// Records below this offset are committed.
     pub high_watermark: Offset,
     /// Records below this offset may be deleted.
@@ -80,9 +114,12 @@ pub struct Restart {
     pub replaces: bool,
 }
 
+/// The entries of an append, which mostly has one.
+pub type Entries<B = Bytes> = SmallVec<[Entry<B>; 1]>;
+
 /// An entry of a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entry {
+pub enum Entry<B = Bytes> {
     /// The start of an epoch.
     EpochStart {
         /// The epoch.
@@ -91,7 +128,7 @@ pub enum Entry {
         voters: Voters,
     },
     /// A record batch, as the leader has it.
-    Batch(Bytes),
+    Batch(B),
 }
 
 /// A replica's response to an append.

@@ -332,19 +332,21 @@ impl Replicas {
         &mut self,
         now: Mono,
         peer: Peer,
-        message: Message,
+        message: &Message<&[u8]>,
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
-        let Message { partition: id, epoch, from, body } = message;
+        let &Message { partition: id, epoch, from, ref body } = message;
         if !self.local_replicas.contains_key(&id) || store.partition(id).is_none() {
             // This node's catalog is behind. The sender will retry.
             return;
         }
-        match body {
-            Body::Append(append) => self.handle_append(now, peer, (id, epoch, from), append, store, effects),
-            Body::Restart(restart) => {
-                self.handle_restart(now, peer, (id, epoch, from), &restart, store, effects);
+        match *body {
+            Body::Append(ref append) => {
+                self.handle_append(now, peer, (id, epoch, from), append, store, effects);
+            }
+            Body::Restart(ref restart) => {
+                self.handle_restart(now, peer, (id, epoch, from), restart, store, effects);
             }
             Body::Appended { round, response } => {
                 self.handle_response(now, (id, epoch, from), round, response, store);
@@ -480,6 +482,12 @@ impl Replicas {
         self.outbox.poll(store.durable_upto())
     }
 
+    /// Returns whether [`poll_message`](Self::poll_message) may return one.
+    #[inline]
+    pub fn has_messages(&self) -> bool {
+        !self.outbox.is_empty()
+    }
+
     /// Returns the next leader change.
     pub fn poll_change(&mut self) -> Option<LeaderChange> {
         self.changes.pop_front()
@@ -488,6 +496,9 @@ impl Replicas {
     /// Sets the nodes whose connections are congested. Their replicas are sent nothing new until the backlog is sent.
     #[inline]
     pub fn note_congested(&mut self, nodes: Vec<NodeId>) {
+        if self.congested.is_empty() && nodes.is_empty() {
+            return;
+        }
         if self.congested.iter().any(|node| !nodes.contains(node)) {
             self.due.extend(&self.open);
         }

@@ -298,12 +298,19 @@ mod tests {
         store.create_replica(id);
         replicas.add(start, &store, id, me, voters.clone());
         let batch = |from, to| Entry::Batch(Bytes::copy_from_slice(&blank(Offset(from), Offset(to), epoch)));
-        let hear = |replicas: &mut Replicas, store: &mut Store, previous, entries, committed| {
+        let hear = |replicas: &mut Replicas, store: &mut Store, previous, entries: Vec<Entry>, committed| {
             let (high_watermark, log_start, forgotten_upto) = (Offset(committed), Offset(0), Offset(0));
-            let append = Append { round: 0, previous, entries, high_watermark, log_start, forgotten_upto };
+            let append = Append {
+                round: 0,
+                previous,
+                entries: entries.into(),
+                high_watermark,
+                log_start,
+                forgotten_upto,
+            };
             let message = Message { partition: id, epoch, from: leader, body: Body::Append(append) };
             let peer = Peer { node: leader.node, shard: ShardId(0) };
-            replicas.handle_message::<()>(start, peer, message, store, &mut Vec::new());
+            replicas.handle_message::<()>(start, peer, &message.as_received(), store, &mut Vec::new());
         };
         let behind = |replicas: &Replicas, store: &Store| replicas.catching_up(store, |_| true);
         assert_eq!(behind(&replicas, &store), 1, "it has not heard its leader");

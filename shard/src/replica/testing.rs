@@ -34,14 +34,14 @@ pub(super) fn follower(now: Mono, voters: &Voters, records: i64) -> (Store, Repl
     let append = Append {
         round: 0,
         previous: Position::default(),
-        entries: vec![Entry::EpochStart { epoch, voters: voters.clone() }, Entry::Batch(batch)],
+        entries: vec![Entry::EpochStart { epoch, voters: voters.clone() }, Entry::Batch(batch)].into(),
         high_watermark: Offset(0),
         log_start: Offset(0),
         forgotten_upto: Offset(0),
     };
     let message = Message { partition: ID, epoch, from: replica_on(2), body: Body::Append(append) };
     let peer = Peer { node: NodeId(2), shard: ShardId(0) };
-    replicas.handle_message::<()>(now, peer, message, &mut store, &mut Vec::new());
+    replicas.handle_message::<()>(now, peer, &message.as_received(), &mut store, &mut Vec::new());
     (store, replicas)
 }
 

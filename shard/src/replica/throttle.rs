@@ -80,7 +80,7 @@ mod tests {
         Body::Append(Append {
             round: 0,
             previous: Position::default(),
-            entries: vec![Entry::Batch(Bytes::from(vec![0; bytes]))],
+            entries: vec![Entry::Batch(Bytes::from(vec![0; bytes]))].into(),
             high_watermark: Offset::ZERO,
             log_start: Offset::ZERO,
             forgotten_upto: Offset::ZERO,

@@ -9,9 +9,13 @@ const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Reads both clocks.
 pub(super) fn now() -> Now {
-    let wall = read(libc::CLOCK_REALTIME);
-    let wall_ms = wall.tv_sec * 1_000 + wall.tv_nsec / 1_000_000;
-    Now { mono: monotonic(), wall: TimestampMs(wall_ms) }
+    Now { mono: monotonic(), wall: wall() }
+}
+
+/// Reads the wall clock.
+pub(super) fn wall() -> TimestampMs {
+    let time = read(libc::CLOCK_REALTIME);
+    TimestampMs(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)
 }
 
 /// Reads the monotonic clock, which is the same for all threads of the machine.
@@ -23,6 +27,7 @@ pub(crate) fn monotonic() -> Mono {
     Mono(seconds * NANOS_PER_SECOND + nanos)
 }
 
+#[inline]
 fn read(clock: libc::clockid_t) -> libc::timespec {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is a valid timespec that the call may overwrite.

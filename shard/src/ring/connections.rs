@@ -59,6 +59,7 @@ pub(super) enum Receive {
 
 impl Connection {
     /// Returns whether the connection has ended and has no operations in flight.
+    #[inline]
     fn is_finished(&self) -> bool {
         self.phase != Phase::Open && self.send.is_none() && !matches!(self.receive, Receive::UnderWay(_))
     }
@@ -71,6 +72,7 @@ impl Connection {
 }
 
 impl AsRawFd for Connection {
+    #[inline]
     fn as_raw_fd(&self) -> RawFd {
         self.socket.as_raw_fd()
     }
@@ -153,6 +155,7 @@ impl Connections {
     }
 
     /// Returns the connection `id`, unless it is gone.
+    #[inline]
     pub(super) fn find(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         let entry = self.slots.get_mut(id.slot as usize)?;
         if entry.generation == id.generation { entry.connection.as_mut() } else { None }
@@ -162,6 +165,7 @@ impl Connections {
     ///
     /// # Panics
     /// Panics if it is gone, which means that an operation was requested or in flight after its `Closed` event.
+    #[inline]
     pub(super) fn get(&mut self, id: ConnectionId) -> &mut Connection {
         self.find(id).unwrap_or_else(|| panic!("{id:?} was closed before"))
     }
@@ -170,6 +174,11 @@ impl Connections {
     pub(super) fn mark_starved(&mut self, id: ConnectionId) {
         self.get(id).receive = Receive::Starved;
         self.starved.push(id);
+    }
+
+    /// Returns whether a receive may have to be restarted.
+    pub(super) const fn any_starved(&self) -> bool {
+        !self.starved.is_empty()
     }
 
     /// Takes the connections whose receive must be restarted.
@@ -190,6 +199,7 @@ impl Connections {
     }
 
     /// Returns the next linger deadline.
+    #[inline]
     pub(super) fn deadline(&mut self) -> Option<Mono> {
         while let Some(&(time, id)) = self.lingering.front() {
             if self.find(id).is_some() {
@@ -201,6 +211,7 @@ impl Connections {
     }
 
     /// Shuts down the lingering connections whose peers have not read in time.
+    #[inline]
     pub(super) fn close_lingering(&mut self, now: Mono) {
         while self.deadline().is_some_and(|time| time <= now) {
             let (_, id) = self.lingering.pop_front().expect("it has a deadline");
@@ -209,6 +220,7 @@ impl Connections {
     }
 
     /// Queues the `Closed` event of a connection that has ended, once it has no operations in flight.
+    #[inline]
     pub(super) fn settle(&mut self, id: ConnectionId) {
         let connection = self.get(id);
         if connection.is_finished() && !connection.ended {
@@ -218,6 +230,7 @@ impl Connections {
     }
 
     /// Returns whether [`poll_closed`](Self::poll_closed) would return a connection.
+    #[inline]
     pub(super) fn any_closed(&self) -> bool {
         !self.ended.is_empty()
     }
@@ -226,6 +239,7 @@ impl Connections {
     ///
     /// # Panics
     /// Panics if an operation was started on it after it had ended.
+    #[inline]
     pub(super) fn poll_closed(&mut self) -> Option<(ConnectionId, Vec<Bytes>)> {
         let id = self.ended.pop_front()?;
         assert!(self.get(id).is_finished(), "{id:?} is closed with nothing under way");

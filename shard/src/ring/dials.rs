@@ -141,12 +141,19 @@ impl Dials {
     }
 
     /// Returns when [`poll_expired`](Self::poll_expired) will next return an attempt.
+    #[inline]
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.under_way.values().filter_map(Dial::deadline).min()
+        if self.under_way.is_empty() {
+            None
+        } else {
+            self.under_way.values().filter_map(Dial::deadline).min()
+        }
     }
 
     /// Returns the next attempt that has timed out. It has failed if its name is being resolved, and must be cancelled otherwise.
+    #[inline]
     pub(super) fn poll_expired(&mut self, now: Mono) -> Option<ExpiredDial> {
+        self.deadline()?;
         let is_late = |dial: &Dial| dial.deadline().is_some_and(|deadline| deadline <= now);
         let (&token, dial) = self.under_way.iter_mut().find(|(_, dial)| is_late(dial))?;
         match &mut dial.stage {

@@ -34,6 +34,12 @@ const URGENT_SUBMITS_MAX: usize = 4;
 /// The maximum number of cross-shard messages handled before the host may finish an iteration.
 const MAIL_PER_ITERATION_MAX: usize = 256;
 
+/// The clock is read again once events have carried this many bytes. Each counts for [`EVENT_BYTES`] more than it has.
+const UNTIMED_BYTES_MAX: usize = 8 << 10;
+const EVENT_BYTES: usize = 1 << 10;
+/// The wall clock is used in milliseconds.
+const WALL_CLOCK_INTERVAL: Duration = Duration::from_micros(500);
+
 /// The event loop that executes one host's effects. Owned by the shard's thread.
 pub(super) struct EventLoop<H: Host, N: Engine> {
     pub(super) host: H,
@@ -58,6 +64,9 @@ pub(super) struct EventLoop<H: Host, N: Engine> {
     pub(super) linger: Duration,
     spin: Duration,
     pub(super) now: Now,
+    /// The bytes that events have carried since the monotonic clock was read.
+    untimed_bytes: usize,
+    wall_read_at: Mono,
     /// The time of the last event, for spinning.
     last_event_at: Mono,
     /// The end of the last iteration, unless the loop has run out of work since.
@@ -98,6 +107,8 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             linger: config.linger,
             spin: config.spin,
             now,
+            untimed_bytes: 0,
+            wall_read_at: now.mono,
             last_event_at: now.mono,
             working_since: None,
             stopping: None,
@@ -118,7 +129,10 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     }
 
     fn run_iteration(&mut self) -> Result<(), RingError> {
-        self.now = clock::now();
+        self.read_clock();
+        if self.now.mono >= self.wall_read_at + WALL_CLOCK_INTERVAL {
+            (self.now.wall, self.wall_read_at) = (clock::wall(), self.now.mono);
+        }
         let began = self.now.mono;
         let happened =
             self.deliver_closed() + self.expire_dials() + self.deliver_completions() + self.deliver_mail();
@@ -142,7 +156,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Submits latency-critical work before the host handles the slower rest of the iteration. Most sends complete immediately, and more
     /// may have arrived in the meantime. Those completions are handled in the same iteration.
     fn submit_urgent_work(&mut self) -> Result<(), RingError> {
-        self.now.mono = clock::monotonic();
+        self.update_clock();
         for _ in 0..URGENT_SUBMITS_MAX {
             self.host.poll_awaited(self.now, &mut self.effects);
             self.start_effects();
@@ -151,7 +165,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             if !was_submitted || !self.engine.has_completions() {
                 break;
             }
-            self.now.mono = clock::monotonic();
+            self.read_clock();
             self.deliver_completions();
         }
         Ok(())
@@ -172,25 +186,41 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     fn deliver_completions(&mut self) -> usize {
         let end = self.now.mono + COMPLETIONS_TIME_MAX;
         for handled in 0..COMPLETIONS_PER_ITERATION_MAX {
-            if handled > 0 && self.engine.has_completions() {
-                self.now.mono = clock::monotonic();
-                if self.now.mono > end {
-                    return handled;
-                }
+            self.update_clock();
+            if self.now.mono > end {
+                return handled;
             }
             let Some(completion) = self.engine.completion() else { return handled };
+            self.untimed_bytes +=
+                completion.result.map_or(0, |bytes| bytes.min(UNTIMED_BYTES_MAX)) + EVENT_BYTES;
             self.complete(completion);
         }
         COMPLETIONS_PER_ITERATION_MAX
     }
 
     fn deliver_mail(&mut self) -> usize {
+        if !self.mailbox.has_mail() {
+            return 0;
+        }
         for handled in 0..MAIL_PER_ITERATION_MAX {
             let Some((from, mail)) = self.mailbox.receive() else { return handled };
-            self.now.mono = clock::monotonic();
+            self.update_clock();
+            // It may have any number of batches.
+            self.untimed_bytes = UNTIMED_BYTES_MAX;
             self.event(Event::Mail { from, mail });
         }
         MAIL_PER_ITERATION_MAX
+    }
+
+    fn read_clock(&mut self) {
+        (self.now.mono, self.untimed_bytes) = (clock::monotonic(), 0);
+    }
+
+    /// Reads the clock if the events since its last reading may have taken more than a few microseconds.
+    fn update_clock(&mut self) {
+        if self.untimed_bytes >= UNTIMED_BYTES_MAX {
+            self.read_clock();
+        }
     }
 
     fn send_wakes(&mut self) {

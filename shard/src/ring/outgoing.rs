@@ -35,6 +35,7 @@ pub(super) enum Piece<'outgoing> {
 impl Outgoing {
     /// # Panics
     /// Panics if there are no segments or a segment is empty.
+    #[inline]
     pub(super) fn whole(segments: Vec<Bytes>) -> Self {
         assert!(!segments.is_empty(), "a send has at least one segment");
         assert!(segments.iter().all(|segment| !segment.is_empty()), "no segment of a send is empty");
@@ -42,6 +43,7 @@ impl Outgoing {
     }
 
     /// Records that `sent` more bytes were sent. Returns whether the send is complete.
+    #[inline]
     pub(super) fn advance(&mut self, sent: usize) -> bool {
         let mut left = sent;
         while left > 0 {
@@ -58,11 +60,13 @@ impl Outgoing {
     }
 
     /// Returns all segments, whether sent or not.
+    #[inline]
     pub(super) fn into_segments(self) -> Vec<Bytes> {
         self.segments
     }
 
     /// Returns the number of bytes that the next call sends.
+    #[inline]
     pub(super) fn piece_bytes(&self) -> usize {
         let mut bytes = self.segments[self.next].len() - self.next_bytes;
         for segment in self.segments[self.next + 1..].iter().take(SEGMENTS_MAX - 1) {
@@ -75,6 +79,7 @@ impl Outgoing {
     }
 
     /// Returns the data for the next call: everything that is left, or a chunk of it.
+    #[inline]
     pub(super) fn next_send(&mut self) -> Piece<'_> {
         let first = &self.segments[self.next][self.next_bytes..];
         if self.next + 1 == self.segments.len() {

@@ -19,10 +19,15 @@ use crate::mailbox::SendError;
 
 impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Starts the host's effects in order. Effects after `Stop` are dropped.
+    #[inline]
     pub(super) fn start_effects(&mut self) {
-        if self.effects.is_empty() {
-            return;
+        if !self.effects.is_empty() {
+            self.start_all();
         }
+    }
+
+    #[inline(never)]
+    fn start_all(&mut self) {
         let mut effects: Effects<H::Mail> = core::mem::take(&mut self.effects);
         while !effects.is_empty() {
             for effect in effects.drain(..) {
@@ -155,6 +160,9 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
 
     /// Restarts the receives that found no buffer, now that the buffers borrowed in this iteration have been returned.
     pub(super) fn start_starved(&mut self) {
+        if !self.connections.any_starved() {
+            return;
+        }
         for id in self.connections.take_starved() {
             let connection = self.connections.get(id);
             let socket = connection.as_raw_fd();

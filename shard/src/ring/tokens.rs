@@ -35,6 +35,7 @@ const WAKE_FAILED: u64 = 3;
 const CANCEL_FAILED: u64 = 4;
 
 impl Token {
+    #[inline]
     pub(super) fn encode(self) -> u64 {
         let (kind, generation, slot) = match self {
             Self::Operation(id) => (OPERATION, id.generation, id.slot),
@@ -48,6 +49,7 @@ impl Token {
 
     /// # Panics
     /// Panics on a value that [`encode`](Self::encode) did not produce.
+    #[inline]
     pub(super) fn decode(user_data: u64) -> Self {
         let slot = u32::try_from(user_data & u64::from(u32::MAX)).expect("masked");
         let generation =

@@ -375,6 +375,13 @@ impl Store {
         }
     }
 
+    /// Returns the part of the [`deadline`](Self::deadline) that appends and completed writes set, and that must be met exactly.
+    pub fn log_deadline(&self) -> Option<Mono> {
+        let is_open = !self.abandoned && !self.closing;
+        let prefault = (is_open && self.should_prefault()).then(Mono::default);
+        earliest([self.commit.deadline_ns().map(Mono), prefault]).filter(|_| !self.failed)
+    }
+
     /// Records that the broker last wrote at `time`. A wall clock that is far from it may be wrong.
     pub fn set_last_seen(&mut self, time: TimestampMs) {
         self.retention.set_last_seen(time);

@@ -174,6 +174,11 @@ impl Catalog {
         replicas.is_empty() || replicas.contains(&node)
     }
 
+    /// Returns whether a node has one of several replicas of a partition that has never moved. Unlike the lists above, it does not allocate.
+    pub fn is_first_voter(&self, node: NodeId, id: PartitionId) -> bool {
+        self.topic_of(id).is_some_and(|topic| topic.placements.is_first_voter(node, id.index))
+    }
+
     /// Returns the move state of a partition, if it has ever moved.
     pub fn placed(&self, id: PartitionId) -> Option<&Placed> {
         self.by_id(id.topic)?.placements.placed(id.index)

@@ -135,6 +135,11 @@ impl Placements {
         self.placed(index).map_or_else(|| self.initial_nodes(index), |placed| nodes_of(&placed.settled))
     }
 
+    pub(crate) fn is_first_voter(&self, node: NodeId, index: PartitionIndex) -> bool {
+        let row = self.row(index);
+        row.len() > 1 && row.iter().any(|replica| replica.node == node) && self.placed(index).is_none()
+    }
+
     pub fn is_replicated(&self, index: PartitionIndex) -> bool {
         self.row(index).len() > 1 || self.moved.contains_key(&index)
     }

@@ -115,6 +115,11 @@ impl ShardHost {
 impl ShardState {
     /// Returns a partition's leader and leader epoch, if known.
     pub(crate) fn leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
+        if let Some(&(epoch, leader)) = self.cluster.as_ref().and_then(|it| it.leaders.known.get(&id))
+            && self.catalog.is_first_voter(self.identity.node, id)
+        {
+            return (leader, epoch);
+        }
         self.leader_among(id, &self.catalog.replicas(id))
     }
 

@@ -369,7 +369,13 @@ mod tests {
             for (epoch, is_real) in [(LeaderEpoch(known.get() + 1), false), (known, true)] {
                 let body = Body::Voted { granted: true, is_real };
                 let message = Message { partition: id, epoch, from: replica_id(2, 7), body };
-                replicas.handle_message::<Mail>(now, peer, message, &mut host.state.store, &mut Vec::new());
+                replicas.handle_message::<Mail>(
+                    now,
+                    peer,
+                    &message.as_received(),
+                    &mut host.state.store,
+                    &mut Vec::new(),
+                );
             }
             node.pass(Duration::from_millis(100));
         }

@@ -45,10 +45,10 @@ impl ShardHost {
         };
         let mut payload = frame.payload;
         for part in replicas.parts.iter() {
-            let Some(message) = message_of(from.node, part, &mut payload, frame) else {
+            let Some(message) = message_of(from.node, part, &mut payload) else {
                 return warn!("{from} sent fewer bytes of batches than its message announces");
             };
-            self.handle_replication_message(now, from, message, effects);
+            self.handle_replication_message(now, from, &message, effects);
         }
     }
 
@@ -57,7 +57,7 @@ impl ShardHost {
         &mut self,
         now: Mono,
         from: Peer,
-        message: Message,
+        message: &Message<&[u8]>,
         effects: &mut Effects<Mail>,
     ) {
         let is_routine = matches!(
@@ -73,7 +73,7 @@ impl ShardHost {
         if message.partition == PartitionId::METADATA && matches!(message.body, Body::Append(_)) {
             self.state.join();
         }
-        if self.abandons_data_for(&message) || self.state.ignores_leader_message(&message) {
+        if self.abandons_data_for(message) || self.state.ignores_leader_message(message) {
             return;
         }
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -105,13 +105,21 @@ impl ShardState {
     }
 
     /// Sends the local replicas' outgoing messages.
+    #[inline]
     pub(crate) fn send_replication_messages(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        if cluster.replicas.has_messages() || cluster.has_backlog() {
+            self.send_backlog();
+        } else {
+            cluster.replicas.note_congested(Vec::new());
+        }
+    }
+
+    #[inline(never)]
+    fn send_backlog(&mut self) {
         self.queue_replication_messages();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         let Backlog { queues, frame, .. } = &mut cluster.backlog;
-        if queues.is_empty() {
-            return cluster.replicas.note_congested(Vec::new());
-        }
         let may_begin = cluster.past.may_begin(cluster.now, links);
         for &mut (peer, ref mut messages) in queues {
             let may_send = may_begin && cluster.past.has_report_from(peer.node, links);

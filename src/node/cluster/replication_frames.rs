@@ -4,8 +4,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ringmain_peer::PeerFrame;
-use ringmain_shard::replica::message::{Append, AppendResult, Body, Entry, Message, Restart};
+use ringmain_shard::replica::message::{Append, AppendResult, Body, Entries, Entry, Message, Restart};
 use ringmain_shard::replica::position::Position;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
@@ -141,19 +140,16 @@ fn part_of(
 }
 
 /// Takes the next `length` bytes of a frame's payload.
-fn take(payload: &mut &[u8], length: u32, frame: &PeerFrame<'_>) -> Option<Bytes> {
-    let (bytes, rest) = payload.split_at_checked(length as usize)?;
-    *payload = rest;
-    Some(frame.keep(bytes))
+fn take<'a>(payload: &mut &'a [u8], length: u32) -> Option<&'a [u8]> {
+    payload.split_off(..length as usize)
 }
 
 /// Returns a message of `node`, and takes its batches from `payload`. Returns `None` if that is too short.
-pub(super) fn message_of(
+pub(super) fn message_of<'a>(
     node: NodeId,
     part: &ArchivedReplicationPart,
-    payload: &mut &[u8],
-    frame: &PeerFrame<'_>,
-) -> Option<Message> {
+    payload: &mut &'a [u8],
+) -> Option<Message<&'a [u8]>> {
     use ArchivedReplicationMessage as Archived;
     let appended = |round: u32, response| Body::Appended { round, response };
     let body = match &part.word {
@@ -165,7 +161,7 @@ pub(super) fn message_of(
             log_start,
             forgotten_upto,
         } => {
-            let mut entries = Vec::with_capacity(archived.len());
+            let mut entries = Entries::with_capacity(archived.len());
             for entry in archived.iter() {
                 entries.push(match entry {
                     ArchivedReplicationEntry::EpochStart { epoch, voters } => {
@@ -177,9 +173,7 @@ pub(super) fn message_of(
                             voters: Voters(voters.collect()),
                         }
                     }
-                    ArchivedReplicationEntry::Batch { length } => {
-                        Entry::Batch(take(payload, length.into(), frame)?)
-                    }
+                    ArchivedReplicationEntry::Batch { length } => Entry::Batch(take(payload, length.into())?),
                 });
             }
             let [high_watermark, log_start, forgotten_upto] =
@@ -195,7 +189,7 @@ pub(super) fn message_of(
         }
         Archived::Restart { round, length, replaces } => Body::Restart(Restart {
             round: round.into(),
-            state: take(payload, length.into(), frame)?,
+            state: Bytes::copy_from_slice(take(payload, length.into())?),
             replaces: *replaces,
         }),
         Archived::Durable { round, position } => {

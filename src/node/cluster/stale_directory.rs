@@ -29,7 +29,7 @@ impl ShardHost {
 
     /// On shard 0: abandons this node's data if the controller's log lacks changes that were committed, and so are applied here. Returns
     /// whether it did.
-    pub(super) fn abandons_data_for(&mut self, message: &Message) -> bool {
+    pub(super) fn abandons_data_for(&mut self, message: &Message<&[u8]>) -> bool {
         let has_diverged =
             message.partition == PartitionId::METADATA
                 && self.state.cluster.as_ref().is_some_and(|cluster| {
@@ -81,7 +81,7 @@ impl ShardState {
 
     /// Whether a data replica ignores a leader's message because it would lose records, and this node does not know yet whether its cluster
     /// has continued without it. Once that is known, the leader is asked to resend.
-    pub(super) fn ignores_leader_message(&mut self, message: &Message) -> bool {
+    pub(super) fn ignores_leader_message(&mut self, message: &Message<&[u8]>) -> bool {
         let Some(Cluster { held_back: Some(held_back), replicas, .. }) = &mut self.cluster else {
             return false;
         };

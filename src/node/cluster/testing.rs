@@ -80,7 +80,14 @@ pub(super) fn hear(
 /// Builds a leader's append message.
 pub(super) fn append(previous: Position, entries: Vec<Entry>, high_watermark: Offset) -> Body {
     let (log_start, forgotten_upto) = (Offset::ZERO, Offset::ZERO);
-    Body::Append(Append { round: 0, previous, entries, high_watermark, log_start, forgotten_upto })
+    Body::Append(Append {
+        round: 0,
+        previous,
+        entries: entries.into(),
+        high_watermark,
+        log_start,
+        forgotten_upto,
+    })
 }
 
 /// Delivers a message from a partition's leader on node 2 to the replica on this node.
@@ -90,7 +97,12 @@ pub(super) fn report(node: &mut TestNode, partition: PartitionId, epoch: i32, bo
     let shard = node.shard(0).state.owner(partition);
     let peer = Peer { node: NodeId(2), shard };
     let now = node.now.mono;
-    node.shard_mut(usize::from(shard.get())).handle_replication_message(now, peer, message, &mut Vec::new());
+    node.shard_mut(usize::from(shard.get())).handle_replication_message(
+        now,
+        peer,
+        &message.as_received(),
+        &mut Vec::new(),
+    );
     node.pass(HEARTBEAT_EVERY);
 }
 

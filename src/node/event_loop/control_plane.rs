@@ -88,10 +88,26 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
 
 /// Returns when the first part of the shard has work, if no event comes before.
 pub(super) fn deadline(host: &ShardHost) -> Option<Mono> {
+    earliest([request_deadline(host), background_deadline(host)])
+}
+
+/// Returns the deadline of the work that no request waits for. Records may bring it forward, which can go unnoticed until the control
+/// plane's next run.
+pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
     earliest([
         host.state.frozen_until().or_else(|| host.state.store.deadline()),
-        host.requests.deadline(),
         host.life.deadline(),
+        host.state.controller.as_ref().and_then(Controller::deadline),
+        host.state.growth.deadline(),
+        trash::deadline(host),
+    ])
+}
+
+/// Returns the deadline of the work that requests and their records give rise to.
+pub(super) fn request_deadline(host: &ShardHost) -> Option<Mono> {
+    earliest([
+        host.state.store.log_deadline().filter(|_| host.state.frozen_until().is_none()),
+        host.requests.deadline(),
         host.clients.frame_memory_budget.deadline(),
         host.data.congestion.deadline(),
         host.data.chunked_produces.deadline(),
@@ -100,10 +116,7 @@ pub(super) fn deadline(host: &ShardHost) -> Option<Mono> {
         host.transactions.deadline(),
         host.data.queues.deadline(),
         host.throttling.report_deadline(),
-        host.state.controller.as_ref().and_then(Controller::deadline),
         host.clients.turns.deadline(),
-        host.state.growth.deadline(),
-        trash::deadline(host),
         host.state.links.as_ref().and_then(Links::deadline),
         host.state.cluster.as_ref().and_then(Cluster::deadline),
     ])

@@ -51,6 +51,10 @@ pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects
     }
     let before = effects.len();
     host.state.store.finish_writes(now, effects);
-    let deadline = control_plane::deadline(host);
+    if !host.clients.turns.control.is_scheduled() {
+        let background = control_plane::background_deadline(host);
+        host.clients.turns.control.schedule(now.mono, background);
+    }
+    let deadline = control_plane::request_deadline(host);
     effects.len() == before && host.clients.turns.control.try_skip(now.mono, deadline)
 }

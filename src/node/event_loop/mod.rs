@@ -50,7 +50,9 @@ impl Host for ShardHost {
         if let Some(cluster) = &mut self.state.cluster {
             cluster.replicas.handle_time(now.mono, &mut self.state.store);
         }
-        let Some(event) = self.handle_link(now, event, effects) else { return };
+        if self.is_for_links(&event) {
+            return self.handle_link(now, event, effects);
+        }
         match event {
             Event::Accepted { connection, listener, ends, encryption } => {
                 let protocol = match listener {

@@ -91,17 +91,25 @@ impl ShardHost {
         self.state.links.as_ref()
     }
 
-    /// Handles an event of a connection with another node. Returns any other event unchanged.
-    pub(crate) fn handle_link<'a>(
-        &mut self,
-        now: Now,
-        event: Event<'a, Mail>,
-        effects: &mut Effects<Mail>,
-    ) -> Option<Event<'a, Mail>> {
-        let Some(links) = &mut self.state.links else { return Some(event) };
+    /// Returns whether an event concerns a connection with another node.
+    #[inline]
+    pub(crate) fn is_for_links(&self, event: &Event<'_, Mail>) -> bool {
+        self.state.links.as_ref().is_some_and(|links| match *event {
+            Event::Accepted { listener, .. } => listener == Listener::Peer,
+            Event::Connected { .. } | Event::ConnectFailed { .. } => true,
+            Event::Received { connection, .. }
+            | Event::Sent { connection, .. }
+            | Event::Closed { connection, .. } => links.has(connection),
+            _ => false,
+        })
+    }
+
+    /// Handles such an event.
+    pub(crate) fn handle_link(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
+        let Some(links) = &mut self.state.links else { return };
         let Now { mono, .. } = now;
         match event {
-            Event::Accepted { connection, listener: Listener::Peer, encryption, ends } => {
+            Event::Accepted { connection, encryption, ends, .. } => {
                 links.handle_accepted(mono, connection, (Proof::of(encryption.as_ref()), ends), effects);
             }
             Event::Connected { dial, connection, encryption } => {
@@ -109,7 +117,7 @@ impl ShardHost {
                 links.handle_connected(mono, dial, connection, proof, effects);
             }
             Event::ConnectFailed { dial, error } => links.handle_connect_failed(mono, dial, &error),
-            Event::Received { connection, data } if links.has(connection) => {
+            Event::Received { connection, data } => {
                 if let Some(mut arrived) = links.handle_received(mono, connection, data, effects) {
                     while let Some(frame) = arrived.next_frame() {
                         self.handle_peer_frame(now, &frame, effects);
@@ -119,18 +127,16 @@ impl ShardHost {
                     }
                 }
             }
-            Event::Sent { connection, segments } if links.has(connection) => {
-                links.handle_sent(connection, segments);
-                return None;
+            Event::Sent { connection, segments } => {
+                return links.handle_sent(connection, segments);
             }
-            Event::Closed { connection, .. } if links.has(connection) => {
+            Event::Closed { connection, .. } => {
                 links.handle_closed(mono, connection);
             }
-            other => return Some(other),
+            _ => unreachable!("it is not for the links"),
         }
         // Must happen before anything is sent on a new connection: the peer may be a different process now.
         self.handle_link_events(now.mono, effects);
-        None
     }
 
     /// Starts the connection attempts and sends that are due.
@@ -141,7 +147,15 @@ impl ShardHost {
         self.handle_link_events(now, effects);
     }
 
+    #[inline]
     fn handle_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if self.state.links.as_ref().is_some_and(Links::has_events) {
+            self.drain_link_events(now, effects);
+        }
+    }
+
+    #[cold]
+    fn drain_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         while let Some(event) = self.state.links.as_mut().and_then(Links::poll_event) {
             self.handle_link_event(now, event, effects);
         }

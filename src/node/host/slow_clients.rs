@@ -47,10 +47,15 @@ impl SlowClients {
 
 impl Clients {
     /// Starts the pending sends and receives of the touched connections, and of those that they have left memory to.
+    #[inline]
     pub(crate) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if self.touched.is_empty() && self.frame_memory_budget.has_no_waiters() {
-            return;
+        if !self.touched.is_empty() || !self.frame_memory_budget.has_no_waiters() {
+            self.poll_connections(now, effects);
         }
+    }
+
+    #[inline(never)]
+    fn poll_connections(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let mut touched = core::mem::take(&mut self.touched);
         touched.sort_unstable();
         touched.dedup();

@@ -412,7 +412,9 @@ impl GroupCommit {
             let group = self.gather.pop_front().expect("a group waits");
             return Some(self.start(group, false, now_ns));
         }
-        if !self.window.is_empty() || !self.files.has_capacity(BLOCK_BYTES) {
+        let waits = self.phase == Phase::Open
+            && self.idle_since_ns.is_some_and(|since_ns| now_ns < self.empty_group_due_ns(since_ns));
+        if waits || !self.window.is_empty() || !self.files.has_capacity(BLOCK_BYTES) {
             return None;
         }
         let closed = match self.phase {
@@ -492,7 +494,7 @@ impl GroupCommit {
         let mark =
             self.idle_since_ns.filter(|_| is_possible()).map(|since_ns| self.empty_group_due_ns(since_ns));
         let sync = self.window.sync_due_ns().filter(|_| self.phase != Phase::Poisoned);
-        [mark, sync].into_iter().flatten().min()
+        mark.zip(sync).map(|(mark, sync)| mark.min(sync)).or(mark).or(sync)
     }
 
     fn append_record_batch(

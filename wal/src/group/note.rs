@@ -18,14 +18,14 @@ pub(crate) fn write(header: &GroupHeader, since: Sequence, group: &mut [u8]) {
     let header_crc = GroupHeader::crc_at(group);
     let Some(note) = note_range(header).and_then(|note_range| group.get_mut(note_range)) else { return };
     put(note, 0, &since.0.to_le_bytes());
-    let crc = crc32c::crc32c_append(header_crc, &note[..CRC_FIELD_OFFSET]);
+    let crc = ringmain_wire::crc::append(header_crc, &note[..CRC_FIELD_OFFSET]);
     put(note, CRC_FIELD_OFFSET, &crc.to_le_bytes());
 }
 
 /// Reads the group's note. Returns `None` if it is missing or damaged.
 pub(crate) fn read(header: &GroupHeader, group: &[u8]) -> Option<Sequence> {
     let note = group.get(note_range(header)?)?;
-    let crc = crc32c::crc32c_append(GroupHeader::crc_at(group), &note[..CRC_FIELD_OFFSET]);
+    let crc = ringmain_wire::crc::append(GroupHeader::crc_at(group), &note[..CRC_FIELD_OFFSET]);
     let since = Sequence(u64_at(note, 0));
     // The first group has number 1, so zeroes are never a note, whatever the header's CRC.
     (crc == u32_at(note, CRC_FIELD_OFFSET) && since > Sequence::ZERO).then_some(since)

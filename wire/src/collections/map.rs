@@ -144,6 +144,10 @@ impl<K, V> SortedMap<K, V> {
 
     /// Removes the entry with the lowest key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
+        if self.len <= 1 && self.earlier.is_empty() {
+            self.len = 0;
+            return self.last.pop();
+        }
         self.first_entry().map(OccupiedEntry::remove_entry)
     }
 
@@ -179,6 +183,11 @@ impl<K, V> SortedMap<K, V> {
     #[cfg(test)]
     pub(super) fn capacity(&self) -> usize {
         self.earlier.iter().map(Vec::capacity).sum::<usize>() + self.last.capacity()
+    }
+
+    /// Returns whether all entries are in the last chunk, and few enough to be scanned.
+    const fn is_small(&self) -> bool {
+        self.len <= SCANNED_ENTRIES_MAX && self.earlier.is_empty()
     }
 
     fn chunk(&self, chunk: usize) -> &Vec<(K, V)> {
@@ -244,7 +253,7 @@ impl<K, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        if self.len > SCANNED_ENTRIES_MAX || !self.earlier.is_empty() {
+        if !self.is_small() {
             return self.position_in_large(key);
         }
         let index = self.last.iter().position(|(other, _)| other.borrow() == key)?;
@@ -303,8 +312,13 @@ impl<K, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let Position { chunk, index } = self.position(key)?;
-        self.chunk(chunk).get(index).map(|(key, value)| (key, value))
+        let entry = if self.is_small() {
+            self.last.iter().find(|(other, _)| other.borrow() == key)
+        } else {
+            let Position { chunk, index } = self.position_in_large(key)?;
+            self.chunk(chunk).get(index)
+        };
+        entry.map(|(key, value)| (key, value))
     }
 
     /// Returns the value of a key.
@@ -320,7 +334,18 @@ impl<K, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let position = self.position(key)?;
+        if !self.is_small() {
+            return self.get_mut_in_large(key);
+        }
+        self.last.iter_mut().find(|(other, _)| other.borrow() == key).map(|(_, value)| value)
+    }
+
+    #[inline(never)]
+    fn get_mut_in_large<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
+        let position = self.position_in_large(key)?;
         Some(&mut self.at(position).1)
     }
 
@@ -391,6 +416,11 @@ impl<K, V> SortedMap<K, V> {
 impl<K: Ord, V> SortedMap<K, V> {
     /// Sets the value of a key, and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        if self.len == 0 && self.earlier.is_empty() {
+            self.last.push((key, value));
+            self.len = 1;
+            return None;
+        }
         match self.find(&key) {
             Ok(position) => return Some(mem::replace(&mut self.at(position).1, value)),
             Err(position) => self.insert_at(position, (key, value)),

@@ -64,6 +64,7 @@ impl Uring {
     }
 
     /// Resets the pacing budget after a submission and queues the next deferred entries.
+    #[inline]
     fn begin_turn(&mut self) {
         (self.has_sends, self.has_urgent) = (false, false);
         self.pacing.begin_turn();
@@ -74,6 +75,9 @@ impl Uring {
 
     /// Queues the started receives behind all other entries.
     fn queue_receives(&mut self) {
+        if self.receives.is_empty() {
+            return;
+        }
         let mut receives = mem::take(&mut self.receives);
         receives.drain(..).for_each(|entry| self.push(entry));
         // Reuse the allocation in the next iteration.
@@ -81,8 +85,16 @@ impl Uring {
     }
 
     /// Queues `entry` behind any earlier entries that did not fit into the submission queue.
+    #[inline]
     fn push(&mut self, entry: squeue::Entry) {
-        if self.waiting.is_empty() && self.ring.submission().is_full() {
+        if !self.waiting.is_empty() || !enqueue(&mut self.ring, &entry) {
+            self.push_when_full(entry);
+        }
+    }
+
+    #[cold]
+    fn push_when_full(&mut self, entry: squeue::Entry) {
+        if self.waiting.is_empty() {
             self.counters.enters += 1;
             // A failure here recurs in the submission at the end of the iteration, which reports it.
             let _ = self.ring.submit();
@@ -149,6 +161,7 @@ impl Engine for Uring {
         self.push(skip_success(message, Token::WakeFailed(shard)));
     }
 
+    #[inline]
     fn lent(&self, buffer: u16, length: usize) -> &[u8] {
         self.buffers.lent(buffer, length)
     }
@@ -175,6 +188,7 @@ impl Engine for Uring {
         !self.ring.completion().is_empty()
     }
 
+    #[inline]
     fn has_sends(&self) -> bool {
         self.has_sends
     }
@@ -195,6 +209,7 @@ impl Engine for Uring {
         outcome
     }
 
+    #[inline]
     fn submit_awaited(&mut self) -> Result<bool, RingError> {
         if !self.has_sends && !self.has_urgent && !self.ring.submission().taskrun() {
             return Ok(false);
@@ -243,6 +258,7 @@ impl Drop for Uring {
 }
 
 /// Adds an entry of the engine to the submission queue. Returns false if that is full.
+#[inline]
 fn enqueue(ring: &mut IoUring, entry: &squeue::Entry) -> bool {
     // SAFETY: the entry either touches no memory (cancellation, wake-up) or was built by `start` from an operation in `slots`. That operation
     // owns the memory and is kept until `finish`, which only its completion triggers, or is leaked.

@@ -289,7 +289,13 @@ impl Cluster {
         let mut effects: Effects<()> = Vec::new();
         let member = &mut self.members[to];
         member.replicas.handle_peer_activity(self.now.mono, peer(from));
-        member.replicas.handle_message(self.now.mono, peer(from), message, &mut member.store, &mut effects);
+        member.replicas.handle_message(
+            self.now.mono,
+            peer(from),
+            &message.as_received(),
+            &mut member.store,
+            &mut effects,
+        );
         self.carry(to, effects);
         self.turn(to);
     }

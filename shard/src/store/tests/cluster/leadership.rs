@@ -158,7 +158,7 @@ fn followers_of_a_resigning_leader_do_not_start_elections_at_the_same_moment() {
         let message = Message { partition: ID, epoch: LeaderEpoch(epoch.get() + 1), from, body };
         let (now, member) = (cluster.now.mono, &mut cluster.members[node]);
         let mut effects: Effects<()> = Vec::new();
-        member.replicas.handle_message(now, peer(0), message, &mut member.store, &mut effects);
+        member.replicas.handle_message(now, peer(0), &message.as_received(), &mut member.store, &mut effects);
         cluster.turn(node);
     }
     let requests = |message: &Message| matches!(message.body, Body::RequestVote { .. });
@@ -487,7 +487,7 @@ fn hear(cluster: &mut Cluster, voter: usize, epochs: i32, body: Body) {
     let message = Message { partition: ID, epoch, from, body };
     let mut effects: Effects<()> = Vec::new();
     let now = cluster.now.mono;
-    leader.replicas.handle_message(now, peer(voter), message, &mut leader.store, &mut effects);
+    leader.replicas.handle_message(now, peer(voter), &message.as_received(), &mut leader.store, &mut effects);
 }
 
 #[test]

@@ -111,7 +111,7 @@ fn long_delayed_batches_are_resent_only_to_replicas_that_lack_them() {
     let message = Message { partition: ID, epoch, from: cluster.members[1].copy, body };
     let (now, leader) = (cluster.now.mono, &mut cluster.members[0]);
     let mut effects: Effects<()> = Vec::new();
-    leader.replicas.handle_message(now, peer(1), message, &mut leader.store, &mut effects);
+    leader.replicas.handle_message(now, peer(1), &message.as_received(), &mut leader.store, &mut effects);
     cluster.turn(0);
     assert_eq!(batches_under_way(&cluster, 1), 1);
     cluster.under_way.clear();

@@ -38,7 +38,13 @@ fn report_in(cluster: &mut Cluster, epoch: LeaderEpoch, leader: usize, follower:
     let message = Message { partition: ID, epoch, from: cluster.members[leader].copy, body };
     let (now, member) = (cluster.now.mono, &mut cluster.members[follower]);
     let mut effects: Effects<()> = Vec::new();
-    member.replicas.handle_message(now, peer(leader), message, &mut member.store, &mut effects);
+    member.replicas.handle_message(
+        now,
+        peer(leader),
+        &message.as_received(),
+        &mut member.store,
+        &mut effects,
+    );
     cluster.carry(follower, effects);
     cluster.turn(follower);
 }
@@ -209,7 +215,7 @@ fn replica_with_part_of_a_compacted_range_gets_the_rest_and_truncates_nothing() 
     let append = Append {
         round: 0,
         previous: Position { epoch, offset: Offset(0) },
-        entries: vec![Entry::Batch(emptied)],
+        entries: vec![Entry::Batch(emptied)].into(),
         high_watermark: Offset(2),
         log_start: Offset(0),
         forgotten_upto: Offset(0),
@@ -233,7 +239,7 @@ fn goes_on(
     let append = Append {
         round: 0,
         previous,
-        entries,
+        entries: entries.into(),
         high_watermark: Offset(0),
         log_start: Offset(0),
         forgotten_upto: Offset(3),
@@ -242,7 +248,13 @@ fn goes_on(
         Message { partition: ID, epoch, from: cluster.members[node].copy, body: Body::Append(append) };
     let (now, replica) = (cluster.now.mono, &mut cluster.members[2]);
     let mut effects: Effects<()> = Vec::new();
-    replica.replicas.handle_message(now, peer(node), message, &mut replica.store, &mut effects);
+    replica.replicas.handle_message(
+        now,
+        peer(node),
+        &message.as_received(),
+        &mut replica.store,
+        &mut effects,
+    );
     let mut responses = core::iter::from_fn(|| replica.replicas.poll_message(&replica.store));
     !responses
         .any(|(_, message)| matches!(message.body, Body::Appended { response: AppendResult::Damaged, .. }))
@@ -456,9 +468,16 @@ fn messages_from_before_a_reset_neither_truncate_the_replica_nor_let_it_vote() {
     let (position, state) = cluster.members[leader].store.partition(ID).unwrap().beginning(Offset(2));
     let restart =
         |round| Body::Restart(Restart { round, state: Bytes::from(state.encode()), replaces: true });
-    let append = |round, entries| {
+    let append = |round, entries: Vec<Entry>| {
         let (high_watermark, log_start, forgotten_upto) = (Offset(2), Offset(0), Offset(0));
-        Body::Append(Append { round, previous: position, entries, high_watermark, log_start, forgotten_upto })
+        Body::Append(Append {
+            round,
+            previous: position,
+            entries: entries.into(),
+            high_watermark,
+            log_start,
+            forgotten_upto,
+        })
     };
     report(&mut cluster, leader, follower, restart(1_000));
     for _ in 0..50 {

@@ -33,7 +33,7 @@ fn follower_votes_for_no_other_replica_in_its_leaders_epoch() {
             let append = Append {
                 round: 0,
                 previous: ahead(epoch),
-                entries: Vec::new(),
+                entries: Vec::new().into(),
                 high_watermark: Offset(0),
                 log_start: Offset(0),
                 forgotten_upto: Offset(0),
