@@ -108,6 +108,8 @@ pub struct Mirror {
     pub quotas: Quotas,
     /// See [`MirrorUpdate::TrackUser`](crate::mirror_updates::MirrorUpdate::TrackUser).
     pub users: SortedMap<String, Vec<String>>,
+    /// The latest fingerprints that its users have had before they were changed or deleted.
+    pub former_users: SortedMap<String, Vec<String>>,
     /// The [starts](MirroredTopic::starts) of topics that it has not created yet.
     pub starts: SortedMap<StartKey, Vec<Offset>>,
     /// The source's topics that it does not create: those that were deleted or failed over after their promotion, and copies of this

@@ -89,6 +89,21 @@ impl MirrorUpdate {
     }
 }
 
+impl Mirror {
+    fn track_user(&mut self, user: String, fingerprints: Vec<String>) {
+        /// How many former fingerprints of a user are kept.
+        const FORMER_MAX: usize = 32;
+        let mut replaced = self.users.remove(&user).unwrap_or_default();
+        replaced.retain(|it| !it.is_empty() && !fingerprints.contains(it));
+        if !replaced.is_empty() {
+            let former = self.former_users.entry(user.clone()).or_default();
+            former.splice(..0, replaced);
+            former.truncate(FORMER_MAX);
+        }
+        self.users.extend((!fingerprints.is_empty()).then_some((user, fingerprints)));
+    }
+}
+
 impl Catalog {
     pub(crate) fn apply_mirror_update(&mut self, update: MirrorUpdate) -> PartitionChanges {
         let mirrors = &mut self.storage.mirrors;
@@ -118,11 +133,7 @@ impl Catalog {
             }
             MirrorUpdate::TrackUser { mirror, user, fingerprints } => {
                 mirrors.left_users.values_mut().for_each(|left| drop(left.remove(&user)));
-                match mirrors.by_name.get_mut(&mirror) {
-                    Some(mirror) if fingerprints.is_empty() => drop(mirror.users.remove(&user)),
-                    Some(mirror) => drop(mirror.users.insert(user, fingerprints)),
-                    None => {}
-                }
+                mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.track_user(user, fingerprints));
             }
             MirrorUpdate::AddLaterTopics { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.later_topics.extend(topics));

@@ -112,12 +112,12 @@ impl AclMemory {
         let protects_unrelated = |acl: &Acl| {
             let is_unmirrored = || match catalog.by_name(&acl.name) {
                 Some(topic) => !mirrors.topics.contains_key(&topic.id),
-                None => [Operation::Read, Operation::All].contains(&acl.operation),
+                None => scope.unrelated_topics().is_some() && acl.is_for_reading(),
             };
             let names_topic = acl.kind == Kind::Topic && !acl.is_prefix && acl.name != ANY;
             !acl.is_allowed
                 && (is_on(unrelated, acl)
-                    || scope.unrelated_topics().is_some() && names_topic && is_unmirrored())
+                    || !matches!(scope, Scope::Everything) && names_topic && is_unmirrored())
         };
         let (mut changes, absent_before) = (Changes::default(), core::mem::take(&mut self.absent_since));
         for acl in wanted.iter().filter(|acl| matches!(tracked.get(acl), None | Some(AclState::Pending))) {

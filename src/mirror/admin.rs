@@ -278,9 +278,16 @@ impl Service<'_> {
         } else {
             MirrorUpdate::Set(Box::new(definition)).into_command()
         };
-        for command in [set].into_iter().chain(adopted) {
-            self.host.submit(command).await?;
-        }
+        let adopt = async {
+            for command in [set].into_iter().chain(adopted) {
+                self.host.submit(command).await?;
+            }
+            Ok(())
+        };
+        self.state.adopting.borrow_mut().insert(mirror.spec.name.clone());
+        let adopted: Result<()> = adopt.await;
+        self.state.adopting.borrow_mut().remove(&mirror.spec.name);
+        adopted?;
         // The mirror exists by now, so a failure is reported as one of its problems.
         let session = self.session(&mirror);
         let scope = |it: &Mirror| {

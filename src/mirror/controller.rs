@@ -199,7 +199,7 @@ impl Service<'_> {
                 session.report.borrow_mut().problems = vec![paused(&mirror.spec.name)];
             } else if (self.host.may_be_outdated)() {
                 session.report.borrow_mut().problems = vec![UNCONFIRMED.to_owned()];
-            } else {
+            } else if !self.state.adopting.borrow().contains(&mirror.spec.name) {
                 let mut copier = session.copier.lock().await;
                 // A promotion may have held the lock.
                 if !self.is_current(mirror) {

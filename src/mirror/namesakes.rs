@@ -138,7 +138,7 @@ pub(crate) fn is_attached(
 }
 
 /// Returns the commands that keep the ACLs of the new ones among the `planned` topics from opening copies of earlier topics with those
-/// names. Only a copy that the source still has is left to the source.
+/// names. Only a copy that still follows the source is left to the source.
 pub(crate) fn protect_copies(
     catalog: &Catalog,
     mirror: &Mirror,
@@ -156,7 +156,7 @@ pub(crate) fn protect_copies(
     let is_followed = |topic: &&Topic| {
         of_source(catalog, mirror, topic).is_some_and(|it| {
             let own = catalog.mirrors().by_name.get(&it.mirror);
-            own.is_some_and(|own| is_attached(own, metadata, topic, it))
+            it.stopped.is_empty() && own.is_some_and(|own| is_attached(own, metadata, topic, it))
         })
     };
     let mut commands = Vec::new();

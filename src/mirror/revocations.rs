@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use ringmain_access::permissions::{Acl, AlterAcls, denials_to_keep, further_shared_grants};
+use ringmain_access::permissions::{Acl, AlterAcls, Kind, denials_to_keep, further_shared_grants};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
@@ -27,10 +27,11 @@ pub(crate) fn are_copied(mirror: &Mirror) -> bool {
     mirror.options.suspended.as_ref().is_some_and(|it| it.copies_revocations)
 }
 
-/// Returns the denials of reading that the source has added, and the grants that it has removed.
+/// Returns the denials on topics that the source has added, and the grants that it has removed.
 fn between<'a>(before: &'a SortedSet<Acl>, after: &'a SortedSet<Acl>) -> impl Iterator<Item = &'a Acl> {
     let denials = after.difference(before).filter(|acl| !acl.is_allowed);
-    denials.chain(before.difference(after).filter(|acl| acl.is_allowed)).filter(|acl| acl.is_for_reading())
+    let grants = before.difference(after).filter(|acl| acl.is_allowed);
+    denials.chain(grants).filter(|acl| acl.kind == Kind::Topic)
 }
 
 /// Returns the commands that turn what the metadata has into `after`. Removed grants keep records waiting, so additions come first.
@@ -132,9 +133,9 @@ impl Service<'_> {
         let (commands, open) = {
             let (catalog, none) = (self.host.catalog(), SourceAccess::default());
             let seen = catalog.mirrors().source_access.get(&mirror.spec.name).unwrap_or(&none);
-            // It may still have records that the source has deleted or replaced.
-            let existing = catalog.topics_of_mirror(&mirror.spec.name).map(|(topic, _)| topic.name.clone());
-            let names = topics.topics.iter().map(ToString::to_string).chain(existing).collect();
+            // An earlier one may not be adopted yet, or have records that the source has deleted.
+            let names =
+                topics.topics.iter().map(ToString::to_string).chain(seen.topics.iter().cloned()).collect();
             plan((&catalog, mirror), seen, source, names)
         };
         for command in commands {

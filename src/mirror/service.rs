@@ -35,6 +35,8 @@ pub struct State {
     pub(crate) followers: RefCell<SortedMap<PartitionId, Shared>>,
     /// By mirror. There are none unless this node is the controller.
     pub(crate) sessions: RefCell<SortedMap<String, Rc<Session>>>,
+    /// The mirrors whose topics are being adopted. A survey would take those that are not yet for this cluster's own.
+    pub(crate) adopting: RefCell<SortedSet<String>>,
     pub(crate) throttled_until: RefCell<SortedMap<String, Mono>>,
     pub(crate) copied_bytes: Cell<u64>,
 }

@@ -32,6 +32,7 @@ use crate::topics::value_of;
 use crate::{Result, Service};
 
 const USERS_PER_REQUEST: usize = 500;
+const REVIVED: &str = "these users are not copied, because the source has returned to passwords that were changed or deleted; set new ones there";
 
 /// The changes that bring a mirror's users up to date.
 #[derive(Default)]
@@ -90,6 +91,17 @@ fn plan(
         }
     }
     (plan, kept)
+}
+
+/// Returns the `wanted` users that are what they were before a change or a deletion, as after a restore of the source. They would read
+/// the later records that only this cluster has. A super user is left out, because it may be about to lose that status again.
+fn revived(catalog: &Catalog, mirror: &Mirror, wanted: &SortedMap<String, String>) -> Vec<String> {
+    let former = catalog.mirrors().by_name.get(&mirror.spec.name).into_iter().flat_map(|it| &it.former_users);
+    let is_revived = |(user, former): &(&String, &Vec<String>)| {
+        wanted.get(*user).is_some_and(|it| former.contains(it))
+            && catalog.users().get(user).is_none_or(|it| !it.is_super)
+    };
+    former.filter(is_revived).map(|(user, _)| user.clone()).collect()
 }
 
 impl Service<'_> {
@@ -171,7 +183,12 @@ impl Service<'_> {
                 wanted.insert(name, fingerprint);
             }
         }
-        let (plan, kept) = plan(&self.host.catalog(), mirror, &filter, &wanted);
+        let (mut plan, kept) = plan(&self.host.catalog(), mirror, &filter, &wanted);
+        let mut revived = revived(&self.host.catalog(), mirror, &wanted);
+        revived
+            .retain(|name| listed.results.iter().any(|it| it.user == **name) && plan.copy.contains_key(name));
+        plan.copy.retain(|name, _| !revived.contains(name));
+        notes.extend((!revived.is_empty()).then(|| format!("{REVIVED}: {}", some_of(&revived))));
         let is_missing = |name: &&String| {
             self.host.catalog().users().get(name).is_none()
                 && listed.results.iter().any(|it| it.user == **name)

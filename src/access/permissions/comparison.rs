@@ -116,9 +116,10 @@ impl Acl {
         self.kind == Kind::Topic && [Operation::Read, Operation::All].contains(&self.operation)
     }
 
-    /// Returns whether it can decide who reads a topic: directly, or as a membership of a role.
+    /// Returns whether it can decide who reads a topic: directly, by hiding it, or as a membership of a role.
     pub fn affects_readers(&self) -> bool {
-        self.is_for_reading() || self.membership().is_some()
+        let hides = self.kind == Kind::Topic && !self.is_allowed && self.operation == Operation::Describe;
+        self.is_for_reading() || hides || self.membership().is_some()
     }
 
     /// Returns the part of it that allows or denies reading topics.

@@ -215,3 +215,16 @@ fn an_interrupted_drill_copies_no_record_ahead_of_the_standbys_revocations() {
     east.run("acl remove --user * --operation read --topic *\nmirror promote dr");
     assert_eq!([sees("root", "hr", "salary"), sees("ann", "hr", "salary")], [true, false]);
 }
+
+#[test]
+fn a_drill_keeps_dead_letters_readable_and_copies_a_denial_of_describing() {
+    let (east, west) = start();
+    create_users(&east);
+    // A survey between the adoptions of the letters and of their topic would take that for a namesake.
+    east.run("topic create dead --set acl.inherit.from=orders");
+    (0..20).for_each(|index| drop(east.run(&format!("topic create filler-{index}"))));
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    drill(&east, &west, || drop(west.run("acl deny --user eve --operation describe --topic orders")));
+    assert!(!west.run("topic describe dead").contains("original."));
+    assert_eq!(readers(&east), [true, true, false]);
+}

@@ -6,10 +6,11 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use super::cluster::wait;
-use super::directory;
 use super::failovers::{mirror_as, start, wait_for_status};
 use super::mirror_options::{reverse, wait_for_values};
+use super::reused_names::DEAD_LETTER;
 use super::served::Served;
+use super::{copies, directory};
 
 fn url(bucket: &TempDir) -> String {
     format!("file://{}", bucket.path().display())
@@ -157,4 +158,25 @@ fn a_source_with_older_acls_does_not_open_the_later_records_of_its_standby() {
         assert_eq!([can_read("ann", "orders"), can_read("bob", "orders")], [false; 2]);
         wait_for_status(&west, "open them to no further readers: orders");
     }
+}
+
+#[test]
+fn a_restored_source_brings_back_neither_users_nor_the_readers_of_later_dead_letters() {
+    let (bucket, west) = (directory(), Served::start(""));
+    let east = copies::start(&format!("--tier {}", url(&bucket)));
+    east.run("acl allow --user bob --operation read --topic *");
+    back_up(&east);
+    let follow = |east: &Served| west.run(&format!("{} --users *", mirror_as("root", east)));
+    follow(&east);
+    east.produce("payroll", "later");
+    east.run(&format!("user delete cy\nacl deny --user bob --operation read --topic payroll\n{DEAD_LETTER}"));
+    wait(|| west.run("user list"), |users| !users.contains("cy"));
+    assert_eq!(copies::readers(&west, "dead"), [""; 0]);
+    drop(east);
+    let east = Served::start(&format!("--restore {}", url(&bucket)));
+    follow(&east);
+    wait_for_status(&west, "set new ones there: cy");
+    west.run("topic delete payroll");
+    wait(|| west.run_as("bob", "topic consume payroll -n 1"), Result::is_ok).unwrap();
+    assert_eq!(copies::readers(&west, "dead"), [""; 0]);
 }

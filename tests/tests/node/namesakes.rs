@@ -261,3 +261,16 @@ fn a_mirror_that_is_created_again_follows_the_revocations_in_between_and_names_l
         "{created}"
     );
 }
+
+#[test]
+fn a_limited_mirror_keeps_the_denials_of_a_topic_that_is_undeleted_here() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("topic create other");
+    node.run(&format!("{} --topics payroll,other", mirror_of(&source)));
+    source.run("topic delete payroll");
+    node.run("topic delete payroll\ntopic undelete payroll");
+    source.run("acl remove --user ann --operation read --topic payroll\nacl allow --user late --operation read --topic other");
+    wait(|| node.run("acl list"), |acls| acls.contains("late"));
+    let acls = node.run("acl list");
+    assert!(acls.lines().any(|acl| ["ann", "deny", "payroll"].iter().all(|it| acl.contains(it))), "{acls}");
+}
