@@ -14,6 +14,11 @@ use crate::group_settings::{GroupSetting, Parse, Values, stored_key};
 pub use crate::share_values::{BackoffMode, OffsetReset, ShareSettings};
 
 const HOUR_MS: u32 = 3_600_000;
+/// The settings that need [`Level::COPIES`](crate::level::Level::COPIES), because older leaders would ignore them.
+pub(crate) const NEWER_SETTINGS: [&str; 2] = ["share.ordering", "share.delivery.max.records"];
+const LOCKS: &str = "share.partition.max.record.locks";
+/// The highest value of that, and its default with key order, where records that wait for their key count too.
+const LOCKS_MAX: u32 = 10_000;
 
 const fn setting(
     key: &'static str,
@@ -36,8 +41,8 @@ pub const SHARE_SETTINGS: &[GroupSetting] = &[
         |settings, value| duration(value, 1_000..=HOUR_MS).map(|time| settings.lock_duration = time)),
     setting("share.delivery.count.limit", Kind::Int, "5", "The most deliveries of one record.",
         |settings, value| number(value, 2..=25).map(|limit| settings.delivery_limit = limit as u16)),
-    setting("share.partition.max.record.locks", Kind::Int, "2000", "The most records of a partition that are delivered and unfinished.",
-        |settings, value| number(value, 100..=10_000).map(|limit| settings.locks_max = limit as usize)),
+    setting(LOCKS, Kind::Int, "2000", "The most unfinished records of a partition. With share.ordering=key, the default is 10000.",
+        |settings, value| number(value, 100..=LOCKS_MAX).map(|limit| settings.locks_max = limit as usize)),
     setting("share.renew.acknowledge.enable", Kind::Boolean, "true", "Whether workers may renew their locks.",
         |settings, value| flag(value).map(|is_on| settings.may_renew = is_on)),
     setting("share.heartbeat.interval.ms", Kind::Int, "5000", "How often members of a share group send heartbeats.",
@@ -52,6 +57,10 @@ pub const SHARE_SETTINGS: &[GroupSetting] = &[
         |settings, value| duration(value, 0..=HOUR_MS).map(|time| settings.backoff_delay = time)),
     setting("share.release.backoff.max.ms", Kind::Int, "60000", "The longest delay before a redelivery.",
         |settings, value| duration(value, 0..=HOUR_MS).map(|time| settings.backoff_delay_max = time)),
+    setting(NEWER_SETTINGS[0], Kind::Text, "none", "With key, a record is delivered once the earlier ones with its key are finished.",
+        |settings, value| one_of(value, &[("none", false), ("key", true)]).map(|is_on| settings.orders_by_key = is_on)),
+    setting(NEWER_SETTINGS[1], Kind::Int, "0", "The most records that a worker gets at once, even if it asks for whole batches. 0 is no limit.",
+        |settings, value| number(value, 0..=LOCKS_MAX).map(|limit| settings.records_max = (limit > 0).then_some(limit))),
     setting(DEAD_LETTER_TOPIC, Kind::Text, "", "The topic for records that are rejected or reach the delivery limit.",
         |settings, value| topic_name(value).map(|name| settings.dead_letter_topic = name)),
     setting("errors.deadletterqueue.copy.record.enable", Kind::Boolean, "true", "Whether a dead letter has the record's key, value and headers.",
@@ -73,6 +82,9 @@ impl ShareSettings {
                 // A value that cannot be parsed comes from another version, and counts as unset.
                 let _ = parse(&mut settings, value);
             }
+        }
+        if settings.orders_by_key && !configs.contains_key(&stored_key(LOCKS, group)) {
+            settings.locks_max = LOCKS_MAX as usize;
         }
         settings
     }

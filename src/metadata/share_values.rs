@@ -31,6 +31,10 @@ pub struct ShareSettings {
     pub dead_letter_topic: Option<String>,
     /// A dead letter has the record's key, value and headers.
     pub copies_record: bool,
+    /// Whether a record waits until the earlier ones with its key are finished.
+    pub orders_by_key: bool,
+    /// The most records in a response, whatever the worker asks for.
+    pub records_max: Option<u32>,
 }
 
 /// Where a share group begins in a partition.
@@ -71,6 +75,8 @@ impl Default for ShareSettings {
             backoff_delay_max: Duration::from_secs(60),
             dead_letter_topic: None,
             copies_record: true,
+            orders_by_key: false,
+            records_max: None,
         }
     }
 }

@@ -170,7 +170,13 @@ impl Host {
             return failed(QueueError::UpgradeIncomplete);
         }
         match self.node.call(ShardId(0), |reply| Request::Queue(group.to_owned(), action, reply)).await {
-            ShareReply::Client(response, states) => {
+            ShareReply::Client(mut response, mut states) => {
+                // A partition without a token has no state yet, and must be given one.
+                if let QueueGroupResponse::Described(description) = &mut response {
+                    let mut tokens = states.iter().map(|&(token, _)| token);
+                    description.partitions.retain(|_| tokens.next() != Some(0));
+                }
+                states.retain(|&(token, _)| token != 0);
                 (response, states.into_iter().map(|(_, state)| state).collect())
             }
             ShareReply::Failed(error) => failed(error),

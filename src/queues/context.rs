@@ -48,10 +48,14 @@ pub struct LogState<'a> {
     pub start: Offset,
     /// The end of what the group may read.
     pub readable_end: Offset,
+    /// The end of the committed records, including those of open transactions.
+    pub high_watermark: Offset,
     /// The log end offset.
     pub end: Offset,
     /// Whether the group's settings are known to be current.
     pub is_metadata_current: bool,
+    /// Whether all coordinators know [`CoordinatorOperation::LoadState`] and [`CoordinatorOperation::SaveState`].
+    pub keeps_timers: bool,
 }
 
 /// What share partitions read from their shard.
@@ -146,6 +150,8 @@ pub struct Counters {
     pub failed: u64,
     /// Written as dead letters.
     pub dead_letters: u64,
+    /// Failed, and skipped because their group has no dead-letter topic.
+    pub dropped: u64,
     /// Removed by retention while unfinished.
     pub expired: u64,
 }

@@ -55,6 +55,7 @@ impl DeadLetters {
         }
         let Some(topic) = &cx.settings.dead_letter_topic else {
             let failed: Vec<_> = deliveries.failed_from(Offset::ZERO).collect();
+            cx.counters.dropped += failed.len() as u64;
             failed.into_iter().for_each(|(offset, ..)| deliveries.finish(offset));
             self.problem = None;
             return;

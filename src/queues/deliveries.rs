@@ -3,13 +3,16 @@
 //! Only unfinished records have an entry, and their number is limited rather than their span. One slow record therefore holds up no others,
 //! and a backlog takes no memory.
 
+mod ordered;
+mod timers;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_metadata::share_settings::{BackoffMode, ShareSettings};
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::queues::{
@@ -17,8 +20,11 @@ use ringmain_wire::native::queues::{
 };
 use ringmain_wire::peer::queues::{Acquire, DeadLetterCause, ShareSnapshot, UnfinishedRange};
 
+use self::timers::{Expiry, LOCK_SAVE_DELAY, RESTORED};
 use crate::cache::{Cache, Content};
 use crate::context::{Context, LogState};
+use crate::decoded::DecodedBatches;
+use crate::key_order::KeyOrder;
 
 /// The shortest time between two scans for expired locks and delays.
 const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -30,14 +36,18 @@ const UNCOUNTED_DELAY_MIN: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 enum State {
     Available,
+    /// An earlier record with its key is not durably finished.
+    Waiting,
     Locked {
         member: Arc<str>,
         /// The fetch that has acquired it, unless the lock was renewed.
         fetch: Option<u64>,
-        until: Mono,
+        until: Expiry,
+        /// From when on snapshots have the lock, if they ever do.
+        saved_from: Option<Mono>,
     },
     Delayed {
-        until: Mono,
+        until: Expiry,
     },
     /// The record's dead letter is not committed yet.
     Failed(DeadLetterCause),
@@ -57,9 +67,13 @@ impl Record {
 
     const fn deadline(&self) -> Option<Mono> {
         match self.state {
-            State::Locked { until, .. } | State::Delayed { until } => Some(until),
-            State::Available | State::Failed(_) => None,
+            State::Locked { until, .. } | State::Delayed { until } => Some(until.mono),
+            State::Available | State::Waiting | State::Failed(_) => None,
         }
+    }
+
+    const fn saved_from(&self) -> Option<Mono> {
+        if let State::Locked { saved_from, .. } = self.state { saved_from } else { None }
     }
 
     const fn failure(&self) -> Option<DeadLetterCause> {
@@ -87,6 +101,10 @@ pub(crate) struct Deliveries {
     expired: u64,
     /// There are changes that the next snapshot must make durable.
     pub(crate) is_dirty: bool,
+    /// When a snapshot is due because locks have changed.
+    pub(crate) save_at: Option<Mono>,
+    order: Option<KeyOrder>,
+    pub(crate) decoded: DecodedBatches,
 }
 
 impl Deliveries {
@@ -108,7 +126,12 @@ impl Deliveries {
         restored
     }
 
-    /// Returns the durable state, in which locked and delayed records are available.
+    /// Has the restored records, and all later ones, wait for the earlier ones with their keys.
+    pub(crate) fn order_by_key(&mut self) {
+        self.order = Some(KeyOrder::new());
+    }
+
+    /// Returns the durable state, without its locks and delays.
     pub(crate) fn snapshot(&self, leader_epoch: LeaderEpoch) -> ShareSnapshot {
         let mut unfinished: Vec<UnfinishedRange> = Vec::new();
         for (&offset, record) in &self.unfinished {
@@ -141,7 +164,7 @@ impl Deliveries {
         QueuePartition {
             partition,
             topic: log.topic.to_owned(),
-            lag: Some(next.0.abs_diff(log.readable_end.max(next).0) + retained.clone().count() as u64),
+            lag: Some(next.0.abs_diff(log.high_watermark.max(next).0) + retained.clone().count() as u64),
             start: retained.next().map_or(next, |(&offset, _)| offset),
             locked: count(|state| matches!(state, State::Locked { .. })),
             delayed: count(|state| matches!(state, State::Delayed { .. })),
@@ -159,23 +182,30 @@ impl Deliveries {
 
     /// Estimates the memory in use. The chunks of a map are about half full.
     pub(crate) fn bytes(&self) -> usize {
-        2 * self.unfinished.len() * size_of::<(Offset, Record)>()
+        let keys = self.order.as_ref().map_or(0, KeyOrder::bytes);
+        2 * self.unfinished.len() * size_of::<(Offset, Record)>() + keys + self.decoded.bytes()
     }
 
     /// Returns whether a snapshot holds the whole state, and no dead letter is pending.
     pub(crate) fn is_idle(&self) -> bool {
-        self.available.len() == self.unfinished.len() && !self.is_dirty
+        let is_at_rest = |record: &Record| matches!(record.state, State::Available | State::Waiting);
+        self.unfinished.values().all(is_at_rest) && !self.is_dirty
     }
 
     pub(crate) fn is_redelivery(&self, offset: Offset) -> bool {
         offset < self.next
     }
 
-    /// Returns the offset to deliver next, unless too many records are unfinished.
+    /// Returns the offset to deliver next, or whose key is to be read first, unless too many records are unfinished.
     ///
     /// A failover makes the dead-letter topic read-only with this one, and its mirror continues at the first job whose letter is pending.
     /// So later jobs wait for that, or they would run on both clusters.
     pub(crate) fn next_to_deliver(&self, settings: &ShareSettings) -> Option<Offset> {
+        if let Some(order) = self.order.as_ref().filter(|order| !order.is_complete())
+            && (order.unread_from.is_none() || self.first_unread().is_some())
+        {
+            return self.first_unread();
+        }
         let has_room =
             self.unfinished.len() < settings.locks_max && (!self.is_read_only || self.failed.is_empty());
         self.available.first().copied().or(has_room.then_some(self.next))
@@ -188,10 +218,15 @@ impl Deliveries {
         cache: &Cache,
         request: &Acquire,
     ) -> (Vec<AcquiredRange>, Vec<Bytes>) {
+        if !self.read_keys(cache, cx.log.start) {
+            return (Vec::new(), Vec::new());
+        }
+        let is_saved = request.prefers_earliest && cx.log.keeps_timers;
         let lock = State::Locked {
             member: request.member.as_str().into(),
             fetch: Some(request.id),
-            until: cx.now.mono + cx.settings.lock_duration,
+            until: Expiry::after(cx.now, cx.settings.lock_duration),
+            saved_from: is_saved.then(|| cx.now.mono + LOCK_SAVE_DELAY),
         };
         let (mut ranges, mut batches) = (Vec::<AcquiredRange>::new(), Vec::new());
         let (mut records, mut bytes, mut last_base, mut retry_limit) = (0, 0, None, u32::MAX);
@@ -219,6 +254,11 @@ impl Deliveries {
             if has_enough || is_too_large || records >= retry_limit {
                 break;
             }
+            if !self.is_redelivery(offset) && self.add_key(offset, *base, batch) {
+                self.next = offset.plus(1);
+                self.set(offset, State::Waiting, 0);
+                continue;
+            }
             if is_new_batch {
                 (last_base, bytes) = (Some(*base), bytes + batch.len());
                 batches.push(batch.clone());
@@ -233,6 +273,7 @@ impl Deliveries {
                 _ => ranges.push(AcquiredRange { first: offset, last: offset, delivery_count: attempts + 1 }),
             }
         }
+        let batches = batches.into_iter().map(|it| self.decoded.trim(&it, &ranges).unwrap_or(it)).collect();
         (ranges, batches)
     }
 
@@ -272,11 +313,7 @@ impl Deliveries {
                 return Err(QueueError::LockNotHeld);
             }
         }
-        let renewed = State::Locked {
-            member: member.into(),
-            fetch: None,
-            until: cx.now.mono + cx.settings.lock_duration,
-        };
+        let (holder, until) = (Arc::<str>::from(member), Expiry::after(cx.now, cx.settings.lock_duration));
         for range in ranges {
             for offset in offsets(range) {
                 match range.kind {
@@ -286,7 +323,11 @@ impl Deliveries {
                     }
                     AcknowledgeType::Release => self.release(cx, offset),
                     AcknowledgeType::Reject => self.fail(cx, offset, DeadLetterCause::Rejected),
-                    AcknowledgeType::Renew => self.set(offset, renewed.clone(), self.attempts(offset)),
+                    AcknowledgeType::Renew => {
+                        let (member, saved_from) = (holder.clone(), self.unfinished[&offset].saved_from());
+                        let renewed = State::Locked { member, fetch: None, until, saved_from };
+                        self.set(offset, renewed, self.attempts(offset));
+                    }
                     AcknowledgeType::Undelivered => self.set(offset, State::Available, self.attempts(offset)),
                 }
             }
@@ -320,12 +361,12 @@ impl Deliveries {
         }
         for offset in self.offsets_where(|record| record.deadline().is_some_and(|due| due <= now)) {
             match self.unfinished[&offset].state {
-                State::Locked { .. } => self.release(cx, offset),
+                State::Locked { fetch, .. } if fetch != Some(RESTORED) => self.release(cx, offset),
                 _ => self.set(offset, State::Available, self.attempts(offset)),
             }
         }
-        let earliest = self.unfinished.values().filter_map(Record::deadline).min();
-        self.scan_at = earliest.map(|due| due.max(now + SCAN_INTERVAL_MIN));
+        let first = self.unfinished.values().filter_map(Record::deadline).min();
+        self.scan_at = first.map(|due| due.max(now + SCAN_INTERVAL_MIN));
     }
 
     /// Iterates over the records from `from` on whose dead letters are pending, with their delivery counts.
@@ -341,7 +382,9 @@ impl Deliveries {
 
     /// Marks a record as finished. It is never delivered again.
     pub(crate) fn finish(&mut self, offset: Offset) {
-        self.unfinished.remove(&offset);
+        if self.unfinished.remove(&offset).is_some() {
+            self.order.iter_mut().for_each(|order| order.handle_finished(offset));
+        }
         self.available.remove(&offset);
         self.failed.remove(&offset);
         self.is_dirty = true;
@@ -357,8 +400,11 @@ impl Deliveries {
         }
         let delay = backoff(&cx.settings, attempts.max(1), now.0 ^ offset.0.cast_unsigned());
         let delay = if counts { delay } else { delay.max(UNCOUNTED_DELAY_MIN) };
-        let state =
-            if delay.is_zero() { State::Available } else { State::Delayed { until: cx.now.mono + delay } };
+        let state = if delay.is_zero() {
+            State::Available
+        } else {
+            State::Delayed { until: Expiry::after(cx.now, delay) }
+        };
         cx.counters.released += 1;
         self.set(offset, state, attempts);
         self.is_dirty = true;
@@ -370,16 +416,24 @@ impl Deliveries {
         self.is_dirty = true;
     }
 
-    fn set(&mut self, offset: Offset, state: State, attempts: u16) {
+    fn set(&mut self, offset: Offset, mut state: State, attempts: u16) {
+        // It was delivered before the group had key order.
+        if matches!(state, State::Available) && self.order.as_ref().is_some_and(|it| it.must_wait(offset)) {
+            state = State::Waiting;
+        }
         match state {
             State::Available => drop(self.available.insert(offset)),
+            State::Waiting => drop(self.available.remove(&offset)),
             State::Failed(_) => drop(self.failed.insert(offset)),
             State::Locked { until, .. } | State::Delayed { until } => {
                 self.available.remove(&offset);
-                self.scan_at = Some(self.scan_at.map_or(until, |due| due.min(until)));
+                self.scan_at = earliest([self.scan_at, Some(until.mono)]);
             }
         }
-        self.unfinished.insert(offset, Record { state, attempts });
+        let record = Record { state, attempts };
+        let saved_from = record.saved_from();
+        let before = self.unfinished.insert(offset, record);
+        self.save_at = earliest([self.save_at, saved_from, before.and_then(|it| it.saved_from())]);
     }
 
     fn attempts(&self, offset: Offset) -> u16 {

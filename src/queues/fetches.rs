@@ -18,6 +18,7 @@ use crate::context::Key;
 use crate::sessions::{ClientId, SESSION_PARTITIONS_MAX, SessionRequest, Sessions};
 
 const WAIT_MS_MAX: u32 = 30_000;
+const REACHED_MAX: usize = 1_000;
 /// How long a fetch goes on waiting for its other partitions before the client is told to try a partition's new leader.
 const WAIT_AFTER_ERROR: Duration = Duration::from_millis(100);
 
@@ -145,6 +146,8 @@ pub struct Fetches {
     /// The fetches that may be able to proceed.
     touched: SortedSet<u64>,
     sessions: Sessions,
+    /// The groups for which a first fetch has gone to all partitions, with the first of those and their number.
+    reached: SortedSet<(Arc<str>, Option<PartitionId>, usize)>,
     /// The fetches that stop waiting because a leader has changed, and when.
     cut_short: VecDeque<(Mono, u64)>,
     effects: VecDeque<FetchEffect>,
@@ -211,9 +214,14 @@ impl Fetches {
             let first = crate::spread(id, fetch.untried.len());
             fetch.untried.rotate_left(first);
             // A member's first fetch reaches every partition, so that `latest` means the same time in all of them.
-            if !is_first {
+            // Each HTTP request is a member of its own, so among native ones that is needed only once.
+            let partitions = (fetch.group.clone(), named.first().copied(), named.len());
+            if !is_first || is_native && !self.reached.insert(partitions) {
                 self.effects.push_back(fetch.acquire_from(fetch.untried[0], 0));
             }
+        }
+        if self.reached.len() > REACHED_MAX {
+            self.reached.clear();
         }
         self.open.insert(id, fetch);
         self.touched.insert(id);

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::native::queues::QueueError;
-use ringmain_wire::peer::queues::{LeaderOperation, ShareReply};
+use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
 use crate::cache::SMALL_READ_BYTES;
 use crate::context::{Context, Counters, Effect, Environment, Event, Handle, Key};
@@ -92,12 +92,18 @@ impl Leader {
                 Some(ShareReply::Done)
             }
             LeaderOperation::Acknowledge { member, ranges, is_last } => {
-                let Some(partition) = slot else { return Some(QueueError::LockNotHeld.into()) };
+                if slot.is_none() && (!cx.log.keeps_timers || loaded.bytes >= BYTES_MAX) {
+                    return Some(QueueError::LockNotHeld.into());
+                }
+                let partition = slot.get_or_insert_with(|| loaded.create(cx, key));
                 partition.acknowledge(cx, ticket, &member, &ranges, is_last);
                 None
             }
             LeaderOperation::Describe(token, state) => {
                 let live = slot.as_ref().and_then(|partition| partition.progress(cx, token));
+                // A partition that the group has not begun has no token, and has lost nothing.
+                let next = if token == 0 { state.next.max(cx.log.start) } else { state.next };
+                let state = ShareSnapshot { next, ..state };
                 let stored = || Deliveries::restore(&state, &cx.log).progress(key.partition, &cx.log);
                 Some(ShareReply::Progress(live.unwrap_or_else(stored)))
             }
@@ -123,6 +129,11 @@ impl Leader {
                 Err(error) => partition.close(cx.effects, error),
             }
         });
+    }
+
+    /// Unlocks the records of a fetch at once, so that a leader that is about to be closed does not leave their locks to the next.
+    pub fn give_back(&mut self, key: &Key, fetch: u64) {
+        self.loaded.entries.get_mut(key).into_iter().for_each(|it| it.partition.deliveries.give_back(fetch));
     }
 
     /// Runs one share partition whose timer has expired. Returns whether there was one.
@@ -174,7 +185,7 @@ impl Leader {
         if let Some(mut partition) = slot {
             let due = partition.poll(cx);
             if loaded.bytes > CACHING_BYTES_MAX {
-                partition.cache.clear();
+                partition.clear_cache();
             }
             loaded.insert(partition, due);
         }

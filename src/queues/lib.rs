@@ -3,15 +3,17 @@
 //! The leader of a partition keeps each group's locks and delivery counts in memory, so delivery needs no write. It stores a snapshot with
 //! the group's coordinator before it confirms an acknowledgement.
 //!
-//! Reading order: `deliveries` (the state of each record), `partition` (one group in one partition), `writer` (its durable state), `cache`
-//! and `dead_letters`, `leader` (all of those on a shard); then `fetches` and `sessions`, which turn a client's request into requests to
+//! Reading order: `deliveries` (the state of each record), `partition` (one group in one partition), `writer` (its durable state), `cache`,
+//! `decoded`, `key_order` and `dead_letters`, `leader` (all of those on a shard); then `fetches` and `sessions`, which turn a client's request into requests to
 //! leaders.
 
 mod cache;
 mod context;
 mod dead_letters;
+mod decoded;
 mod deliveries;
 mod fetches;
+mod key_order;
 mod leader;
 mod partition;
 mod sessions;

@@ -7,13 +7,16 @@ use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 use ringmain_wire::native::queues::{AcknowledgeType, Acknowledgement, QueueError, QueuePartition};
-use ringmain_wire::peer::queues::{Acquire, CoordinatorOperation, ShareReply, ShareSnapshot};
+use ringmain_wire::peer::queues::{
+    Acquire, CoordinatorOperation, LoadState, ShareReply, ShareSnapshot, ShareTimer,
+};
 
 use crate::cache::{Cache, SMALL_READ_BYTES};
 use crate::context::{Context, Effect, Event, Handle, ReadResult};
 use crate::dead_letters::DeadLetters;
+use crate::decoded::DecodedBatches;
 use crate::deliveries::Deliveries;
-use crate::writer::Writer;
+use crate::writer::{ACKNOWLEDGE_TIMEOUT, Writer};
 
 /// How long a fetch waits beyond its own limit for records that exist, but are still being loaded or read.
 const READ_GRACE: Duration = Duration::from_secs(1);
@@ -33,6 +36,16 @@ struct Waiter {
     round_trip: u64,
 }
 
+/// An acknowledgement that waits for the state to be loaded, which may have its locks.
+#[derive(Debug)]
+struct Deferred {
+    ticket: u64,
+    member: String,
+    ranges: Vec<Acknowledgement>,
+    is_last: bool,
+    until: Mono,
+}
+
 /// Where the group begins if the coordinator has no state.
 #[derive(Clone, Copy, Debug)]
 enum Start {
@@ -44,8 +57,8 @@ enum Start {
 #[derive(Debug)]
 pub(crate) struct SharePartition {
     pub(crate) handle: Handle,
-    /// The leader epoch and isolation level. The share partition is closed when either changes.
-    terms: (LeaderEpoch, bool),
+    /// The leader epoch, the isolation level and whether keys are ordered. The share partition is closed when one of them changes.
+    terms: (LeaderEpoch, bool, bool),
     /// The end of the log when the first fetch arrived.
     latest: Offset,
     /// Whether the first fetch prefers to begin at the start of the log. Without a fetch, no state is created.
@@ -56,7 +69,10 @@ pub(crate) struct SharePartition {
     pub(crate) cache: Cache,
     dead_letters: DeadLetters,
     waiters: VecDeque<Waiter>,
+    deferred: VecDeque<Deferred>,
     spans_nodes: bool,
+    /// When it last had no record to deliver.
+    drained_at: Mono,
     used_at: Mono,
     maintenance_at: Mono,
 }
@@ -65,7 +81,7 @@ impl SharePartition {
     pub(crate) fn new(cx: &Context<'_>, handle: Handle) -> Self {
         Self {
             handle,
-            terms: (cx.log.epoch, cx.settings.read_committed),
+            terms: (cx.log.epoch, cx.settings.read_committed, cx.settings.orders_by_key),
             latest: cx.log.readable_end,
             prefers_earliest: None,
             start: Start::Unknown,
@@ -74,14 +90,16 @@ impl SharePartition {
             cache: Cache::default(),
             dead_letters: DeadLetters::default(),
             waiters: VecDeque::new(),
+            deferred: VecDeque::new(),
             spans_nodes: false,
+            drained_at: cx.now.mono,
             used_at: cx.now.mono,
             maintenance_at: cx.now.mono + MAINTENANCE_INTERVAL,
         }
     }
 
     pub(crate) fn is_current(&self, cx: &Context<'_>) -> bool {
-        self.terms == (cx.log.epoch, cx.settings.read_committed)
+        self.terms == (cx.log.epoch, cx.settings.read_committed, cx.settings.orders_by_key)
     }
 
     /// Returns whether it is unused, and can be dropped without losing anything.
@@ -91,6 +109,11 @@ impl SharePartition {
 
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>() + self.deliveries.bytes() + self.cache.bytes()
+    }
+
+    pub(crate) fn clear_cache(&mut self) {
+        self.cache.clear();
+        self.deliveries.decoded = DecodedBatches::default();
     }
 
     pub(crate) fn stuck_dead_letters(&self) -> usize {
@@ -128,10 +151,12 @@ impl SharePartition {
         is_last: bool,
     ) {
         self.used_at = cx.now.mono;
-        let result = match self.writer.token {
-            Some(_) => self.deliveries.acknowledge(cx, member, ranges),
-            None => Err(QueueError::LockNotHeld),
-        };
+        if self.writer.token.is_none() {
+            let (member, ranges, until) =
+                (member.to_owned(), ranges.to_vec(), cx.now.mono + ACKNOWLEDGE_TIMEOUT);
+            return self.deferred.push_back(Deferred { ticket, member, ranges, is_last, until });
+        }
+        let result = self.deliveries.acknowledge(cx, member, ranges);
         if is_last {
             self.deliveries.release_all(cx, member);
         }
@@ -151,11 +176,10 @@ impl SharePartition {
     pub(crate) fn handle(&mut self, cx: &mut Context<'_>, event: Event) -> Result<(), QueueError> {
         match event {
             Event::Stored(ShareReply::Stored { token, state, spans_nodes }) => {
-                if let Some(state) = state {
-                    self.deliveries = Deliveries::restore(&state, &cx.log);
-                }
-                self.spans_nodes = spans_nodes;
-                self.writer.handle_success(token);
+                self.handle_stored(cx, token, state.as_ref().map(|state| (state, &[][..])), spans_nodes);
+            }
+            Event::Stored(ShareReply::Loaded(it)) => {
+                self.handle_stored(cx, it.token, Some((&it.state, &it.timers)), it.spans_nodes);
             }
             Event::Stored(ShareReply::Failed(error)) if error.is_retriable() => {
                 self.writer.handle_failure(cx.now.mono);
@@ -184,6 +208,30 @@ impl SharePartition {
         Ok(())
     }
 
+    fn handle_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: u64,
+        loaded: Option<(&ShareSnapshot, &[ShareTimer])>,
+        spans_nodes: bool,
+    ) {
+        if let Some((state, timers)) = loaded {
+            self.deliveries = Deliveries::restore(state, &cx.log);
+            self.deliveries.restore_timers(cx, timers);
+            if cx.settings.orders_by_key {
+                self.deliveries.order_by_key();
+            }
+        }
+        self.spans_nodes = spans_nodes;
+        self.writer.handle_success(token);
+        if self.writer.is_durable() {
+            self.deliveries.handle_durable();
+        }
+        while let Some(Deferred { ticket, member, ranges, is_last, .. }) = self.deferred.pop_front() {
+            self.acknowledge(cx, ticket, &member, &ranges, is_last);
+        }
+    }
+
     /// Does everything that is possible now. Returns when to be called again if nothing happens before.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Mono {
         let now = cx.now.mono;
@@ -198,9 +246,15 @@ impl SharePartition {
         if self.maintenance_at <= now {
             self.maintenance_at = now + MAINTENANCE_INTERVAL;
             self.writer.request_round_trip();
-            self.cache.clear();
+            self.clear_cache();
         }
-        self.writer.poll(cx, &self.handle, &mut self.deliveries);
+        if self.deliveries.next_to_deliver(&cx.settings).is_none_or(|next| next >= cx.log.readable_end) {
+            self.drained_at = now;
+        }
+        self.writer.poll(cx, &self.handle, &mut self.deliveries, now.since(self.drained_at));
+        while let Some(late) = self.deferred.pop_front_if(|it| it.until <= now) {
+            cx.effects.push_back(Effect::Respond(late.ticket, QueueError::Unavailable.into()));
+        }
         let mut deadline = self.maintenance_at;
         self.waiters.retain(|waiter| {
             let expects_records = has_records || !self.writer.has_completed(waiter.round_trip);
@@ -216,6 +270,7 @@ impl SharePartition {
         others
             .into_iter()
             .chain(self.writer.deadlines())
+            .chain([self.deliveries.save_at, self.deferred.front().map(|it| it.until)])
             .flatten()
             .filter(|&due| now < due)
             .fold(deadline, Mono::min)
@@ -245,11 +300,20 @@ impl SharePartition {
         };
         if self.writer.may_send(cx.now.mono) {
             let (partition, topic_partitions) = (self.handle.key.partition, cx.log.topic_partitions);
-            self.writer.send(
-                cx,
-                &self.handle,
-                CoordinatorOperation::Load { partition, initial, topic_partitions },
-            );
+            let operation = if cx.log.keeps_timers {
+                let prefers_earliest = self.prefers_earliest.filter(|_| cx.settings.offset_reset.is_none());
+                let load = LoadState {
+                    partition,
+                    initial,
+                    topic_partitions,
+                    prefers_earliest,
+                    log_start: cx.log.start,
+                };
+                CoordinatorOperation::LoadState(Box::new(load))
+            } else {
+                CoordinatorOperation::Load { partition, initial, topic_partitions }
+            };
+            self.writer.send(cx, &self.handle, operation);
         }
     }
 
@@ -286,8 +350,11 @@ impl SharePartition {
         self.waiters.drain(..).map(rest).collect()
     }
 
-    /// Fails all waiting requests.
-    pub(crate) fn close(self, effects: &mut VecDeque<Effect>, error: QueueError) {
+    /// Fails all waiting requests, and leaves the locks to the next leader.
+    pub(crate) fn close(mut self, effects: &mut VecDeque<Effect>, error: QueueError) {
+        effects.extend(self.writer.hand_over(&self.handle, self.terms.0, &mut self.deliveries));
+        let unloaded = if error == QueueError::UnknownGroup { QueueError::LockNotHeld } else { error };
+        effects.extend(self.deferred.iter().map(|it| Effect::Respond(it.ticket, unloaded.into())));
         let tickets = self.waiters.iter().map(|waiter| waiter.ticket).chain(self.writer.into_unconfirmed());
         effects.extend(tickets.map(|ticket| Effect::Respond(ticket, error.into())));
     }

@@ -5,15 +5,16 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use ringmain_shard::time::Mono;
+use ringmain_wire::ids::LeaderEpoch;
 use ringmain_wire::native::queues::QueueError;
-use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply};
+use ringmain_wire::peer::queues::{CoordinatorOperation, SaveState, ShareReply};
 
 use crate::context::{Context, Effect, Handle};
 use crate::deliveries::Deliveries;
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long an acknowledgement waits to become durable.
-const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
@@ -73,7 +74,13 @@ impl Writer {
     }
 
     /// Responds to acknowledgements, and starts the next write.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>, handle: &Handle, deliveries: &mut Deliveries) {
+    pub(crate) fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        handle: &Handle,
+        deliveries: &mut Deliveries,
+        backlog: Duration,
+    ) {
         let (now, succeeded) = (cx.now.mono, self.succeeded);
         while let Some(done) = self.unconfirmed.pop_front_if(|it| it.sequence <= succeeded || it.until <= now)
         {
@@ -81,18 +88,43 @@ impl Writer {
                 if done.sequence <= succeeded { ShareReply::Done } else { QueueError::Unavailable.into() };
             cx.effects.push_back(Effect::Respond(done.ticket, reply));
         }
-        let has_changes = deliveries.is_dirty || !self.is_durable();
+        let has_changes =
+            deliveries.is_dirty || deliveries.save_at.is_some_and(|at| at <= now) || !self.is_durable();
         if let Some(token) = self.token
             && self.may_send(now)
             && (has_changes || !self.has_completed(self.wanted))
         {
             let (partition, sequence) = (handle.key.partition, self.sent + 1);
-            if has_changes {
-                (self.last_snapshot, deliveries.is_dirty) = (sequence, false);
-            }
             let state = has_changes.then(|| deliveries.snapshot(cx.log.epoch));
-            self.send(cx, handle, CoordinatorOperation::Write { partition, token, sequence, state });
+            let mut timers = Vec::new();
+            if has_changes {
+                self.last_snapshot = sequence;
+                deliveries.handle_snapshot();
+                timers = deliveries.take_timers(now);
+            }
+            let operation = if cx.log.keeps_timers {
+                let backlog_ms = backlog.as_millis().try_into().unwrap_or(u32::MAX);
+                let save = SaveState { partition, token, sequence, state, timers, backlog_ms };
+                CoordinatorOperation::SaveState(Box::new(save))
+            } else {
+                CoordinatorOperation::Write { partition, token, sequence, state }
+            };
+            self.send(cx, handle, operation);
         }
+    }
+
+    /// Returns a last write with the locks that are not stored yet. It is fenced if the next leader has already loaded the state.
+    pub(crate) fn hand_over(
+        &self,
+        handle: &Handle,
+        epoch: LeaderEpoch,
+        deliveries: &mut Deliveries,
+    ) -> Option<Effect> {
+        let token = self.token.filter(|_| deliveries.save_at.is_some())?;
+        let (state, timers) = (Some(deliveries.snapshot(epoch)), deliveries.take_timers(Mono(u64::MAX)));
+        let (partition, sequence) = (handle.key.partition, self.sent + 1);
+        let save = SaveState { partition, token, sequence, state, timers, backlog_ms: 0 };
+        Some(Effect::Store(handle.clone(), CoordinatorOperation::SaveState(Box::new(save))))
     }
 
     /// Returns whether the last snapshot is durable.

@@ -48,6 +48,20 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
         }
     }
 
+    for share in shares {
+        if let (Some(queue), Some(ends)) = (&share.queue, share.ends)
+            && queue.start == ends.end
+            && ends.end < ends.stored_end
+            && queue.locked + queue.delayed == 0
+        {
+            let what = format!(
+                "a transaction is open in {}/{} from offset {}",
+                share.topic, share.partition, ends.end
+            );
+            let advice = "with share.isolation.level=read_committed, its jobs and all later ones wait for it; see: ringmain transaction list";
+            add("open_transaction", false, what, advice.to_owned());
+        }
+    }
     let oldest = shares.iter().filter_map(|share| {
         Some((now.get().saturating_sub(share.waits_since?.get()), share.queue.as_ref()?))
     });
@@ -67,7 +81,8 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
         );
         if waiting > 0 {
             let advice = format!(
-                "start more workers for {topic}; if some are idle, raise share.partition.max.record.locks"
+                "start more workers for {topic}; if some are idle, raise share.partition.max.record.locks, or with share.ordering=key see which key holds the others up: ringmain topic consume {topic} -p {} --from {start} -n 1 -f %k",
+                partition.index
             );
             add("too_slow", true, what, advice);
         } else {

@@ -8,6 +8,9 @@ use ringmain_client::{ErrorCode, GroupErrorCode, QueueError};
 pub use self::redrive::{Redrive, redrive};
 pub use self::settings::{all_settings, alter_settings, enable_dead_letters, settings};
 
+/// Follows the name of a dead-letter topic in that of the topic which lists its redriven letters.
+pub const JOURNAL_SUFFIX: &str = ".redriven";
+
 /// Returns the stable name of an error for JSON output.
 pub const fn error_name(error: QueueError) -> &'static str {
     match error {

@@ -105,7 +105,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         };
         sources.insert(name.to_owned(), topic);
     }
-    let journal = format!("{}.redriven", request.dead_letter_topic);
+    let journal = [request.dead_letter_topic, super::JOURNAL_SUFFIX].concat();
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
     if !request.dry_run {

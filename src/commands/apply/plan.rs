@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
+use ringmain_admin::queues::JOURNAL_SUFFIX;
 use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
 use serde::Serialize;
 
@@ -71,7 +72,14 @@ impl Plan {
         }
         plan.compare_owners(Owner::Group, &desired.groups, &actual.groups, removals);
         plan.compare_owners(Owner::Quota, &desired.quotas, &actual.quotas, removals);
-        for name in actual.topics.keys().filter(|name| !desired.topics.contains_key(*name)) {
+        // Without its journal, a redrive would send all letters again.
+        let is_wanted = |name: &str| {
+            desired.topics.contains_key(name)
+                || name
+                    .strip_suffix(JOURNAL_SUFFIX)
+                    .is_some_and(|letters| desired.topics.contains_key(letters))
+        };
+        for name in actual.topics.keys().filter(|name| !is_wanted(name)) {
             plan.remove(Change::DeleteTopic(name.clone()), removals);
         }
         // If the ACLs need several requests, what restricts is added first and removed last: deny ACLs, then roles, which may have some.

@@ -286,6 +286,11 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "queue_records_failed_total",
         "Jobs that were rejected or reached the delivery limit.",
     ),
+    (
+        "queue_records_dropped",
+        "queue_records_dropped_total",
+        "Failed jobs that were skipped because their queue has no dead-letter topic.",
+    ),
     ("queue_records_expired", "queue_records_expired_total", "Unfinished jobs that retention has deleted."),
     ("queue_dead_letters", "queue_dead_letters_total", "Dead letters written."),
     ("queue_dead_letters_stuck", "queue_dead_letters_stuck", "Dead letters that cannot be written."),

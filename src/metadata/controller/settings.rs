@@ -13,6 +13,7 @@ use crate::catalog::{Catalog, Record, Topic};
 use crate::config::{self, SettingsInForce};
 use crate::group_settings::find_stored;
 use crate::level::Level;
+use crate::share_settings::NEWER_SETTINGS;
 
 /// The maximum size of a topic's settings in bytes. Each change logs all of them.
 const CONFIGS_BYTES_MAX: usize = 256 * 1024;
@@ -147,7 +148,12 @@ pub(super) fn check_queues_level(topic: &str, set: &[ConfigEntry], level: Level)
         entry.key == config::DEAD_LETTERS
             || find_stored(topic, &entry.key).is_some_and(|(setting, _)| setting.is_for_share_groups())
     };
-    if level < Level::QUEUES && set.iter().any(needs_queues) {
+    let is_newer = |entry: &ConfigEntry| {
+        find_stored(topic, &entry.key).is_some_and(|(setting, _)| NEWER_SETTINGS.contains(&setting.key))
+    };
+    if level < Level::QUEUES && set.iter().any(needs_queues)
+        || level < Level::COPIES && set.iter().any(is_newer)
+    {
         return Err(refuse_config(QueueError::UpgradeIncomplete.to_string()));
     }
     Ok(())

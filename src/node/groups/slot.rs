@@ -15,7 +15,6 @@ use ringmain_shard::store::{Found, ProduceOutcome};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
-use ringmain_wire::peer::queues::LeaderOperation;
 
 use super::refusal;
 use super::scheduling::GroupScheduler;
@@ -173,8 +172,10 @@ impl ShardHost {
                 response => self.respond_to_sender(requester, response),
             }
         }
-        while let Some((group, partition)) = slot.coordinator().and_then(Coordinator::poll_reminder) {
-            self.data.queues.notify(Key { partition, group }, LeaderOperation::Resume);
+        while let Some((group, partition, operation)) =
+            slot.coordinator().and_then(Coordinator::poll_reminder)
+        {
+            self.data.queues.notify(Key { partition, group }, operation);
         }
         self.groups.scheduler.note(index, &slot);
         self.groups.slots.open.insert(index, slot);

@@ -77,8 +77,12 @@ pub fn fetch(
     from: &Requester,
     context: ResponseContext,
     mut request: QueueFetchRequest,
-    session: Option<SessionRequest>,
+    mut session: Option<SessionRequest>,
 ) -> Flow {
+    if let Some(records_max) = host.state.catalog.share_settings(&request.group).records_max {
+        request.records_max = request.records_max.min(records_max);
+        session.iter_mut().for_each(|session| session.whole_batches = false);
+    }
     // A connection holds at most one response with records.
     if request.records_max > 0 && !host.clients.can_fetch(from.connection) {
         return Flow::Wait;

@@ -140,13 +140,14 @@ impl Queues {
         MemoryOwner { name: "queues", bytes, bytes_max: Some(bytes_max) }
     }
 
-    pub(crate) fn counters(&self) -> [(&'static str, u64); 7] {
+    pub(crate) fn counters(&self) -> [(&'static str, u64); 8] {
         let counters = self.leader.counters();
         [
             ("queue_records_delivered", self.clients.delivered),
             ("queue_records_accepted", counters.accepted),
             ("queue_records_released", counters.released),
             ("queue_records_failed", counters.failed),
+            ("queue_records_dropped", counters.dropped),
             ("queue_records_expired", counters.expired),
             ("queue_dead_letters", counters.dead_letters),
             ("queue_dead_letters_stuck", self.leader.stuck_dead_letters() as u64),

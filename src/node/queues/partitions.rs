@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_access::login::Demand;
+use ringmain_metadata::level::Level;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_queues::{Effect, Environment, Event, Handle, Key, LogState, ReadResult};
 use ringmain_shard::effect::Effects;
@@ -66,7 +67,9 @@ impl Environment for Partitions<'_> {
             epoch_starts: partition.epochs().rows(),
             start: if awaits_start { Offset::ZERO } else { state.start_of(partition) },
             readable_end: partition.end_for(isolation(read_committed)),
+            high_watermark: partition.high_watermark(),
             end: partition.end(),
+            keeps_timers: state.metadata_level() >= Level::COPIES,
             is_metadata_current,
         })
     }
@@ -184,6 +187,8 @@ fn release(queues: &mut Queues, Released { response: held, holds: is_leader }: R
             queues.tasks.push_back(Task::Respond(ticket, ShareReply::Acquired(ranges), batches));
         }
         Held::Delivery { ticket, key, fetch, .. } => {
+            queues.leader.give_back(&key, fetch);
+            // If this node still leads, that wakes the waiting fetches.
             queues.notify(key, LeaderOperation::GiveBack(fetch));
             queues.respond(ticket, QueueError::NotLeader);
         }

@@ -150,7 +150,9 @@ pub(super) fn route_response(
         Origin::Client(ticket, index) => clients::handle_group_reply(host, ticket, index, reply),
         Origin::Description(ticket, index) => clients::handle_progress(host, ticket, index, reply),
         Origin::Fetch(step) => queues.fetches.handle_reply(now, step, reply, batches),
-        Origin::Store(handle) if matches!(reply, ShareReply::Stored { state: Some(_), .. }) => {
+        Origin::Store(handle)
+            if matches!(reply, ShareReply::Stored { state: Some(_), .. } | ShareReply::Loaded(_)) =>
+        {
             partitions::hold(host, now, Held::Load(handle, reply));
         }
         Origin::Store(handle) => queues.tasks.push_back(Task::Event(handle, Event::Stored(reply))),

@@ -1,6 +1,7 @@
 //! Tests a [`Leader`] against a log and a coordinator in memory.
 
 mod model;
+mod ordering;
 mod traps;
 
 use std::time::Duration;
@@ -13,7 +14,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::queues::{AcknowledgeType, Acknowledgement, QueueError};
 use ringmain_wire::peer::queues::{
-    Acquire, CoordinatorOperation, LeaderOperation, ShareReply, ShareSnapshot,
+    Acquire, CoordinatorOperation, LeaderOperation, LoadedState, ShareReply, ShareSnapshot, ShareTimer,
 };
 
 use crate::{Effect, Environment, Event, Key, Leader, LogState, ReadResult};
@@ -28,6 +29,7 @@ struct Log {
     epoch_starts: Vec<(LeaderEpoch, Offset)>,
     is_follower: bool,
     has_stale_metadata: bool,
+    keeps_timers: bool,
 }
 
 impl Environment for Log {
@@ -48,6 +50,8 @@ impl Environment for Log {
             epoch_starts,
             start,
             readable_end: end,
+            high_watermark: end,
+            keeps_timers: self.keeps_timers,
             end,
             is_metadata_current,
         };
@@ -65,6 +69,8 @@ struct World {
     leader: Leader,
     time: Mono,
     stored: Option<ShareSnapshot>,
+    timers: Vec<ShareTimer>,
+    delivered_bytes: usize,
     is_coordinator_down: bool,
     letters: Vec<Bytes>,
     /// Reads at the end of the log.
@@ -75,7 +81,7 @@ struct World {
 
 impl World {
     fn now(&self) -> Now {
-        Now { mono: self.time, wall: TimestampMs(0) }
+        Now { mono: self.time, wall: TimestampMs((self.time.0 / 1_000_000).cast_signed()) }
     }
 
     fn produce(&mut self, records: u32) {
@@ -106,7 +112,8 @@ impl World {
     fn execute(&mut self, effect: Effect) {
         let (handle, event) = match effect {
             Effect::Respond(ticket, reply) => return assert_eq!(self.replies.insert(ticket, reply), None),
-            Effect::Deliver { ticket, ranges, .. } => {
+            Effect::Deliver { ticket, ranges, batches, .. } => {
+                self.delivered_bytes += batches.iter().map(Bytes::len).sum::<usize>();
                 return self.execute(Effect::Respond(ticket, ShareReply::Acquired(ranges)));
             }
             Effect::Store(handle, operation) => (handle, Event::Stored(self.store(operation))),
@@ -144,6 +151,19 @@ impl World {
             }
             CoordinatorOperation::Write { state, .. } => {
                 self.stored = state.or(self.stored.take());
+                stored(None)
+            }
+            CoordinatorOperation::LoadState(load) => match self.stored.clone().or(load.initial) {
+                Some(state) => {
+                    let timers = self.timers.clone();
+                    ShareReply::Loaded(Box::new(LoadedState { token: 1, state, timers, spans_nodes: false }))
+                }
+                None => QueueError::UnknownGroup.into(),
+            },
+            CoordinatorOperation::SaveState(save) => {
+                if save.state.is_some() {
+                    (self.stored, self.timers) = (save.state, save.timers);
+                }
                 stored(None)
             }
             CoordinatorOperation::Client(_) => unreachable!("leaders send no such request"),

@@ -13,6 +13,19 @@ use crate::ids::{LeaderEpoch, Offset, TimestampMs};
 /// The timestamp of a batch without records.
 const NO_TIMESTAMP: TimestampMs = TimestampMs(-1);
 
+/// Returns the batch that `reader` has opened, without compression.
+///
+/// # Panics
+/// Panics if that has 4 GiB or more.
+pub fn decompressed(reader: &RecordReader<'_>) -> Vec<u8> {
+    let mut batch = [&[0; HEADER_BYTES][..], reader.body()].concat();
+    let length = u32::try_from(batch.len()).expect("readers have a lower limit");
+    let attributes = Attributes(reader.header().attributes.0 & !CODEC_MASK);
+    BatchHeader { length, attributes, ..*reader.header() }.write(&mut batch);
+    stamp_crc(&mut batch);
+    batch
+}
+
 /// Appends to `out` the batch that `reader` has opened, with only the records for which `stays` is true, in order. Offsets, timestamps,
 /// codec and producer are preserved, and so is the offset after the batch, even if no record is kept.
 ///

@@ -4,7 +4,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::ids::{LeaderEpoch, Offset, PartitionId};
+use crate::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use crate::native::queues::{
     Acknowledgement, AcquiredRange, QueueAction, QueueError, QueueGroupResponse, QueuePartition,
 };
@@ -67,6 +67,57 @@ pub enum CoordinatorOperation {
         /// The state. With `None`, only the token is checked.
         state: Option<ShareSnapshot>,
     },
+    /// Replaces `Load` from metadata level 11 on. Boxed, because the size of the archived enum must not change.
+    LoadState(Box<LoadState>),
+    /// Replaces `Write` from that level on.
+    SaveState(Box<SaveState>),
+}
+
+/// Like [`CoordinatorOperation::Load`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct LoadState {
+    pub partition: PartitionId,
+    pub initial: Option<ShareSnapshot>,
+    pub topic_partitions: u32,
+    /// Set if `initial` does not follow from the group's settings, but from [`Acquire::prefers_earliest`].
+    pub prefers_earliest: Option<bool>,
+    /// The first offset of the log.
+    pub log_start: Offset,
+}
+
+/// Like [`CoordinatorOperation::Write`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct SaveState {
+    pub partition: PartitionId,
+    pub token: u64,
+    pub sequence: u64,
+    pub state: Option<ShareSnapshot>,
+    /// The locks and delays of `state`, in ascending order.
+    pub timers: Vec<ShareTimer>,
+    /// For how long records have waited for a fetch without a break.
+    pub backlog_ms: u32,
+}
+
+/// The lock or delay of consecutive records.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct ShareTimer {
+    pub first: Offset,
+    pub records: u16,
+    pub until: TimestampMs,
+    /// Its whole length. The next leader waits no longer than that, whatever its clock says.
+    pub span_ms: u32,
+    /// The member that holds the lock. There is none for a delay.
+    pub holder: Option<String>,
+}
+
+/// The response to a [`LoadState`], if the state has timers.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct LoadedState {
+    pub token: u64,
+    pub state: ShareSnapshot,
+    pub timers: Vec<ShareTimer>,
+    /// As in [`ShareReply::Stored`].
+    pub spans_nodes: bool,
 }
 
 /// An operation on one group's deliveries from one partition.
@@ -112,7 +163,8 @@ pub struct Acquire {
     pub is_first: bool,
     /// The client fetches from one node at a time.
     pub is_serial: bool,
-    /// A group without `share.auto.offset.reset` begins at the start of the partition instead of its end.
+    /// The client is a native one. A group without `share.auto.offset.reset` then begins at the start of the partition instead of its end,
+    /// and the locks outlast the leader.
     pub prefers_earliest: bool,
 }
 
@@ -198,6 +250,8 @@ pub enum ShareReply {
     Progress(QueuePartition),
     /// The dead letters are refused for this reason.
     Refused(String),
+    /// Like `Stored`, for a state with timers.
+    Loaded(Box<LoadedState>),
 }
 
 impl From<QueueError> for ShareReply {

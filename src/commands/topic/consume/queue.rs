@@ -90,9 +90,13 @@ async fn print_all(
 /// Returns whether none of the topic's jobs can be delivered again, and their dead letters are written or stuck.
 async fn is_drained(client: &Client, queue: &str, topic: &str) -> Result<bool, ClientError> {
     let topic = client.topic(topic).await?;
+    let ends = client.ends(&client.metadata(Some(vec![topic.name.to_string()])).await?).await?;
     let drained = client.describe_queue(queue).await?.partitions.into_iter().filter(|it| {
         let stuck = if it.problem.is_some() { it.pending_dead_letters } else { 0 };
-        it.partition.topic == topic.id && it.lag == Some(stuck.into())
+        // The lag includes what an open transaction holds back.
+        let open = ends.get(&it.partition).filter(|_| it.locked + it.delayed == 0);
+        let open = open.map_or(0, |ends| ends.stored_end.0.abs_diff(ends.end.0));
+        it.partition.topic == topic.id && [0, open].iter().any(|open| it.lag == Some(open + u64::from(stuck)))
     });
     Ok(drained.count() >= topic.partitions() as usize)
 }

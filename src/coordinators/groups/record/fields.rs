@@ -142,6 +142,10 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
+    pub(super) const fn is_at_end(&self) -> bool {
+        self.rest.is_empty()
+    }
+
     pub(super) fn i8(&mut self) -> Result<i8, UnreadableRecord> {
         self.array().map(i8::from_be_bytes)
     }

@@ -9,6 +9,7 @@
 mod consumer;
 mod fields;
 mod share;
+mod share_changes;
 
 use core::fmt;
 use core::time::Duration;
@@ -22,6 +23,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Times
 pub(super) use self::consumer::ConsumerRecord;
 use self::fields::{Reader, Writer};
 pub(super) use self::share::{ShareRecord, StoredPartition};
+pub(super) use self::share_changes::PartitionChanges;
 use super::uncertain_offsets::GroupOffsetKey;
 use super::{Committed, Name};
 
@@ -246,6 +248,12 @@ pub fn for_restored_cluster(
             stored.state.next = stored.state.next.min(limit(partition, time, LeaderEpoch(-1)));
             stored.state.leader_epoch = LeaderEpoch(-1);
             value.iter_mut().zip(stored.encode()).for_each(|(byte, new)| *byte = new);
+        }
+        Ok(Some(Record::Share { record: ShareRecord::Changes(partition, Some(mut changes)), .. })) => {
+            let state = &mut changes.added.state;
+            (state.next, state.leader_epoch) =
+                (state.next.min(limit(partition, time, LeaderEpoch(-1))), LeaderEpoch(-1));
+            value.iter_mut().zip(changes.encode()).for_each(|(byte, new)| *byte = new);
         }
         _ => {}
     };

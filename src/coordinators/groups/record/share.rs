@@ -1,14 +1,18 @@
 //! The records of share groups. Kafka stores this state elsewhere, so the types are far from its own, and its tools skip them.
+//!
+//! Release 0.3.0 skips the changes, and the fields at the end of a value: timers, and where a group begins.
 
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use ringmain_wire::peer::queues::{DeadLetterCause, ShareSnapshot, UnfinishedRange};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::peer::queues::{DeadLetterCause, ShareSnapshot, ShareTimer, UnfinishedRange};
 
 use super::fields::{Reader, Writer};
+use super::share_changes::PartitionChanges;
 use super::{KEY_FLEXIBLE, UnreadableRecord};
 use crate::groups::Name;
 
 const GROUP_KEY: i16 = 1000;
 pub(super) const PARTITION_KEY: i16 = 1001;
+const CHANGES_KEY: i16 = 1002;
 const VALUE_VERSION: i16 = 0;
 
 /// A record of a share group.
@@ -18,12 +22,17 @@ pub enum ShareRecord {
     Group(bool),
     /// Its state in a partition, or a tombstone.
     Partition(PartitionId, Option<StoredPartition>),
+    /// The changes since that state, or a tombstone.
+    Changes(PartitionId, Option<PartitionChanges>),
+    /// The group exists, and begins at the start of further partitions unless its settings say otherwise.
+    BeginsAtStart,
 }
 
 /// The state of a share group in one partition, as its coordinator stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPartition {
     pub(in crate::groups) state: ShareSnapshot,
+    pub(in crate::groups) timers: Vec<ShareTimer>,
     /// Only the leader with this token may write. It is random, since epochs and offsets repeat after a restore.
     pub(in crate::groups) token: u64,
     /// The sequence number of that leader's last write.
@@ -34,15 +43,26 @@ pub struct StoredPartition {
 
 impl ShareRecord {
     pub(super) fn encode(&self, group: &str) -> (Vec<u8>, Option<Vec<u8>>) {
+        let key_of = |kind, partition: &PartitionId| {
+            let mut key = Writer::new(kind);
+            key.uuid(partition.topic.0);
+            key.i32(partition.index.0.cast_signed());
+            key
+        };
         let (mut key, value) = match self {
             Self::Group(exists) => {
                 (Writer::new(GROUP_KEY), exists.then(|| Writer::new(VALUE_VERSION).finish()))
             }
-            Self::Partition(partition, stored) => {
-                let mut key = Writer::new(PARTITION_KEY);
-                key.uuid(partition.topic.0);
-                key.i32(partition.index.0.cast_signed());
-                (key, stored.as_ref().map(StoredPartition::encode))
+            Self::BeginsAtStart => {
+                let mut value = Writer::new(VALUE_VERSION);
+                value.i8(1);
+                (Writer::new(GROUP_KEY), Some(value.finish()))
+            }
+            Self::Partition(id, stored) => {
+                (key_of(PARTITION_KEY, id), stored.as_ref().map(StoredPartition::encode))
+            }
+            Self::Changes(id, changes) => {
+                (key_of(CHANGES_KEY, id), changes.as_ref().map(PartitionChanges::encode))
             }
         };
         key.text(group);
@@ -55,13 +75,16 @@ impl ShareRecord {
         key: &mut Reader<'_>,
         value: Option<&[u8]>,
     ) -> Result<Option<(Name, Self)>, UnreadableRecord> {
+        let mut partition =
+            || Ok(PartitionId::new(TopicId(key.uuid()?), PartitionIndex(key.i32()?.cast_unsigned())));
         let record = match kind {
+            GROUP_KEY if matches!(value, Some([_, _, 1, ..])) => Self::BeginsAtStart,
             GROUP_KEY => Self::Group(value.is_some()),
             PARTITION_KEY => {
-                let partition =
-                    PartitionId::new(TopicId(key.uuid()?), PartitionIndex(key.i32()?.cast_unsigned()));
-                Self::Partition(partition, value.map(StoredPartition::decode).transpose()?)
+                let stored = value.map(StoredPartition::decode).transpose()?;
+                Self::Partition(partition()?, stored.map(|(stored, _)| stored))
             }
+            CHANGES_KEY => Self::Changes(partition()?, value.map(PartitionChanges::decode).transpose()?),
             _ => return Ok(None),
         };
         Ok(Some((key.text()?.into(), record)))
@@ -69,7 +92,32 @@ impl ShareRecord {
 }
 
 impl StoredPartition {
+    /// Returns the number of its ranges and timers.
+    pub(in crate::groups) const fn entries(&self) -> usize {
+        self.state.unfinished.len() + self.timers.len()
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
+        let mut value = self.writer();
+        if !self.timers.is_empty() {
+            self.write_timers(&mut value);
+        }
+        value.finish()
+    }
+
+    pub(super) fn write_timers(&self, value: &mut Writer) {
+        value.count(self.timers.len());
+        for timer in &self.timers {
+            value.i64(timer.first.0);
+            value.i32(timer.records.into());
+            value.i64(timer.until.0);
+            value.i32(timer.span_ms.cast_signed());
+            value.optional_text(timer.holder.as_deref());
+        }
+    }
+
+    /// Writes all but the timers.
+    pub(super) fn writer(&self) -> Writer {
         let mut value = Writer::new(VALUE_VERSION);
         value.i64(self.state.next.0);
         value.i32(self.state.leader_epoch.0);
@@ -88,10 +136,11 @@ impl StoredPartition {
                 Some(DeadLetterCause::Exhausted) => 2,
             });
         }
-        value.finish()
+        value
     }
 
-    fn decode(value: &[u8]) -> Result<Self, UnreadableRecord> {
+    /// Also returns the rest of the value.
+    pub(super) fn decode(value: &[u8]) -> Result<(Self, Reader<'_>), UnreadableRecord> {
         let (version, mut value) = Reader::new(value, KEY_FLEXIBLE)?;
         if version != VALUE_VERSION {
             return Err(UnreadableRecord::Version(version));
@@ -100,13 +149,21 @@ impl StoredPartition {
         let [expired, token, sequence] = [value.i64()?, value.i64()?, value.i64()?].map(i64::cast_unsigned);
         let topic_partitions = value.i32()?.cast_unsigned();
         let unfinished = (0..value.count()?).map(|_| decode_range(&mut value)).collect::<Result<_, _>>()?;
-        Ok(Self {
-            state: ShareSnapshot { next, leader_epoch, expired, unfinished },
-            token,
-            sequence,
-            topic_partitions,
-        })
+        let count = if value.is_at_end() { 0 } else { value.count()? };
+        let timers = (0..count).map(|_| decode_timer(&mut value)).collect::<Result<_, _>>()?;
+        let state = ShareSnapshot { next, leader_epoch, expired, unfinished };
+        Ok((Self { state, timers, token, sequence, topic_partitions }, value))
     }
+}
+
+fn decode_timer(value: &mut Reader<'_>) -> Result<ShareTimer, UnreadableRecord> {
+    Ok(ShareTimer {
+        first: Offset(value.i64()?),
+        records: value.i32()?.try_into().or(Err(UnreadableRecord::Malformed))?,
+        until: TimestampMs(value.i64()?),
+        span_ms: value.i32()?.cast_unsigned(),
+        holder: value.optional_text()?.map(str::to_owned),
+    })
 }
 
 fn decode_range(value: &mut Reader<'_>) -> Result<UnfinishedRange, UnreadableRecord> {

@@ -1,7 +1,8 @@
 //! The members of a share group, and their assignments. They are not logged: a new coordinator tells members to join again.
 //!
 //! Some clients fetch from one node at a time, so a record on another node would wait for their poll to end. Each member is therefore
-//! assigned all partitions that one node leads. A node without members of its own is assigned to everybody.
+//! assigned all partitions that one node leads. A node without members of its own is assigned to everybody, and a partition with a
+//! [backlog](super::backlog) to all members whose own partitions have none.
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
@@ -9,6 +10,7 @@ use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::queues::{MEMBER_ID_BYTES_MAX, QueueError, QueueHeartbeat, QueueMember};
 
 use super::ShareMetadata;
+use super::backlog::Backlog;
 
 const MEMBERS_MAX: usize = 1_000;
 const JOINING_EPOCH: i32 = 0;
@@ -63,7 +65,7 @@ impl Members {
         now: Mono,
         live_until: Mono,
         beat: QueueHeartbeat,
-        metadata: &ShareMetadata<'_>,
+        (metadata, backlogs): (&ShareMetadata<'_>, &SortedMap<PartitionId, Backlog>),
     ) -> Result<(i32, Option<Vec<PartitionId>>), QueueError> {
         let is_joining = beat.epoch == JOINING_EPOCH;
         let lacks_topics = is_joining && beat.topics.as_ref().is_none_or(Vec::is_empty);
@@ -88,7 +90,7 @@ impl Members {
         let heartbeat =
             QueueHeartbeat { topics: Some(topics), rack: beat.rack.or(before.heartbeat.rack), ..beat };
         let mut member = Member { heartbeat, live_until, ..before };
-        if self.assign(now, &mut member, metadata) || is_joining {
+        if self.assign(now, &mut member, metadata, backlogs) || is_joining {
             member.epoch = self.next_epoch();
         }
         let is_outdated = has_subscribed || member.epoch != member.heartbeat.epoch;
@@ -100,7 +102,13 @@ impl Members {
     }
 
     /// Updates the assignment of a member that is not in the map. Returns whether it has changed.
-    fn assign(&self, now: Mono, member: &mut Member, metadata: &ShareMetadata<'_>) -> bool {
+    fn assign(
+        &self,
+        now: Mono,
+        member: &mut Member,
+        metadata: &ShareMetadata<'_>,
+        backlogs: &SortedMap<PartitionId, Backlog>,
+    ) -> bool {
         let QueueHeartbeat { topics, reads_all, .. } = &member.heartbeat;
         let subscribed = topics.iter().flatten().filter_map(|name| metadata.catalog.by_name(name));
         let leader = |id| (metadata.leader)(id).filter(|_| !reads_all);
@@ -121,10 +129,13 @@ impl Members {
             .min_by_key(|&(&node, load)| (load.members_per_partition(), Some(node) != member.node));
         member.node = least_served.map(|(&node, _)| node);
 
+        let backlog = |id| backlogs.get(&id).copied().unwrap_or_default();
+        let keeps_up = !partitions.iter().any(|&(id, leader)| leader == member.node && backlog(id).lags(now));
         // A member gives a partition up only when another one has it.
         let has = |member: &Member, id| member.assignment.binary_search(&id).is_ok();
         partitions.retain(|&(id, leader)| {
             leader.is_none_or(|node| leader == member.node || nodes[&node].members == 0)
+                || keeps_up && backlog(id).is_shared(now)
                 || has(member, id) && !peers.iter().any(|peer| has(peer, id))
         });
         partitions.sort_unstable();
@@ -134,11 +145,11 @@ impl Members {
         before != member.assignment
     }
 
-    /// Removes a member that has left or timed out.
-    pub(super) fn remove(&mut self, id: &str) -> Result<(), QueueError> {
-        self.take(id).ok_or(QueueError::UnknownMember)?;
+    /// Removes a member that has left or timed out. Returns its assignment.
+    pub(super) fn remove(&mut self, id: &str) -> Result<Vec<PartitionId>, QueueError> {
+        let member = self.take(id).ok_or(QueueError::UnknownMember)?;
         self.next_epoch();
-        Ok(())
+        Ok(member.assignment)
     }
 
     fn take(&mut self, id: &str) -> Option<Member> {

@@ -1,8 +1,10 @@
 //! Share groups: their members, and the state that the leaders of their partitions store here.
 //!
-//! Each record holds the whole state of one partition. It takes effect in memory at once, and the response waits until it is committed. If
-//! the append fails, the next write or load stores the whole state again, so no leader relies on a state that is not in the log.
+//! A record holds the whole state of one partition, or all changes since a committed one. It takes effect in memory at once, and the
+//! response waits until it is committed. If the append fails, the next write or load stores all of that again, so no leader relies on a
+//! state that is not in the log.
 
+mod backlog;
 mod members;
 mod state;
 
@@ -12,7 +14,9 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse, QueueHeartbeat};
-use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply, ShareSnapshot};
+use ringmain_wire::peer::queues::{
+    CoordinatorOperation, LeaderOperation, LoadState, LoadedState, SaveState, ShareReply, ShareSnapshot,
+};
 
 use self::members::{LEAVING_EPOCH, heartbeat_bytes};
 pub(super) use self::state::ShareGroups;
@@ -56,6 +60,7 @@ impl Coordinator {
         let (reply, mut records) = outcome.unwrap_or_else(|error| (error.into(), Vec::new()));
         let group = self.shares.by_name.get(name);
         if group.is_none_or(|group| !group.is_logged)
+            && !records.contains(&ShareRecord::BeginsAtStart)
             && (!records.is_empty() || group.is_some_and(|group| group.members.count() > 0))
         {
             records.push(ShareRecord::Group(true));
@@ -82,21 +87,16 @@ impl Coordinator {
         }
         let action = match operation {
             CoordinatorOperation::Load { partition, initial, topic_partitions } => {
-                return self.load_share_partition(name, partition, initial, topic_partitions);
+                let load = LoadState { partition, initial, topic_partitions, ..LoadState::default() };
+                return self.load_share_partition(name, load, false);
             }
+            CoordinatorOperation::LoadState(load) => return self.load_share_partition(name, *load, true),
             CoordinatorOperation::Write { partition, token, sequence, state } => {
-                let stored = group
-                    .filter(|group| !group.deleting.contains(&partition))
-                    .and_then(|group| group.partitions.get(&partition));
-                let Some(stored) =
-                    stored.filter(|stored| stored.token == token && stored.sequence < sequence)
-                else {
-                    return Ok((ShareReply::Fenced, Vec::new()));
-                };
-                let record = state.map(|state| {
-                    ShareRecord::Partition(partition, Some(StoredPartition { state, sequence, ..*stored }))
-                });
-                return Ok((stored_reply(group, token, None), record.into_iter().collect()));
+                let save = SaveState { partition, token, sequence, state, ..SaveState::default() };
+                return Ok(self.save_share_partition(now, name, save, false));
+            }
+            CoordinatorOperation::SaveState(save) => {
+                return Ok(self.save_share_partition(now, name, *save, true));
             }
             CoordinatorOperation::Client(action) => action,
         };
@@ -106,7 +106,7 @@ impl Coordinator {
                 Vec::new(),
             )),
             QueueAction::Describe => {
-                Ok((group.ok_or(QueueError::UnknownGroup)?.describe(metadata.catalog), Vec::new()))
+                Ok((group.ok_or(QueueError::UnknownGroup)?.describe(name, metadata.catalog), Vec::new()))
             }
             _ if group.is_some_and(|group| group.members.count() > 0) => Err(QueueError::NotEmpty),
             QueueAction::AlterOffsets(offsets) => self.alter_share_offsets(name, &offsets, metadata.catalog),
@@ -118,12 +118,38 @@ impl Coordinator {
         }
     }
 
+    /// With `is_upgraded`, all nodes can read changes.
+    fn save_share_partition(
+        &mut self,
+        now: Now,
+        name: &Name,
+        SaveState { partition, token, sequence, state, timers, backlog_ms }: SaveState,
+        is_upgraded: bool,
+    ) -> (ShareReply, Vec<ShareRecord>) {
+        let is_valid = |stored: &StoredPartition| stored.token == token && stored.sequence < sequence;
+        let Some(group) = self.shares.by_name.get_mut(name).filter(|group| {
+            !group.deleting.contains(&partition) && group.partitions.get(&partition).is_some_and(is_valid)
+        }) else {
+            return (ShareReply::Fenced, Vec::new());
+        };
+        group
+            .backlogs
+            .entry(partition)
+            .or_default()
+            .handle_report(now.mono, Duration::from_millis(backlog_ms.into()));
+        let records = state.map(|state| {
+            let stored = StoredPartition { state, timers, sequence, ..group.partitions[&partition] };
+            let changes = group.changes(partition, &stored).filter(|_| is_upgraded);
+            changes.map_or_else(|| group.replace(partition, Some(stored)), |changes| vec![changes])
+        });
+        (stored_reply(Some(group), token, None), records.unwrap_or_default())
+    }
+
     fn load_share_partition(
         &mut self,
         name: &Name,
-        partition: PartitionId,
-        initial: Option<ShareSnapshot>,
-        topic_partitions: u32,
+        LoadState { partition, initial, topic_partitions, prefers_earliest, log_start }: LoadState,
+        is_upgraded: bool,
     ) -> Outcome {
         let (token, group) = (self.ids.next_random(), self.shares.by_name.get(name));
         // Storing the state again would undo a deletion that is about to be confirmed.
@@ -134,23 +160,40 @@ impl Coordinator {
         {
             return Err(QueueError::Loading);
         }
+        let mut begins_at_start = group.is_some_and(|group| group.begins_at_start);
         let stored = match group.and_then(|group| group.partitions.get(&partition)) {
             Some(stored) => StoredPartition { token, sequence: 0, ..stored.clone() },
             None => {
                 self.check_share_capacity(name, 1)?;
-                let initial = initial.ok_or(QueueError::UnknownGroup)?;
+                let mut initial = initial.ok_or(QueueError::UnknownGroup)?;
+                // Its jobs must not be skipped because a Kafka client is the first to ask for them.
+                if begins_at_start && prefers_earliest.is_some() {
+                    initial.next = log_start;
+                }
+                begins_at_start |= prefers_earliest == Some(true);
                 let topic_partitions =
                     partitions_at_first_use(group, partition.topic).unwrap_or(topic_partitions);
                 // All records of an added partition were written after the group began.
                 let is_added = partition.index.0 >= topic_partitions;
                 let state = if is_added { ShareSnapshot::starting_at(Offset::ZERO) } else { initial };
-                StoredPartition { state, token, sequence: 0, topic_partitions }
+                StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions }
             }
         };
-        Ok((
-            stored_reply(group, token, Some(stored.state.clone())),
-            vec![ShareRecord::Partition(partition, Some(stored))],
-        ))
+        let (state, timers) = (stored.state.clone(), stored.timers.clone());
+        let reply = if is_upgraded && !timers.is_empty() {
+            ShareReply::Loaded(Box::new(LoadedState {
+                token,
+                state,
+                timers,
+                spans_nodes: spans_nodes(group),
+            }))
+        } else {
+            stored_reply(group, token, Some(state))
+        };
+        let mut records = group.unwrap_or(&ShareGroup::default()).replace(partition, Some(stored));
+        // An earlier append of it may have failed.
+        records.extend(begins_at_start.then_some(ShareRecord::BeginsAtStart));
+        Ok((reply, records))
     }
 
     fn alter_share_offsets(
@@ -170,10 +213,9 @@ impl Coordinator {
                 return Err(QueueError::InvalidRequest);
             }
             let (state, token) = (ShareSnapshot::starting_at(offset), self.ids.next_random());
-            records.push(ShareRecord::Partition(
-                partition,
-                Some(StoredPartition { state, token, sequence: 0, topic_partitions }),
-            ));
+            let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
+            let none = ShareGroup::default();
+            records.extend(self.shares.by_name.get(name).unwrap_or(&none).replace(partition, Some(stored)));
         }
         Ok((DONE, records))
     }
@@ -210,9 +252,9 @@ impl Coordinator {
         }
         let settings = metadata.catalog.share_settings(name);
         let live_until = now.mono + 2 * settings.heartbeat_interval;
-        let (epoch, assignment) = self
-            .shares
-            .update(name, |group| group.members.heartbeat(now.mono, live_until, beat, metadata))?;
+        let (epoch, assignment) = self.shares.update(name, |group| {
+            group.members.heartbeat(now.mono, live_until, beat, (metadata, &group.backlogs))
+        })?;
         self.out.timers.set(timer, now.mono + settings.session_timeout);
         Ok(QueueGroupResponse::Member {
             epoch,
@@ -232,10 +274,17 @@ impl Coordinator {
         }
     }
 
+    /// Removes a member, and has its records released.
     pub(super) fn expire_share_member(&mut self, name: &Name, member: &str) {
-        self.shares
-            .update(name, |group| group.members.remove(member))
-            .expect("a member's timer is cleared when it leaves");
+        let partitions = self.shares.update(name, |group| {
+            let mut assigned =
+                group.members.remove(member).expect("a member's timer is cleared when it leaves");
+            assigned.retain(|partition| group.partitions.contains_key(partition));
+            assigned
+        });
+        let release =
+            LeaderOperation::Acknowledge { member: member.to_owned(), ranges: Vec::new(), is_last: true };
+        self.shares.reminders.extend(partitions.into_iter().map(|id| (name.clone(), id, release.clone())));
     }
 
     /// Handles a consumer group's request that names a share group. Returns any other request.
@@ -252,7 +301,7 @@ impl Coordinator {
         let error = match request {
             Request::Delete(_) if group.members.count() == 0 => {
                 let partitions =
-                    group.partitions.keys().map(|&partition| ShareRecord::Partition(partition, None));
+                    group.partitions.keys().flat_map(|&partition| group.replace(partition, None));
                 let (name, records) = (name.clone(), partitions.chain([ShareRecord::Group(false)]).collect());
                 self.write_share(now, &name, records, AppendAction::Delete(ticket));
                 return None;
@@ -285,6 +334,12 @@ impl Coordinator {
             } else {
                 self.shares.apply(name, record.clone());
             }
+            if let ShareRecord::Partition(partition, Some(_)) = record
+                && let Some(base) =
+                    self.shares.by_name.get_mut(name).and_then(|it| it.bases.get_mut(partition))
+            {
+                base.is_committed = false;
+            }
         }
         self.schedule_reminders(now);
         self.write(
@@ -301,13 +356,15 @@ impl Coordinator {
     }
 
     pub(super) fn remind_of_dead_letters(&mut self, now: Now) {
-        self.shares.reminders = self.shares.with_dead_letters.iter().cloned().collect();
+        let resume =
+            |(name, partition): &(Name, PartitionId)| (name.clone(), *partition, LeaderOperation::Resume);
+        self.shares.reminders.extend(self.shares.with_dead_letters.iter().map(resume));
         self.schedule_reminders(now);
     }
 
-    /// Returns a group and a partition whose leader is to be reminded of pending dead letters.
+    /// Returns a group and a partition, and what to ask of its leader.
     #[doc(hidden)]
-    pub fn poll_reminder(&mut self) -> Option<(Name, PartitionId)> {
+    pub fn poll_reminder(&mut self) -> Option<(Name, PartitionId, LeaderOperation)> {
         self.shares.reminders.pop()
     }
 }
@@ -318,14 +375,14 @@ fn partitions_at_first_use(group: Option<&ShareGroup>, topic: TopicId) -> Option
 }
 
 fn stored_reply(group: Option<&ShareGroup>, token: u64, state: Option<ShareSnapshot>) -> ShareReply {
-    ShareReply::Stored {
-        token,
-        state,
-        spans_nodes: group.is_some_and(|group| group.members.spanning_nodes > 0),
-    }
+    ShareReply::Stored { token, state, spans_nodes: spans_nodes(group) }
+}
+
+fn spans_nodes(group: Option<&ShareGroup>) -> bool {
+    group.is_some_and(|group| group.members.spanning_nodes > 0)
 }
 
 fn tombstones(group: &ShareGroup, topics: &[TopicId]) -> Vec<ShareRecord> {
     let partitions = topics.iter().flat_map(|&topic| group.partitions_of(topic));
-    partitions.map(|(&partition, _)| ShareRecord::Partition(partition, None)).collect()
+    partitions.flat_map(|(&partition, _)| group.replace(partition, None)).collect()
 }

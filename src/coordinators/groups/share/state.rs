@@ -1,19 +1,42 @@
 //! The share groups of a coordinator in memory.
 
 use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::queues::{
     QueueDescription, QueueGroupResponse, QueuePartition, SHARE_PROTOCOL_TYPE,
 };
-use ringmain_wire::peer::queues::ShareReply;
+use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
+use super::backlog::Backlog;
 use super::members::Members;
-use crate::groups::record::{ShareRecord, StoredPartition};
+use crate::groups::record::{PartitionChanges, ShareRecord, StoredPartition};
 use crate::groups::{GroupState, GroupSummary, GroupType, Name};
 
 /// An estimate of the memory of a group or partition, without its name, members and unfinished records.
 pub(super) const ENTRY_BYTES: usize = 192;
+
+/// A state with at most this many ranges and timers is always written whole.
+const WHOLE_ENTRIES_MAX: usize = 16;
+
+/// A partition's last whole record, if that is large.
+#[derive(Debug)]
+pub(super) struct Base {
+    stored: StoredPartition,
+    /// Changes can only follow a record that is in the log.
+    pub(super) is_committed: bool,
+    /// The entries of all changes that were written since, and one for each write.
+    changed_entries: usize,
+}
+
+fn bytes_of(stored: &StoredPartition) -> usize {
+    let holders: usize = stored.timers.iter().flat_map(|timer| &timer.holder).map(String::len).sum();
+    ENTRY_BYTES
+        + size_of_val(stored.state.unfinished.as_slice())
+        + size_of_val(stored.timers.as_slice())
+        + holders
+}
 
 #[derive(Debug, Default)]
 pub(in crate::groups) struct ShareGroup {
@@ -23,10 +46,79 @@ pub(in crate::groups) struct ShareGroup {
     pub(super) deleting: SortedSet<PartitionId>,
     /// The group's own latest record is not a tombstone.
     pub(super) is_logged: bool,
+    /// See [`ShareRecord::BeginsAtStart`].
+    pub(super) begins_at_start: bool,
+    pub(super) bases: SortedMap<PartitionId, Base>,
+    pub(super) backlogs: SortedMap<PartitionId, Backlog>,
     partition_bytes: usize,
 }
 
 impl ShareGroup {
+    /// Returns the records that replace a partition's state by a whole one, or delete it.
+    pub(super) fn replace(
+        &self,
+        partition: PartitionId,
+        stored: Option<StoredPartition>,
+    ) -> Vec<ShareRecord> {
+        let has_changes = self.bases.get(&partition).is_some_and(|base| base.changed_entries > 0);
+        let tombstone = has_changes.then_some(ShareRecord::Changes(partition, None));
+        [ShareRecord::Partition(partition, stored)].into_iter().chain(tombstone).collect()
+    }
+
+    /// Returns the changes to write instead of a whole state, until they have cost as much as that does.
+    pub(super) fn changes(&self, partition: PartitionId, stored: &StoredPartition) -> Option<ShareRecord> {
+        let base = self.bases.get(&partition).filter(|base| base.is_committed)?;
+        let changes = PartitionChanges::between(&base.stored, stored);
+        (base.changed_entries + changes.entries() < stored.entries())
+            .then_some(ShareRecord::Changes(partition, Some(changes)))
+    }
+
+    fn set(&mut self, partition: PartitionId, stored: Option<StoredPartition>) {
+        self.partition_bytes -= self.partitions.remove(&partition).as_ref().map_or(0, bytes_of);
+        self.partition_bytes += stored.as_ref().map_or(0, bytes_of);
+        self.partitions.extend(stored.map(|stored| (partition, stored)));
+    }
+
+    fn apply_whole(&mut self, partition: PartitionId, stored: Option<StoredPartition>) {
+        self.deleting.remove(&partition);
+        self.partition_bytes -= self.bases.remove(&partition).map_or(0, |base| bytes_of(&base.stored));
+        match &stored {
+            Some(stored) if stored.entries() > WHOLE_ENTRIES_MAX => {
+                self.partition_bytes += bytes_of(stored);
+                self.bases.insert(
+                    partition,
+                    Base { stored: stored.clone(), is_committed: true, changed_entries: 0 },
+                );
+            }
+            Some(_) => {}
+            None => drop(self.backlogs.remove(&partition)),
+        }
+        self.set(partition, stored);
+    }
+
+    fn apply_changes(&mut self, partition: PartitionId, changes: &PartitionChanges) {
+        if let Some(base) = self.bases.get_mut(&partition)
+            && let Some(stored) = changes.apply_to(&base.stored)
+        {
+            base.changed_entries += changes.entries() + 1;
+            self.set(partition, Some(stored));
+        }
+    }
+
+    /// Returns the partitions without a state in which the group will begin at the start, among those of the topics that it has used.
+    fn not_begun(&self, name: &str, catalog: &Catalog) -> Vec<PartitionId> {
+        let reset = catalog.share_settings(name).offset_reset;
+        let begins_at_start = reset.map_or(self.begins_at_start, |reset| reset == OffsetReset::Earliest);
+        let mut first_use: Vec<_> =
+            self.partitions.iter().map(|(id, it)| (id.topic, it.topic_partitions)).collect();
+        first_use.dedup_by_key(|&mut (topic, _)| topic);
+        let added = |(topic, partitions): (TopicId, u32)| {
+            let ids = catalog.visible(topic).into_iter().flat_map(|topic| topic.partition_ids());
+            ids.filter(move |id| begins_at_start || id.index.0 >= partitions)
+        };
+        first_use.into_iter().flat_map(added).filter(|id| !self.partitions.contains_key(id)).collect()
+    }
+
     pub(super) fn partitions_of(
         &self,
         topic: TopicId,
@@ -43,23 +135,26 @@ impl ShareGroup {
     }
 
     /// Describes the group as far as the coordinator knows it. The partitions' leaders add the rest.
-    pub(super) fn describe(&self, catalog: &Catalog) -> ShareReply {
-        let describe =
-            |(&partition, StoredPartition { state, token, .. }): (&PartitionId, &StoredPartition)| {
-                let described = QueuePartition {
-                    partition,
-                    topic: catalog.visible_topic_of(partition)?.name.clone(),
-                    start: state.start(),
-                    lag: None,
-                    locked: 0,
-                    delayed: 0,
-                    pending_dead_letters: state.pending_dead_letters(),
-                    expired: state.expired,
-                    problem: None,
-                };
-                Some((described, (*token, state.clone())))
+    pub(super) fn describe(&self, name: &str, catalog: &Catalog) -> ShareReply {
+        let (unused, not_begun) = (ShareSnapshot::starting_at(Offset::ZERO), self.not_begun(name, catalog));
+        let stored = self.partitions.iter().map(|(&id, stored)| (id, stored.token, &stored.state));
+        let mut all: Vec<_> = stored.chain(not_begun.into_iter().map(|id| (id, 0, &unused))).collect();
+        all.sort_by_key(|&(id, ..)| id);
+        let describe = |(partition, token, state): (PartitionId, u64, &ShareSnapshot)| {
+            let described = QueuePartition {
+                partition,
+                topic: catalog.visible_topic_of(partition)?.name.clone(),
+                start: state.start(),
+                lag: None,
+                locked: 0,
+                delayed: 0,
+                pending_dead_letters: state.pending_dead_letters(),
+                expired: state.expired,
+                problem: None,
             };
-        let (partitions, states) = self.partitions.iter().filter_map(describe).unzip();
+            Some((described, (token, state.clone())))
+        };
+        let (partitions, states) = all.into_iter().filter_map(describe).unzip();
         let description =
             QueueDescription { epoch: self.members.epoch, members: self.members.describe(), partitions };
         ShareReply::Client(QueueGroupResponse::Described(description), states)
@@ -72,8 +167,8 @@ pub(in crate::groups) struct ShareGroups {
     pub(in crate::groups) bytes: usize,
     /// The share partitions with pending dead letters.
     pub(super) with_dead_letters: SortedSet<(Name, PartitionId)>,
-    /// Those whose leaders are to be reminded now.
-    pub(super) reminders: Vec<(Name, PartitionId)>,
+    /// What leaders are to be asked now: to write those, or to release the records of a member that has timed out.
+    pub(super) reminders: Vec<(Name, PartitionId, LeaderOperation)>,
 }
 
 impl ShareGroups {
@@ -93,30 +188,45 @@ impl ShareGroups {
     }
 
     pub(in crate::groups) fn apply(&mut self, name: &Name, record: ShareRecord) {
-        let (partition, stored) = match record {
-            ShareRecord::Group(exists) => return self.update(name, |group| group.is_logged = exists),
-            ShareRecord::Partition(partition, stored) => (partition, stored),
-        };
-        if stored.as_ref().is_some_and(|stored| stored.state.pending_dead_letters() > 0) {
+        let partition = self.update(name, |group| {
+            match record {
+                ShareRecord::Group(exists) => (group.is_logged, group.begins_at_start) = (exists, false),
+                ShareRecord::BeginsAtStart => (group.is_logged, group.begins_at_start) = (true, true),
+                ShareRecord::Changes(_, None) => {}
+                ShareRecord::Changes(partition, Some(changes)) => {
+                    group.apply_changes(partition, &changes);
+                    return Some(partition);
+                }
+                ShareRecord::Partition(partition, stored) => {
+                    group.apply_whole(partition, stored);
+                    return Some(partition);
+                }
+            }
+            None
+        });
+        let Some(partition) = partition else { return };
+        let stored = self.by_name.get(name).and_then(|group| group.partitions.get(&partition));
+        if stored.is_some_and(|stored| stored.state.pending_dead_letters() > 0) {
             self.with_dead_letters.insert((name.clone(), partition));
         } else {
             self.with_dead_letters.remove(&(name.clone(), partition));
         }
-        let bytes = |stored: &StoredPartition| ENTRY_BYTES + size_of_val(stored.state.unfinished.as_slice());
-        self.update(name, |group| {
-            group.deleting.remove(&partition);
-            group.partition_bytes -= group.partitions.remove(&partition).as_ref().map_or(0, bytes);
-            group.partition_bytes += stored.as_ref().map_or(0, bytes);
-            group.partitions.extend(stored.map(|stored| (partition, stored)));
-        });
     }
 
-    /// Applies a committed tombstone, unless the partition has been written again since.
+    /// Handles a committed record. A tombstone is applied, unless the partition has been written again since.
     pub(in crate::groups) fn handle_committed(&mut self, name: &Name, record: ShareRecord) {
-        if let ShareRecord::Partition(partition, None) = &record
-            && self.by_name.get(name).is_some_and(|group| group.deleting.contains(partition))
-        {
-            self.apply(name, record);
+        let Some(group) = self.by_name.get_mut(name) else { return };
+        match &record {
+            ShareRecord::Partition(partition, None) if group.deleting.contains(partition) => {
+                self.apply(name, record);
+            }
+            ShareRecord::Partition(partition, Some(stored)) => {
+                if let Some(base) = group.bases.get_mut(partition) {
+                    base.is_committed |=
+                        (base.stored.token, base.stored.sequence) == (stored.token, stored.sequence);
+                }
+            }
+            _ => {}
         }
     }
 }

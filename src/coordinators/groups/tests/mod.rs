@@ -13,6 +13,7 @@ mod large;
 mod mixed;
 mod random;
 mod rolling;
+mod share_state;
 mod share_traps;
 mod times;
 mod world;

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::{Batches, Record, RecordReader};
-use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex};
 use ringmain_wire::native::queues::{AcknowledgeType, QueueError, QueueFetchResult, dead_letter};
 
 use super::super::Step;
 use super::super::tier::logs::{Content, Logs, records_of};
+use super::states::States;
 use super::{DEAD_LETTERS, Kind, TOPIC};
 use crate::checker::Violation;
 
@@ -21,6 +22,7 @@ pub(super) const REFUSED: &str = "acknowledgement without a lock refused";
 pub(super) const REDELIVERED: &str = "job delivered again";
 pub(super) const EXHAUSTED: &str = "dead letter at the delivery limit";
 pub(super) const OMITTED: &str = "dead letter of a removed record";
+const SUCCEEDED: &str = "next job of a key delivered";
 pub(super) const RELOADED: &str = "queue state loaded again";
 
 pub(super) type JobId = (PartitionId, Offset);
@@ -56,8 +58,9 @@ pub(super) struct Ledger {
     jobs: BTreeMap<JobId, Job>,
     /// The fencing token of each partition's state, and when it was committed.
     tokens: BTreeMap<PartitionId, (u64, u64)>,
-    /// The last committed state of each partition, encoded.
-    states: BTreeMap<PartitionId, Vec<u8>>,
+    states: States,
+    /// With key order, the highest offset that was delivered of each key, and when that was received.
+    latest_of_keys: Option<BTreeMap<(PartitionId, Vec<u8>), (Offset, u64)>>,
     /// The highest start offsets that the group has reported.
     starts: BTreeMap<PartitionId, Offset>,
 }
@@ -66,31 +69,9 @@ pub(super) fn ensure(holds: bool, invariant: &'static str, what: impl FnOnce() -
     if holds { Ok(()) } else { Err(Violation { invariant, what: what() }) }
 }
 
-/// Returns the partition and the fencing token, if a record of the offsets topic is the state of a share partition.
-fn token_of(record: &Record<'_>) -> Option<(PartitionId, u64)> {
-    const KEY_TYPE: i16 = 1001;
-    const TOKEN_POSITION: usize = 22;
-    let (topic, rest) = record.key?.strip_prefix(&KEY_TYPE.to_be_bytes())?.split_first_chunk()?;
-    let id = PartitionId::new(TopicId(*topic), PartitionIndex(u32::from_be_bytes(*rest.first_chunk()?)));
-    Some((id, u64::from_be_bytes(*record.value?.get(TOKEN_POSITION..)?.first_chunk()?)))
-}
-
-/// Returns whether a leader that loads this encoded state delivers the record at `offset`.
-fn is_deliverable(state: &[u8], Offset(offset): Offset) -> bool {
-    const RANGES_POSITION: usize = 46;
-    const RANGE_BYTES: usize = 14;
-    let number = |bytes: &[u8]| bytes.iter().fold(0_i64, |high, &byte| (high << 8) | i64::from(byte));
-    let is_available_in = |range: &[u8]| {
-        let (first, records, has_failed) = (number(&range[..8]), number(&range[8..12]), range[13] != 0);
-        (first..first + records).contains(&offset) && !has_failed
-    };
-    let next = number(&state[2..10]);
-    offset >= next || state[RANGES_POSITION..].chunks(RANGE_BYTES).any(is_available_in)
-}
-
 impl Ledger {
-    pub(super) fn new(kind: Kind, delivery_limit: u16) -> Self {
-        Self { kind, delivery_limit, ..Self::default() }
+    pub(super) fn new(kind: Kind, delivery_limit: u16, orders_by_key: bool) -> Self {
+        Self { kind, delivery_limit, latest_of_keys: orders_by_key.then(BTreeMap::new), ..Self::default() }
     }
 
     /// Records the commits of a replica, including dead letters and loads of the queue's state.
@@ -107,8 +88,7 @@ impl Ledger {
             for record in reader.records().map(|record| record.expect("nodes write valid records")) {
                 if is_letter {
                     self.check_letter(&record)?;
-                } else if let Some((id, token)) = token_of(&record) {
-                    self.states.insert(id, record.value.unwrap_or_default().to_vec());
+                } else if let Some((id, token)) = self.states.apply(&record) {
                     if self.tokens.get(&id).is_none_or(|&(known, _)| known != token) {
                         self.met.extend(self.tokens.insert(id, (token, now)).map(|_| RELOADED));
                     }
@@ -118,7 +98,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns whether no leader has loaded the partition's state since `time`. A load forgets the locks, and counts that are not durable.
+    /// Returns whether no leader has loaded the partition's state since `time`. A load may forget locks, and counts that are not durable.
     pub(super) fn is_stable_since(&self, id: PartitionId, time: u64) -> bool {
         self.tokens.get(&id).is_some_and(|&(_, at)| at < time)
     }
@@ -179,7 +159,23 @@ impl Ledger {
         Ok(jobs)
     }
 
+    /// Checks that no job is requested after a later one with its key has been delivered.
+    fn check_order(&mut self, id @ (partition, offset): JobId, delivery: Delivery) -> Step {
+        let key = self.content(id).and_then(|(key, _)| key.as_deref().map(<[u8]>::to_vec));
+        let Some((latest_of_keys, key)) = self.latest_of_keys.as_mut().zip(key) else { return Ok(()) };
+        let latest = latest_of_keys.entry((partition, key)).or_insert((offset, delivery.received));
+        if offset > latest.0 {
+            *latest = (offset, delivery.received);
+            self.met.push(SUCCEEDED);
+        }
+        let (later, received) = *latest;
+        ensure(offset == later || delivery.sent < received, "queue-order", || {
+            format!("{id:?} is delivered after offset {later} with its key")
+        })
+    }
+
     pub(super) fn check_delivery(&mut self, id: JobId, delivery: Delivery) -> Step {
+        self.check_order(id, delivery)?;
         let last = self.jobs.entry(id).or_default().last.replace(delivery);
         let job = &self.jobs[&id];
         let describe = || format!("{id:?} is delivered after {last:?}: {job:?}");
@@ -230,7 +226,7 @@ impl Ledger {
 
     /// Checks that the committed state does not deliver a job again whose Accept or Reject is confirmed.
     pub(super) fn check_durable(&self, id: JobId) -> Step {
-        let is_durable = self.states.get(&id.0).is_some_and(|state| !is_deliverable(state, id.1));
+        let is_durable = !self.states.is_deliverable(id.0, id.1);
         let holds = is_durable || self.jobs[&id].finished_at.is_none();
         ensure(holds, "queue-redelivery", || format!("{id:?} is confirmed before that is committed"))
     }

@@ -3,6 +3,7 @@
 
 mod ledger;
 mod protocol;
+mod states;
 mod workers;
 
 use bytes::Bytes;
@@ -105,13 +106,14 @@ pub(super) fn run(seed: u64) -> ClusterOutcome {
         entry("share.isolation.level", isolation),
         entry("share.record.lock.duration.ms", LOCK_DURATION / MILLISECOND),
         entry("share.delivery.count.limit", limit),
+        entry("share.ordering", if limit % 2 == 0 { "key" } else { "none" }),
         entry("share.partition.max.record.locks", 100),
         entry("share.release.backoff.mode", random.pick(&["off", "off", "fixed", "exponential"])),
         entry("share.release.backoff.ms", 100),
         entry("errors.deadletterqueue.topic.name", DEAD_LETTERS),
     ];
     world.queues.settings = settings.map(|it| entry(&stored_key(&it.key, GROUP), it.value)).into();
-    world.queues.ledger = Ledger::new(kind, limit);
+    world.queues.ledger = Ledger::new(kind, limit, limit % 2 == 0);
     world.after(2 * SECOND, SimEvent::Queue(Event::Act));
     finish(world)
 }
