@@ -128,7 +128,7 @@ pub use ringmain_wire::native::messages::{
     TopicMetadata, TopicSummary,
 };
 pub use ringmain_wire::native::queues::{
-    AcknowledgeType, QueueDescription, QueueError, QueueHeartbeat, QueueMember, QueuePartition,
+    AcknowledgeType, JobFailure, QueueDescription, QueueError, QueueHeartbeat, QueueMember, QueuePartition,
 };
 pub use ringmain_wire::native::transactions::{
     Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,

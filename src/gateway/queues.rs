@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyper::body::Body;
 use ringmain_admin::documents::{JobDocument, Schema, requests, responses};
-use ringmain_client::{AcknowledgeType, Offset, PartitionId, PartitionIndex, TopicId};
+use ringmain_client::{AcknowledgeType, JobFailure, Offset, PartitionId, PartitionIndex, TopicId};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -59,6 +59,10 @@ requests! {
         reject: Option<Vec<String>>,
         /// The jobs need more time: their locks start again, and the receipts stay valid.
         renew: Option<Vec<String>>,
+        /// How long the jobs in retry wait, in place of the queue's backoff; up to 3600000.
+        delay_ms: Option<u32>,
+        /// Why the jobs in retry and reject have failed. Its first 1024 bytes reach their dead letters.
+        error: Option<String>,
     }
 }
 
@@ -165,7 +169,12 @@ pub(super) async fn acknowledge(
     PathParameters((topic, group)): PathParameters<(String, String)>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Acknowledgements { accept, retry, reject, renew } = command(request).await?;
+    let Acknowledgements { accept, retry, reject, renew, delay_ms, error } = command(request).await?;
+    if delay_ms > Some(JobFailure::DELAY_MS_MAX) {
+        return Err(Problem::invalid(format!("delay_ms is at most {}", JobFailure::DELAY_MS_MAX)));
+    }
+    let mut failure = error.map(|error| JobFailure::default().because(&error)).unwrap_or_default();
+    failure.delay_ms = delay_ms;
     let mut seen = BTreeSet::new();
     let mut members: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
     for (field, receipts, kind) in [
@@ -198,9 +207,9 @@ pub(super) async fn acknowledge(
         {
             failures.extend(finished.map_err(|_| Problem::bug())?);
         }
-        let (client, group) = (client.clone(), group.clone());
+        let (client, group, failure) = (client.clone(), group.clone(), failure.clone());
         requests.spawn(async move {
-            let results = client.acknowledge_jobs(&group, &member.to_string(), &jobs).await;
+            let results = client.fail_jobs(&group, &member.to_string(), &jobs, &failure).await;
             jobs.into_iter().zip(results).filter_map(move |((partition, offset, _), result)| {
                 Some((Receipt { member, partition, offset }, Problem::from(result.err()?)))
             })

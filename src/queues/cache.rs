@@ -8,6 +8,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchError, BatchHeader, Batches, RecordReader};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::Offset;
+use ringmain_wire::native::queues::dead_letter::ONLY_GROUP;
 
 use crate::context::{Context, Effect, Handle, ReadResult};
 
@@ -25,7 +26,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(crate) enum Content {
     /// A record at each offset, in the batch that begins at `base`.
     Records { base: Offset, batch: Bytes },
-    /// Nothing to deliver: markers, aborted records, or what compaction has removed.
+    /// Nothing to deliver: markers, aborted records, another group's redriven ones, or what compaction has removed.
     Gap,
     /// Retention has removed the records.
     Expired,
@@ -41,13 +42,13 @@ struct Chunk {
 }
 
 impl Chunk {
-    fn add_batch(&mut self, header: &BatchHeader, batch: Bytes) {
+    fn add_batch(&mut self, header: &BatchHeader, batch: Bytes, group: &str) {
         let base = header.base_offset;
         self.push(base, Content::Gap);
         if header.is_control() || header.records == 0 {
             self.push(header.next_offset(), Content::Gap);
-        } else if header.records < header.offsets()
-            && let Ok(offsets) = record_offsets(&batch)
+        } else if (header.records < header.offsets() || header.is_transactional())
+            && let Ok(offsets) = record_offsets(&batch, group)
         {
             for run in offsets.chunk_by(|one, next| one.plus(1) == *next) {
                 self.push(run[0], Content::Gap);
@@ -67,8 +68,18 @@ impl Chunk {
     }
 }
 
-fn record_offsets(batch: &[u8]) -> Result<Vec<Offset>, BatchError> {
-    RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?.records().map(|record| Ok(record?.offset)).collect()
+/// Leaves out the records that a redrive, which always uses a transaction, has sent for another group alone.
+fn record_offsets(batch: &[u8], group: &str) -> Result<Vec<Offset>, BatchError> {
+    let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?;
+    let mut offsets = Vec::new();
+    for record in &reader {
+        let mut record = record?;
+        let only = record.headers.find(|(name, _)| *name == ONLY_GROUP.as_bytes());
+        let is_for_other =
+            reader.header().is_transactional() && only.is_some_and(|(_, it)| it != Some(group.as_bytes()));
+        offsets.extend((!is_for_other).then_some(record.offset));
+    }
+    Ok(offsets)
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +108,7 @@ impl Cache {
         }
     }
 
-    pub(crate) fn handle_read(&mut self, cx: &Context<'_>, from: Offset, result: ReadResult) {
+    pub(crate) fn handle_read(&mut self, cx: &Context<'_>, group: &str, from: Offset, result: ReadResult) {
         self.reading.remove(&from);
         let mut chunk = Chunk { from, ranges: Vec::new(), bytes: 0 };
         let is_timeout = matches!(result, ReadResult::Batches(_)) && from >= cx.log.readable_end;
@@ -105,7 +116,7 @@ impl Cache {
             ReadResult::Batches(bytes) => {
                 chunk.bytes = bytes.len();
                 for (header, batch) in Batches::new(&bytes).map_while(Result::ok) {
-                    chunk.add_batch(&header, bytes.slice_ref(batch));
+                    chunk.add_batch(&header, bytes.slice_ref(batch), group);
                 }
             }
             ReadResult::RemovedBelow(start) => chunk.push(start, Content::Expired),

@@ -1,10 +1,12 @@
 //! Writes a share partition's failed records to the group's dead-letter topic. A record stays unfinished until its letter is committed, so
 //! a letter is never lost, but may be written twice.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchBuilder, Codec, Record, RecordReader};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::queues::dead_letter;
 use ringmain_wire::peer::queues::{DeadLetterCause, ShareReply};
@@ -69,7 +71,7 @@ impl DeadLetters {
         }
         // The record may only have fitted into its own topic because it was compressed. Every Kafka client reads gzip.
         let (builder, bytes_max) = (BatchBuilder::new(Codec::Gzip), bytes_max.min(BATCH_BYTES_MAX));
-        let mut batch = LetterBatch { builder, bytes_max, offsets: Vec::new() };
+        let mut batch = LetterBatch { builder, bytes_max, offsets: Vec::new(), errors: &deliveries.errors };
         batch.fill(cx, &handle.key, cache, deliveries.failed_from(first));
         self.cursor = batch.offsets.last().unwrap_or(&first).plus(1);
         match batch.builder.finish_smallest() {
@@ -112,13 +114,14 @@ impl DeadLetters {
 /// A failed record's offset and delivery count, and why it has failed.
 type Failure = (Offset, u16, DeadLetterCause);
 
-struct LetterBatch {
+struct LetterBatch<'a> {
+    errors: &'a SortedMap<Offset, Arc<str>>,
     builder: BatchBuilder,
     bytes_max: usize,
     offsets: Vec<Offset>,
 }
 
-impl LetterBatch {
+impl LetterBatch<'_> {
     /// Adds letters until the batch is full or a record is not cached.
     fn fill(&mut self, cx: &Context<'_>, key: &Key, cache: &Cache, failures: impl Iterator<Item = Failure>) {
         let mut failures = failures.peekable();
@@ -184,16 +187,17 @@ impl LetterBatch {
         ];
         // The topic may be another by the time the letter is sent back.
         let id = source.partition.topic.to_string();
-        let protection = [
+        let optional = [
+            (dead_letter::WORKER_ERROR, self.errors.get(&offset).map(|error| &**error)),
             (dead_letter::TOPIC_ID, Some(&*id)),
             (dead_letter::INHERITED, cx.log.originals),
             (dead_letter::ENCRYPTED, cx.log.is_encrypted.then_some("on")),
         ];
-        let protection = protection.into_iter().filter_map(|(name, text)| Some((name, text?)));
+        let optional = optional.into_iter().filter_map(|(name, text)| Some((name, text?)));
         headers.extend(
             description
                 .into_iter()
-                .chain(protection)
+                .chain(optional)
                 .map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))),
         );
         let fields = headers.iter().copied().chain([(key.unwrap_or_default(), value)]);

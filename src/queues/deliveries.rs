@@ -16,7 +16,7 @@ use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::queues::{
-    AcknowledgeType, Acknowledgement, AcquiredRange, QueueError, QueuePartition,
+    AcknowledgeType, Acknowledgement, AcquiredRange, JobFailure, QueueError, QueuePartition,
 };
 use ringmain_wire::peer::queues::{Acquire, DeadLetterCause, ShareSnapshot, UnfinishedRange};
 
@@ -103,6 +103,8 @@ pub(crate) struct Deliveries {
     pub(crate) is_dirty: bool,
     /// When a snapshot is due because locks have changed.
     pub(crate) save_at: Option<Mono>,
+    /// The last error text of unfinished records. It is not stored.
+    pub(crate) errors: SortedMap<Offset, Arc<str>>,
     order: Option<KeyOrder>,
     pub(crate) decoded: DecodedBatches,
 }
@@ -183,7 +185,10 @@ impl Deliveries {
     /// Estimates the memory in use. The chunks of a map are about half full.
     pub(crate) fn bytes(&self) -> usize {
         let keys = self.order.as_ref().map_or(0, KeyOrder::bytes);
-        2 * self.unfinished.len() * size_of::<(Offset, Record)>() + keys + self.decoded.bytes()
+        2 * self.unfinished.len() * size_of::<(Offset, Record)>()
+            + keys
+            + self.decoded.bytes()
+            + self.errors.len() * JobFailure::ERROR_BYTES_MAX
     }
 
     /// Returns whether a snapshot holds the whole state, and no dead letter is pending.
@@ -335,6 +340,26 @@ impl Deliveries {
         Ok(())
     }
 
+    /// Applies what a worker has said about the records that it has just released or rejected.
+    pub(crate) fn apply_failure(
+        &mut self,
+        cx: &Context<'_>,
+        ranges: &[Acknowledgement],
+        failure: JobFailure,
+    ) {
+        let failed =
+            ranges.iter().filter(|it| [AcknowledgeType::Release, AcknowledgeType::Reject].contains(&it.kind));
+        let offsets = failed.flat_map(|range| self.unfinished.range(range.first..=range.last));
+        let error = failure.error.map(Arc::<str>::from);
+        for offset in offsets.map(|(&offset, _)| offset).collect::<Vec<_>>() {
+            self.errors.extend(error.clone().map(|error| (offset, error)));
+            if let Some(delay_ms) = failure.delay_ms.filter(|_| !self.failed.contains(&offset)) {
+                let until = Expiry::after(cx.now, Duration::from_millis(delay_ms.into()));
+                self.set(offset, State::Delayed { until }, self.attempts(offset));
+            }
+        }
+    }
+
     /// Releases every record that a member holds.
     pub(crate) fn release_all(&mut self, cx: &mut Context<'_>, member: &str) {
         for offset in self.offsets_where(|record| record.is_held_by(member)) {
@@ -387,6 +412,7 @@ impl Deliveries {
         }
         self.available.remove(&offset);
         self.failed.remove(&offset);
+        self.errors.remove(&offset);
         self.is_dirty = true;
     }
 

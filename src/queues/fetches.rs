@@ -11,7 +11,9 @@ use bytes::Bytes;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
-use ringmain_wire::native::queues::{AcquiredRange, QueueError, QueueFetchRequest, QueueFetchResult};
+use ringmain_wire::native::queues::{
+    AcquiredRange, JobFailure, QueueError, QueueFetchRequest, QueueFetchResult,
+};
 use ringmain_wire::peer::queues::{Acquire, LeaderOperation, ShareReply};
 
 use crate::context::Key;
@@ -33,6 +35,8 @@ pub struct ClientFetch {
     pub request: QueueFetchRequest,
     /// Set for a Kafka client.
     pub session: Option<SessionRequest>,
+    /// Applies to the records that it releases or rejects.
+    pub failure: Option<JobFailure>,
 }
 
 /// The result of a fetch for each partition, with its batches.
@@ -155,7 +159,10 @@ pub struct Fetches {
 
 impl Fetches {
     /// Starts a fetch. It gets exactly one response.
-    pub fn handle_fetch(&mut self, ClientFetch { client, ticket, mut request, session }: ClientFetch) {
+    pub fn handle_fetch(
+        &mut self,
+        ClientFetch { client, ticket, mut request, session, failure }: ClientFetch,
+    ) {
         let named: SortedSet<PartitionId> =
             request.partitions.iter().map(|&(partition, _)| partition).collect();
         let partitions = match &session {
@@ -203,8 +210,11 @@ impl Fetches {
             results: SortedMap::new(),
         };
         for (partition, ranges) in request.partitions.into_iter().filter(|(_, ranges)| !ranges.is_empty()) {
-            let operation =
-                LeaderOperation::Acknowledge { member: fetch.acquire.member.clone(), ranges, is_last };
+            let member = fetch.acquire.member.clone();
+            let operation = match &failure {
+                Some(failure) => LeaderOperation::Fail(Box::new((member, ranges, failure.clone()))),
+                None => LeaderOperation::Acknowledge { member, ranges, is_last },
+            };
             fetch.acknowledging += 1;
             self.effects.push_back(fetch.request(partition, operation, true));
         }

@@ -10,7 +10,7 @@ use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 use crate::cache::SMALL_READ_BYTES;
 use crate::context::{Context, Counters, Effect, Environment, Event, Handle, Key};
 use crate::deliveries::Deliveries;
-use crate::partition::SharePartition;
+use crate::partition::{Acknowledge, SharePartition};
 
 /// Beyond this much memory, batches are dropped as soon as the waiting fetches are served.
 const CACHING_BYTES_MAX: usize = 32 << 20;
@@ -91,12 +91,20 @@ impl Leader {
                 slot.iter_mut().for_each(|partition| partition.cancel(cx.effects, id));
                 Some(ShareReply::Done)
             }
+            LeaderOperation::Acknowledge { .. } | LeaderOperation::Fail(_)
+                if slot.is_none() && (!cx.log.keeps_timers || loaded.bytes >= BYTES_MAX) =>
+            {
+                Some(QueueError::LockNotHeld.into())
+            }
             LeaderOperation::Acknowledge { member, ranges, is_last } => {
-                if slot.is_none() && (!cx.log.keeps_timers || loaded.bytes >= BYTES_MAX) {
-                    return Some(QueueError::LockNotHeld.into());
-                }
-                let partition = slot.get_or_insert_with(|| loaded.create(cx, key));
-                partition.acknowledge(cx, ticket, &member, &ranges, is_last);
+                let request = Acknowledge { ticket, member, ranges, is_last, failure: None };
+                slot.get_or_insert_with(|| loaded.create(cx, key)).acknowledge(cx, request);
+                None
+            }
+            LeaderOperation::Fail(failed) => {
+                let (member, ranges, failure) = *failed;
+                let request = Acknowledge { ticket, member, ranges, is_last: false, failure: Some(failure) };
+                slot.get_or_insert_with(|| loaded.create(cx, key)).acknowledge(cx, request);
                 None
             }
             LeaderOperation::Describe(token, state) => {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
-use ringmain_wire::native::queues::{AcknowledgeType, Acknowledgement, QueueError, QueuePartition};
+use ringmain_wire::native::queues::{
+    AcknowledgeType, Acknowledgement, JobFailure, QueueError, QueuePartition,
+};
 use ringmain_wire::peer::queues::{
     Acquire, CoordinatorOperation, LoadState, ShareReply, ShareSnapshot, ShareTimer,
 };
@@ -36,14 +38,14 @@ struct Waiter {
     round_trip: u64,
 }
 
-/// An acknowledgement that waits for the state to be loaded, which may have its locks.
+/// A member's acknowledgements.
 #[derive(Debug)]
-struct Deferred {
-    ticket: u64,
-    member: String,
-    ranges: Vec<Acknowledgement>,
-    is_last: bool,
-    until: Mono,
+pub(crate) struct Acknowledge {
+    pub(crate) ticket: u64,
+    pub(crate) member: String,
+    pub(crate) ranges: Vec<Acknowledgement>,
+    pub(crate) is_last: bool,
+    pub(crate) failure: Option<JobFailure>,
 }
 
 /// Where the group begins if the coordinator has no state.
@@ -69,7 +71,8 @@ pub(crate) struct SharePartition {
     pub(crate) cache: Cache,
     dead_letters: DeadLetters,
     waiters: VecDeque<Waiter>,
-    deferred: VecDeque<Deferred>,
+    /// What waits for the state to be loaded, which may have its locks, and until when.
+    deferred: VecDeque<(Acknowledge, Mono)>,
     spans_nodes: bool,
     /// When it last had no record to deliver.
     drained_at: Mono,
@@ -142,23 +145,18 @@ impl SharePartition {
         effects.extend(index.and_then(|index| self.waiters.remove(index)).map(|waiter| no_records(&waiter)));
     }
 
-    pub(crate) fn acknowledge(
-        &mut self,
-        cx: &mut Context<'_>,
-        ticket: u64,
-        member: &str,
-        ranges: &[Acknowledgement],
-        is_last: bool,
-    ) {
+    pub(crate) fn acknowledge(&mut self, cx: &mut Context<'_>, request: Acknowledge) {
         self.used_at = cx.now.mono;
         if self.writer.token.is_none() {
-            let (member, ranges, until) =
-                (member.to_owned(), ranges.to_vec(), cx.now.mono + ACKNOWLEDGE_TIMEOUT);
-            return self.deferred.push_back(Deferred { ticket, member, ranges, is_last, until });
+            return self.deferred.push_back((request, cx.now.mono + ACKNOWLEDGE_TIMEOUT));
         }
-        let result = self.deliveries.acknowledge(cx, member, ranges);
+        let Acknowledge { ticket, member, ranges, is_last, failure } = request;
+        let result = self.deliveries.acknowledge(cx, &member, &ranges);
+        if let Some(failure) = failure.filter(|_| result.is_ok()) {
+            self.deliveries.apply_failure(cx, &ranges, failure);
+        }
         if is_last {
-            self.deliveries.release_all(cx, member);
+            self.deliveries.release_all(cx, &member);
         }
         let only_changes_lock = |range: &Acknowledgement| {
             matches!(range.kind, AcknowledgeType::Renew | AcknowledgeType::Undelivered)
@@ -201,7 +199,7 @@ impl SharePartition {
                             .map(|it| Effect::Respond(it.ticket, QueueError::Unreadable.into())),
                     );
                 }
-                self.cache.handle_read(cx, from, result);
+                self.cache.handle_read(cx, &self.handle.key.group, from, result);
             }
             Event::Appended(reply) => self.dead_letters.handle_appended(cx, &mut self.deliveries, reply),
         }
@@ -227,8 +225,8 @@ impl SharePartition {
         if self.writer.is_durable() {
             self.deliveries.handle_durable();
         }
-        while let Some(Deferred { ticket, member, ranges, is_last, .. }) = self.deferred.pop_front() {
-            self.acknowledge(cx, ticket, &member, &ranges, is_last);
+        while let Some((request, _)) = self.deferred.pop_front() {
+            self.acknowledge(cx, request);
         }
     }
 
@@ -252,7 +250,7 @@ impl SharePartition {
             self.drained_at = now;
         }
         self.writer.poll(cx, &self.handle, &mut self.deliveries, now.since(self.drained_at));
-        while let Some(late) = self.deferred.pop_front_if(|it| it.until <= now) {
+        while let Some((late, _)) = self.deferred.pop_front_if(|(_, until)| *until <= now) {
             cx.effects.push_back(Effect::Respond(late.ticket, QueueError::Unavailable.into()));
         }
         let mut deadline = self.maintenance_at;
@@ -270,7 +268,7 @@ impl SharePartition {
         others
             .into_iter()
             .chain(self.writer.deadlines())
-            .chain([self.deliveries.save_at, self.deferred.front().map(|it| it.until)])
+            .chain([self.deliveries.save_at, self.deferred.front().map(|&(_, until)| until)])
             .flatten()
             .filter(|&due| now < due)
             .fold(deadline, Mono::min)
@@ -354,7 +352,7 @@ impl SharePartition {
     pub(crate) fn close(mut self, effects: &mut VecDeque<Effect>, error: QueueError) {
         effects.extend(self.writer.hand_over(&self.handle, self.terms.0, &mut self.deliveries));
         let unloaded = if error == QueueError::UnknownGroup { QueueError::LockNotHeld } else { error };
-        effects.extend(self.deferred.iter().map(|it| Effect::Respond(it.ticket, unloaded.into())));
+        effects.extend(self.deferred.iter().map(|(it, _)| Effect::Respond(it.ticket, unloaded.into())));
         let tickets = self.waiters.iter().map(|waiter| waiter.ticket).chain(self.writer.into_unconfirmed());
         effects.extend(tickets.map(|ticket| Effect::Respond(ticket, error.into())));
     }

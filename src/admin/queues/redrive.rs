@@ -74,6 +74,8 @@ pub struct Redrive<'a> {
     pub count: u64,
     /// Whether to send letters to a topic that does not show the encryption or the inherited ACLs that it had.
     pub unprotected: bool,
+    /// Has the topics' other queues skip the records.
+    pub only_this_queue: bool,
     /// Whether to count the letters without sending them.
     pub dry_run: bool,
     /// How long to wait for each read and write.
@@ -105,6 +107,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         };
         sources.insert(name.to_owned(), topic);
     }
+    let only_group = request.only_this_queue.then_some(request.group);
     let journal = [request.dead_letter_topic, super::JOURNAL_SUFFIX].concat();
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
@@ -167,7 +170,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             let size = if size > SHARED_LETTER_BYTES_MAX { TRANSACTION_BYTES_MAX } else { size };
             let is_full = pending.len() >= TRANSACTION_LETTERS_MAX || bytes + size > TRANSACTION_BYTES_MAX;
             if pending.last().is_some_and(|(_, last)| is_full || last.topic != origin.topic) {
-                send(client, producer, &journal, &pending).await?;
+                send(client, producer, &journal, &pending, only_group).await?;
                 (pending, bytes) = (Vec::new(), 0);
             }
             bytes += size;
@@ -177,7 +180,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     if let Some(producer) = &mut producer
         && !pending.is_empty()
     {
-        send(client, producer, &journal, &pending).await?;
+        send(client, producer, &journal, &pending, only_group).await?;
     }
     Ok(report)
 }
@@ -317,6 +320,7 @@ async fn send(
     producer: &mut TransactionalProducer,
     journal: &str,
     letters: &[(Record, Provenance)],
+    only_group: Option<&str>,
 ) -> Result<(), ClientError> {
     let mut transaction = producer.begin().await?;
     let written = async {
@@ -326,12 +330,15 @@ async fn send(
         transaction.flush().await?;
         for (letter, origin) in letters {
             let partitions = client.topic(&origin.topic).await?.partitions();
+            let mut headers = original_headers(letter);
+            headers
+                .extend(only_group.map(|group| (dead_letter::ONLY_GROUP.as_bytes(), Some(group.as_bytes()))));
             let record = ProduceRecord {
                 partition: Some(origin.partition).filter(|index| index.get() < partitions),
                 timestamp: None,
                 key: letter.key.as_deref(),
                 value: letter.value.as_deref(),
-                headers: &original_headers(letter),
+                headers: &headers,
             };
             transaction.send(&origin.topic, &record).await?;
         }

@@ -50,6 +50,9 @@ pub struct RedriveArguments {
     /// Also send letters to a topic that has lost its encryption or its inherited ACLs since.
     #[arg(long)]
     unprotected: bool,
+    /// Have the other queues of the jobs' topics skip them. Consumer groups still read them.
+    #[arg(long)]
+    only_this_queue: bool,
     /// Only count the letters, without sending them.
     #[arg(long)]
     dry_run: bool,
@@ -81,6 +84,7 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
             reason: arguments.reason.as_deref(),
             count: arguments.count.unwrap_or(u64::MAX),
             unprotected: arguments.unprotected,
+            only_this_queue: arguments.only_this_queue,
             dry_run: arguments.dry_run,
             timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
         };

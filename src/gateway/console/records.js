@@ -46,24 +46,32 @@ function laidOut(content) {
 /** Opens the dialog that produces a record, filled in from the record `like` if there is one. */
 export function produce(topic, like = undefined) {
   const text = (content) => (content === null || content === undefined || isBinary(content) ? "" : content);
-  const headers = (like?.headers ?? []).filter(({ name, value }) => !isBinary(name) && !isBinary(value));
-  const [binaryKey, binary] = [like?.key, like?.value].map((content) => (isBinary(content) ? content : undefined));
+  const isText = ({ name, value }) => !isBinary(name) && !isBinary(value);
+  const lines = (like?.headers ?? []).filter(isText).map(({ name, value }) => `${name}=${value ?? ""}`);
+  const inputs = {
+    key: h("input", { name: "key", autocomplete: "off", value: text(like?.key) }),
+    value: h("textarea", { name: "value", rows: 8 }, text(like?.value)),
+    headers: h("textarea", { name: "headers", rows: 2 }, lines.join("\n")),
+  };
+  // A field cannot show null, bytes or every line break, so one that is not edited is taken from the original.
+  const shown = Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, input.value]));
+  const edited = (name, parse) => (like && inputs[name].value === shown[name] ? like[name] : parse(inputs[name].value));
+  const parseHeaders = (typed) => typed.split("\n").filter((line) => line.includes("=")).map((line) => {
+    const place = line.indexOf("=");
+    return { name: line.slice(0, place), value: line.slice(place + 1) };
+  }).concat((like?.headers ?? []).filter((header) => !isText(header)));
   dialog(`Produce to ${topic.name}`, [
-    binaryKey
-      ? h("p", {}, "The binary key is copied from the original record.")
-      : field("Key (optional)", h("input", { name: "key", autocomplete: "off", value: text(like?.key) })),
-    binary
-      ? h("p", {}, "The binary value is copied from the original record.")
-      : field("Value", h("textarea", { name: "value", rows: 8 }, laidOut(text(like?.value)))),
-    field("Headers, one name=value per line", h("textarea", { name: "headers", rows: 2 }, headers.map(({ name, value }) => `${name}=${value ?? ""}`).join("\n"))),
+    isBinary(like?.key) ? h("p", {}, "The binary key is copied from the original record.") : field("Key (optional)", inputs.key),
+    isBinary(like?.value) ? h("p", {}, "The binary value is copied from the original record.") : field("Value", inputs.value),
+    like?.value === null && h("p", {}, "The original is a tombstone, and so is its copy unless you enter a value."),
+    field("Headers, one name=value per line", inputs.headers),
     field("Partition (optional)", h("input", { name: "partition", type: "number", min: 0, max: topic.partitions.length - 1 })),
   ], "Produce", async (form) => {
-    const headers = form.get("headers").split("\n").filter((line) => line.includes("=")).map((line) => {
-      const place = line.indexOf("=");
-      return { name: line.slice(0, place), value: line.slice(place + 1) };
-    });
-    const record = { value: binary ?? form.get("value"), headers };
-    if (binaryKey || form.get("key")) record.key = binaryKey ?? form.get("key");
+    const record = {
+      key: edited("key", (typed) => typed || null),
+      value: edited("value", (typed) => typed),
+      headers: edited("headers", parseHeaders),
+    };
     if (form.get("partition")) record.partition = Number(form.get("partition"));
     const place = await ask(path`/v1/topics/${topic.name}/messages`, "POST", record);
     notice(`Produced to partition ${place.partition} at offset ${place.offset}.`);

@@ -13,7 +13,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{
-    MEMBER_ID_BYTES_MAX, QueueError, QueueFetchRequest, QueueFetchResponse, QueueGroupRequest,
+    JobFailure, MEMBER_ID_BYTES_MAX, QueueError, QueueFetchRequest, QueueFetchResponse, QueueGroupRequest,
     QueueGroupResponse,
 };
 use ringmain_wire::peer::queues::{CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply};
@@ -78,6 +78,7 @@ pub fn fetch(
     context: ResponseContext,
     mut request: QueueFetchRequest,
     mut session: Option<SessionRequest>,
+    failure: Option<JobFailure>,
 ) -> Flow {
     if let Some(records_max) = host.state.catalog.share_settings(&request.group).records_max {
         request.records_max = request.records_max.min(records_max);
@@ -101,10 +102,14 @@ pub fn fetch(
     }
     let (queues, here) = (&mut host.data.queues, host.state.identity.shard);
     let (ticket, group) = (queues.next_ticket(), request.group.as_str().into());
-    let invalid_member =
-        (!(1..=MEMBER_ID_BYTES_MAX).contains(&request.member.len())).then_some(QueueError::InvalidRequest);
+    let is_valid = (1..=MEMBER_ID_BYTES_MAX).contains(&request.member.len())
+        && failure.as_ref().is_none_or(|failure| failure.is_valid() && !request.is_last);
+    let is_too_early = failure.is_some() && host.state.metadata_level() < Level::COPIES;
+    let refusal = (!is_valid)
+        .then_some(QueueError::InvalidRequest)
+        .or(is_too_early.then_some(QueueError::UpgradeIncomplete));
     queues.clients.fetches.insert(ticket, PendingFetch { reply, group });
-    if let Some(error) = check_group(&host.state, &request.group).err().or(invalid_member) {
+    if let Some(error) = check_group(&host.state, &request.group).err().or(refusal) {
         queues.tasks.push_back(Task::Fetched(ticket, Err(error)));
         return Flow::Next;
     }
@@ -117,7 +122,7 @@ pub fn fetch(
     run_on(
         host,
         shard,
-        Task::Fetch(ClientFetch { client: (here, from.connection), ticket, request, session }),
+        Task::Fetch(ClientFetch { client: (here, from.connection), ticket, request, session, failure }),
     );
     Flow::Next
 }

@@ -31,7 +31,7 @@ use ringmain_wire::native::messages::{
 };
 use ringmain_wire::native::mirror::CreateMirrorRequest;
 use ringmain_wire::native::queues::{
-    QueueAction, QueueFetchRequest, QueueGroupRequest, QueueGroupResponse, QueueHeartbeat,
+    QueueAction, QueueFailRequest, QueueFetchRequest, QueueGroupRequest, QueueGroupResponse, QueueHeartbeat,
 };
 use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::settings::SettingOverride;
@@ -273,9 +273,11 @@ fn about_queues() -> Vec<Case> {
     let (group, topic) = (Resource::group("mailers"), Resource::topic("orders"));
     let partitions = vec![(PARTITION, Vec::new())];
     let fetch = QueueFetchRequest { group: "mailers".to_owned(), partitions, ..Default::default() };
+    let fail = QueueFailRequest { fetch: fetch.clone(), ..Default::default() };
     let mut all = vec![(Api::QueueGroup, queue_request(QueueAction::Describe), Describe, group)];
     for (api, request, on_group, on_topic) in [
         (Api::QueueFetch, request(Api::QueueFetch, &fetch, &[]), Read, Read),
+        (Api::QueueFail, request(Api::QueueFail, &fail, &[]), Read, Read),
         (Api::QueueGroup, join_queue(), Read, Describe),
         (Api::QueueGroup, queue_request(QueueAction::AlterOffsets(vec![(PARTITION, Offset(0))])), Read, Read),
         (Api::QueueGroup, queue_request(QueueAction::DeleteOffsets(vec![TOPIC])), Delete, Read),
@@ -412,7 +414,7 @@ fn each_api_needs_its_permission_and_no_other() {
             }
             Api::ProduceInTransaction => permit(&mut node, Operation::Write, Resource::topic("orders")),
             Api::CommitInTransaction => permit(&mut node, Operation::Read, Resource::group("billing")),
-            Api::QueueFetch | Api::QueueGroup => {
+            Api::QueueFetch | Api::QueueFail | Api::QueueGroup => {
                 let (group, topic) = (Resource::group("mailers"), Resource::topic("orders"));
                 permit(&mut node, Operation::All, if resource == group { topic } else { group });
             }

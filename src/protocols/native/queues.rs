@@ -12,10 +12,10 @@ use ringmain_node::queues;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
-use ringmain_wire::native::frame::{self, Frame};
+use ringmain_wire::native::frame::{self, Api, Frame};
 use ringmain_wire::native::queues::{
-    QueueAction, QueueDescription, QueueError, QueueFetchRequest, QueueFetchResponse, QueueGroupRequest,
-    QueueGroupResponse,
+    QueueAction, QueueDescription, QueueError, QueueFailRequest, QueueFetchRequest, QueueFetchResponse,
+    QueueGroupRequest, QueueGroupResponse,
 };
 
 use super::permissions::may;
@@ -25,13 +25,17 @@ use super::{NativeHeader, decode, reply};
 
 apis! {
     QueueFetch => Named, Traffic, |host, call| native_queue_fetch(host, call.now.mono, call.from, call.frame);
+    QueueFail => Named, Traffic, |host, call| native_queue_fetch(host, call.now.mono, call.from, call.frame);
     QueueGroup => Named, Audited, |host, call| native_queue_group(host, call.from, call.frame);
 }
 
 fn native_queue_fetch(host: &mut ShardHost, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
-    let Some(mut request) = decode::<QueueFetchRequest>(&mut host.clients, from, frame) else {
-        return Flow::Next;
+    let decoded = if frame.header.api == Api::QueueFail.number() {
+        decode::<QueueFailRequest>(&mut host.clients, from, frame).map(|it| (it.fetch, Some(it.failure)))
+    } else {
+        decode::<QueueFetchRequest>(&mut host.clients, from, frame).map(|request| (request, None))
     };
+    let Some((mut request, failure)) = decoded else { return Flow::Next };
     if !may(&mut host.context(), from, frame, Operation::Read, Resource::group(&request.group))
         || !may_read(host, from, frame, request.partitions.iter().map(|(id, _)| id.topic))
     {
@@ -44,7 +48,7 @@ fn native_queue_fetch(host: &mut ShardHost, now: Mono, from: &Requester, frame: 
         let Some(quota_bytes) = host.admit_fetch(now, from.connection) else { return Flow::Wait };
         request.bytes_max = request.bytes_max.min(u32::try_from(quota_bytes).unwrap_or(u32::MAX));
     }
-    queues::fetch(host, from, response_context(NativeHeader::of(frame)), request, None)
+    queues::fetch(host, from, response_context(NativeHeader::of(frame)), request, None, failure)
 }
 
 pub(super) fn encode_fetched(

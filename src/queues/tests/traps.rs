@@ -230,6 +230,7 @@ impl Member {
             ticket: self.world.last_ticket,
             request,
             session,
+            failure: None,
         });
         Ok(self.run().unwrap()?.first().and_then(|(result, _)| Some(result.acquired.first()?.first.0)))
     }

@@ -104,3 +104,32 @@ fn the_group_routes_and_metrics_show_queues() {
     assert_eq!(http.get("/v1/groups/mailers").status, 404);
     node.stop().unwrap();
 }
+
+#[test]
+fn a_workers_delay_and_error_apply_and_a_redrive_can_be_for_one_queue() {
+    let node = super::served::Served::start("");
+    node.run("topic create jobs\ngroup configure workers --dead-letter-topic dead");
+    node.produce("jobs", "later");
+    node.produce("jobs", "broken");
+    let post = |path: &str, body: &Value| {
+        // root:pencil
+        let headers = [("authorization", "Basic cm9vdDpwZW5jaWw="), ("content-type", "application/json")];
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let response = node.http().send(
+            "POST",
+            &format!("/v1/topics/jobs/queues/workers/{path}"),
+            &headers,
+            body.as_bytes(),
+        );
+        assert_eq!(response.status, 200, "{}", response.text());
+        serde_json::from_str::<Value>(response.text()).unwrap()
+    };
+    let receipt = || post("receive?wait_ms=20000", &Value::Null)["jobs"][0]["receipt"].clone();
+    post("acknowledge", &json!({ "retry": [receipt()], "delay_ms": 600_000 }));
+    post("acknowledge", &json!({ "reject": [receipt()], "error": "no such account" }));
+    assert!(node.run("topic consume dead -n 1 -f %h").contains("no such account"));
+    node.run("group redrive workers --only-this-queue");
+    let jobs = post("receive?wait_ms=20000&limit=9", &Value::Null)["jobs"].clone();
+    assert_eq!((jobs.as_array().unwrap().len(), &jobs[0]["offset"]), (1, &json!(2)));
+    assert_eq!(node.run("topic consume jobs --queue others -e").matches("broken").count(), 1);
+}

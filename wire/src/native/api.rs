@@ -162,6 +162,8 @@ apis! {
     65 CreateMirror "create_mirror";
     /// Reads batches of the partitions that the connection remembers.
     66 IncrementalFetch "incremental_fetch";
+    /// Like `QueueFetch`, with a delay and an error text for the records that it releases or rejects.
+    67 QueueFail "queue_fail";
 }
 
 impl Api {

@@ -34,6 +34,10 @@ pub mod dead_letter {
     pub const OMITTED: &str = "__dlq.errors.record.omitted";
     /// Present if the record's topic inherited ACLs; has the value of that setting. Kafka has no such header.
     pub const INHERITED: &str = "__dlq.errors.acl.inherit.from";
+    /// The last error text that a worker has given. Kafka has no such header.
+    pub const WORKER_ERROR: &str = "__dlq.errors.worker.message";
+    /// On a redriven record: the only queue that delivers it.
+    pub const ONLY_GROUP: &str = "__dlq.errors.only.group";
     /// The id of the record's topic. Kafka has no such header.
     pub const TOPIC_ID: &str = "__dlq.errors.topic.id";
     /// Present if the record's topic was encrypted. Kafka has no such header.
@@ -147,6 +151,51 @@ impl AcquiredRange {
     pub const fn records(self) -> u64 {
         self.last.0.abs_diff(self.first.0).saturating_add(1)
     }
+}
+
+/// What a worker says about the records that it releases or rejects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobFailure {
+    /// Replaces the group's backoff. At most [`Self::DELAY_MS_MAX`].
+    pub delay_ms: Option<u32>,
+    /// The text for the dead letter. At most [`Self::ERROR_BYTES_MAX`].
+    pub error: Option<String>,
+}
+
+impl JobFailure {
+    /// The longest delay.
+    pub const DELAY_MS_MAX: u32 = 3_600_000;
+    /// The longest text.
+    pub const ERROR_BYTES_MAX: usize = 1024;
+
+    /// Sets the delay before the next delivery, which is cut to an hour.
+    #[must_use]
+    pub fn after(self, delay: core::time::Duration) -> Self {
+        Self { delay_ms: Some(delay.as_millis().min(Self::DELAY_MS_MAX.into()) as u32), ..self }
+    }
+
+    /// Sets the text, which is cut to 1 KiB.
+    #[must_use]
+    pub fn because(self, error: &str) -> Self {
+        let end = (0..=Self::ERROR_BYTES_MAX).rev().find(|&end| error.is_char_boundary(end)).unwrap_or(0);
+        Self { error: Some(error[..end].to_owned()), ..self }
+    }
+
+    /// Returns whether it is within the limits.
+    pub fn is_valid(&self) -> bool {
+        self.delay_ms <= Some(Self::DELAY_MS_MAX)
+            && self.error.as_ref().is_none_or(|it| it.len() <= Self::ERROR_BYTES_MAX)
+    }
+}
+
+/// A [`QueueFetchRequest`] whose acknowledgements come with a [`JobFailure`]. It has the same response.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct QueueFailRequest {
+    /// The acknowledgements.
+    pub fetch: QueueFetchRequest,
+    /// Applies to all records that they release or reject.
+    pub failure: JobFailure,
 }
 
 /// Acknowledges records and acquires others. The response is sent when both are done, and the acknowledgements are durable.

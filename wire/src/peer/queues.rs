@@ -6,7 +6,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use crate::native::queues::{
-    Acknowledgement, AcquiredRange, QueueAction, QueueError, QueueGroupResponse, QueuePartition,
+    Acknowledgement, AcquiredRange, JobFailure, QueueAction, QueueError, QueueGroupResponse, QueuePartition,
 };
 
 /// A request to another node.
@@ -142,6 +142,8 @@ pub enum LeaderOperation {
     Describe(u64, ShareSnapshot),
     /// Loads the state although no worker has asked, because it has pending dead letters.
     Resume,
+    /// Like `Acknowledge`, for a member and its acknowledgements. From metadata level 11 on.
+    Fail(Box<(String, Vec<Acknowledgement>, JobFailure)>),
 }
 
 /// A request for records of one partition.

@@ -9,7 +9,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::queues::{
-    AcknowledgeType, QueueAction, QueueError, QueueFetchRequest, QueueGroupResponse, QueueHeartbeat,
+    AcknowledgeType, JobFailure, QueueAction, QueueError, QueueFetchRequest, QueueGroupResponse,
+    QueueHeartbeat,
 };
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout};
@@ -92,6 +93,19 @@ impl Member {
             state.acknowledgements.push((partition, offset, kind), self.client.retry_until(), caller);
             self.locks_changed.notify_one();
         }
+    }
+
+    /// Like [`finish`](Self::finish), in a request of its own.
+    pub(super) async fn fail(
+        &self,
+        serial: u64,
+        kind: AcknowledgeType,
+        failure: &JobFailure,
+    ) -> Result<(), ClientError> {
+        let Lock { partition, offset, .. } = self.lock().locks.remove(&serial).ok_or(ClientError::Closed)?;
+        let mut results =
+            self.client.fail_jobs(&self.group, &self.id, &[(partition, offset, kind)], failure).await;
+        results.remove(0)
     }
 
     /// Sends a heartbeat. Returns the epoch of the next one and the time until it is due.

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::native::queues::{
-    AcknowledgeType, QueueAction, QueueDescription, QueueError, QueueFetchRequest, QueueFetchResponse,
-    QueueGroupRequest, QueueGroupResponse,
+    AcknowledgeType, JobFailure, QueueAction, QueueDescription, QueueError, QueueFailRequest,
+    QueueFetchRequest, QueueFetchResponse, QueueGroupRequest, QueueGroupResponse,
 };
 use tokio::time::sleep;
 
@@ -82,6 +82,18 @@ impl Client {
         member: &str,
         jobs: &[(PartitionId, Offset, AcknowledgeType)],
     ) -> Vec<Result<(), ClientError>> {
+        self.fail_jobs(group, member, jobs, &JobFailure::default()).await
+    }
+
+    /// Like [`acknowledge_jobs`](Self::acknowledge_jobs), with a delay or an error text for the jobs that are released or rejected. Brokers
+    /// of release 0.3.0 refuse those.
+    pub async fn fail_jobs(
+        &self,
+        group: &str,
+        member: &str,
+        jobs: &[(PartitionId, Offset, AcknowledgeType)],
+        failure: &JobFailure,
+    ) -> Vec<Result<(), ClientError>> {
         let (mut pending, retry_until) = (Acknowledgements::default(), self.retry_until());
         for (index, &job) in jobs.iter().enumerate() {
             pending.push(job, retry_until, index);
@@ -89,7 +101,7 @@ impl Client {
         let mut results = vec![Err(ClientError::Closed); jobs.len()];
         while let Some(partitions) = pending.poll_request() {
             let response =
-                self.queue_fetch(QueueFetchRequest { partitions, ..request_of(group, member) }).await;
+                self.queue_fail(QueueFetchRequest { partitions, ..request_of(group, member) }, failure).await;
             let result_of = |partition| confirmation(group, &response, partition);
             if pending
                 .handle_response(self.shared().now(), result_of, |index, result| results[index] = result)
@@ -174,9 +186,20 @@ impl Client {
     }
 
     async fn queue_fetch(&self, body: QueueFetchRequest) -> FetchOutcome {
-        let (group, wait) = (body.group.clone(), Duration::from_millis(body.wait_ms.into()));
-        let (body, payload) =
-            self.queue_request(Box::new(TypedRequest { api: Api::QueueFetch, body }), wait).await?;
+        self.queue_fail(body, &JobFailure::default()).await
+    }
+
+    async fn queue_fail(&self, fetch: QueueFetchRequest, failure: &JobFailure) -> FetchOutcome {
+        let (group, wait) = (fetch.group.clone(), Duration::from_millis(fetch.wait_ms.into()));
+        let request: Box<dyn PendingRequest> = if *failure == JobFailure::default() {
+            Box::new(TypedRequest { api: Api::QueueFetch, body: fetch })
+        } else {
+            Box::new(TypedRequest {
+                api: Api::QueueFail,
+                body: QueueFailRequest { fetch, failure: failure.clone() },
+            })
+        };
+        let (body, payload) = self.queue_request(request, wait).await?;
         let response: QueueFetchResponse = frame::decode(&body)?;
         match response.error {
             Some(code) => Err(ClientError::queue(&group, code)),

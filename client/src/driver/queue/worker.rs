@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringmain_wire::native::queues::AcknowledgeType;
+use ringmain_wire::native::queues::{AcknowledgeType, JobFailure};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -174,6 +174,22 @@ impl QueueJob {
     /// Gives the job up. It goes to the group's dead-letter topic, or is skipped if there is none.
     pub fn reject(self) -> impl Future<Output = Result<(), ClientError>> + Send + 'static {
         self.finish(AcknowledgeType::Reject)
+    }
+
+    /// Like [`retry`](Self::retry), with a delay in place of the group's backoff, or an error text for the dead letter.
+    ///
+    /// # Errors
+    /// Fails if the lock is no longer held, or no leader confirms it in time.
+    pub async fn retry_with(self, failure: JobFailure) -> Result<(), ClientError> {
+        self.member.fail(self.serial, AcknowledgeType::Release, &failure).await
+    }
+
+    /// Like [`reject`](Self::reject), with an error text for the dead letter.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn reject_with(self, failure: JobFailure) -> Result<(), ClientError> {
+        self.member.fail(self.serial, AcknowledgeType::Reject, &failure).await
     }
 
     fn finish(self, kind: AcknowledgeType) -> impl Future<Output = Result<(), ClientError>> + Send + 'static {

@@ -205,7 +205,7 @@ fn start(host: &mut ShardHost, incoming: &IncomingRequest<'_>, request: &ShareFe
         is_serial: incoming.header.version == 1 || request.share_acquire_mode == RECORD_LIMIT,
     };
     let context = incoming.keep(SavedRequest::ShareFetch(SavedFetch { is_fetch, throttle_time_ms, refused }));
-    queues::fetch(host, incoming.from, context, fetch, Some(session))
+    queues::fetch(host, incoming.from, context, fetch, Some(session), None)
 }
 
 /// Converts a partition's acknowledgements to ranges of one type each.

@@ -299,6 +299,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::PurgeTopic
         | Api::Drain
         | Api::QueueFetch
+        | Api::QueueFail
         | Api::QueueGroup
         | Api::InitTransactions
         | Api::ProduceInTransaction

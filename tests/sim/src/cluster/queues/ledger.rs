@@ -26,6 +26,7 @@ const SUCCEEDED: &str = "next job of a key delivered";
 pub(super) const RELOADED: &str = "queue state loaded again";
 
 pub(super) type JobId = (PartitionId, Offset);
+type KeyId = (PartitionId, Vec<u8>);
 
 /// A delivery. The leader made it at some time between `sent` and `received`.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +61,7 @@ pub(super) struct Ledger {
     tokens: BTreeMap<PartitionId, (u64, u64)>,
     states: States,
     /// With key order, the highest offset that was delivered of each key, and when that was received.
-    latest_of_keys: Option<BTreeMap<(PartitionId, Vec<u8>), (Offset, u64)>>,
+    latest_of_keys: Option<BTreeMap<KeyId, (Offset, u64)>>,
     /// The highest start offsets that the group has reported.
     starts: BTreeMap<PartitionId, Offset>,
 }
@@ -88,10 +89,10 @@ impl Ledger {
             for record in reader.records().map(|record| record.expect("nodes write valid records")) {
                 if is_letter {
                     self.check_letter(&record)?;
-                } else if let Some((id, token)) = self.states.apply(&record) {
-                    if self.tokens.get(&id).is_none_or(|&(known, _)| known != token) {
-                        self.met.extend(self.tokens.insert(id, (token, now)).map(|_| RELOADED));
-                    }
+                } else if let Some((id, token)) = self.states.apply(&record)
+                    && self.tokens.get(&id).is_none_or(|&(known, _)| known != token)
+                {
+                    self.met.extend(self.tokens.insert(id, (token, now)).map(|_| RELOADED));
                 }
             }
         }

@@ -99,21 +99,21 @@ pub(super) fn run(seed: u64) -> ClusterOutcome {
     if kind == Kind::Transactional {
         plan.enable_transactional_workload(&mut random, false);
     }
-    let limit = *random.pick(&[2, 3, 5]);
+    let limit: u16 = *random.pick(&[2, 3, 5]);
     let isolation = if kind == Kind::Transactional { "read_committed" } else { "read_uncommitted" };
     let settings = [
         entry("share.auto.offset.reset", "earliest"),
         entry("share.isolation.level", isolation),
         entry("share.record.lock.duration.ms", LOCK_DURATION / MILLISECOND),
         entry("share.delivery.count.limit", limit),
-        entry("share.ordering", if limit % 2 == 0 { "key" } else { "none" }),
+        entry("share.ordering", if limit.is_multiple_of(2) { "key" } else { "none" }),
         entry("share.partition.max.record.locks", 100),
         entry("share.release.backoff.mode", random.pick(&["off", "off", "fixed", "exponential"])),
         entry("share.release.backoff.ms", 100),
         entry("errors.deadletterqueue.topic.name", DEAD_LETTERS),
     ];
     world.queues.settings = settings.map(|it| entry(&stored_key(&it.key, GROUP), it.value)).into();
-    world.queues.ledger = Ledger::new(kind, limit, limit % 2 == 0);
+    world.queues.ledger = Ledger::new(kind, limit, limit.is_multiple_of(2));
     world.after(2 * SECOND, SimEvent::Queue(Event::Act));
     finish(world)
 }
