@@ -24,8 +24,8 @@ pub use ringmain_wire::native::messages::{
 #[doc(hidden)]
 pub use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStart, MirrorStatus,
-    PartitionStatus, Scratch, Secret, Source, SourceLogin, SourceTls, SuspendedAccess, TokenEndpoint,
-    TopicState, TopicStatus,
+    PartitionStatus, PromotedAccess, Scratch, Secret, Source, SourceLogin, SourceTls, SuspendedAccess,
+    TokenEndpoint, TopicState, TopicStatus,
 };
 pub use ringmain_wire::native::permissions::{
     AclEntry, AclsResponse, AlterAclsRequest, AuthorizedOperationsRequest, AuthorizedOperationsResponse,

@@ -135,9 +135,14 @@ impl Catalog {
     /// Has the copies of a topic that is about to lose its name inherit directly what they have inherited through it.
     pub(crate) fn pass_on_originals(&mut self, id: TopicId) {
         let Some((copies, names)) = self.visible(id).map(|topic| self.passed_on(topic)) else { return };
+        let own = self.by_id(id).map(|topic| qualified(&topic.name));
         for id in Vec::from_iter(copies.iter().map(|copy| copy.id)) {
+            // Its source decides which namesakes it is a copy of.
+            let follows_source = self.mirrors().unpromoted(id).is_some_and(|it| it.stopped.is_empty());
             self.topics.entry(id).and_modify(|copy| {
-                names.iter().filter(|&it| *it != copy.name).for_each(|it| inherit(&mut copy.configs, it));
+                let is_needed =
+                    |it: &&String| **it != copy.name && !(follows_source && Some(*it) == own.as_ref());
+                names.iter().filter(is_needed).for_each(|it| inherit(&mut copy.configs, it));
             });
         }
     }

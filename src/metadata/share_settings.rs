@@ -59,7 +59,7 @@ pub const SHARE_SETTINGS: &[GroupSetting] = &[
         |settings, value| duration(value, 0..=HOUR_MS).map(|time| settings.backoff_delay_max = time)),
     setting(NEWER_SETTINGS[0], Kind::Text, "none", "With key, a record is delivered once the earlier ones with its key are finished.",
         |settings, value| one_of(value, &[("none", false), ("key", true)]).map(|is_on| settings.orders_by_key = is_on)),
-    setting(NEWER_SETTINGS[1], Kind::Int, "0", "The most records that a worker gets at once, even if it asks for whole batches. 0 is no limit.",
+    setting(NEWER_SETTINGS[1], Kind::Int, "0", "The most records in one response, even if a worker asks for whole batches. 0 is no limit.",
         |settings, value| number(value, 0..=LOCKS_MAX).map(|limit| settings.records_max = (limit > 0).then_some(limit))),
     setting(DEAD_LETTER_TOPIC, Kind::Text, "", "The topic for records that are rejected or reach the delivery limit.",
         |settings, value| topic_name(value).map(|name| settings.dead_letter_topic = name)),

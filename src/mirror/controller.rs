@@ -27,7 +27,7 @@ use crate::topics::Plan;
 use crate::{Result, Service, namesakes, revocations};
 
 const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
-const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// An error about groups is reported once it has lasted this long, which an election or a transaction does not.
 const REPORT_AFTER: Duration = Duration::from_secs(30);
 /// How often, at most, the metadata records that a compacted topic is current.

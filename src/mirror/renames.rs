@@ -1,7 +1,9 @@
 //! Has the copies that no longer get settings from the source follow their originals when those get other names or originals there.
-//! Such a copy is in the trash here, or the source has deleted its topic, perhaps before a reversal.
+//! Such a copy is in the trash here, or the source has deleted its topic, perhaps before a reversal, or it was made here of a
+//! mirrored topic that has been purged since.
 
 use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::config::originals::is_qualified;
 use ringmain_metadata::config::{ACL_INHERIT_FROM, DEAD_LETTERS};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::inherited_acls::{HAS_TOPIC_ID_RESOURCE, TOPIC_ID_RESOURCE};
@@ -42,7 +44,15 @@ fn detached<'a>(
             (_, Some((name, source))) => (*name == mirror.spec.name).then_some(Some(*source)),
             _ => {
                 let is_reversed = mirror.options.adopts_acls && !topic.is_internal() && !is_later(topic);
-                (is_reversed && current.is_none() && filter.matches(&topic.name)).then_some(None)
+                // A topic that is still stored here passes its new names on by itself.
+                let is_purged = |name: &str| {
+                    name.strip_prefix(&mirror.options.prefix).is_some_and(|name| filter.matches(name))
+                        && !is_qualified(name)
+                        && catalog.stored_topics().all(|it| it.name != name)
+                };
+                let is_own_copy = mirror.scratch.is_none() && topic.originals().any(is_purged);
+                (is_reversed && current.is_none() && filter.matches(&topic.name) || is_own_copy)
+                    .then_some(None)
             }
         }
     };

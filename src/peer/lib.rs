@@ -30,7 +30,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use ringmain_shard::effect::{DialToken, Effect, Effects};
-use ringmain_shard::event::{ConnectionId, DialError, Ends, Received};
+use ringmain_shard::event::{ConnectionId, DialError, Ends, Event, Listener, Received};
 use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
@@ -228,6 +228,19 @@ impl Links {
         self.outgoing.contains_key(&connection)
             || self.incoming.contains_key(&connection)
             || self.probes.has(connection)
+    }
+
+    /// Whether an event is for these links.
+    #[inline]
+    pub fn concern<M>(&self, event: &Event<'_, M>) -> bool {
+        match *event {
+            Event::Accepted { listener, .. } => listener == Listener::Peer,
+            Event::Connected { .. } | Event::ConnectFailed { .. } => true,
+            Event::Received { connection, .. }
+            | Event::Sent { connection, .. }
+            | Event::Closed { connection, .. } => self.has(connection),
+            _ => false,
+        }
     }
 
     /// Returns a node's number of shards, once it is known.

@@ -16,7 +16,7 @@ use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::queues::{
-    AcknowledgeType, Acknowledgement, AcquiredRange, JobFailure, QueueError, QueuePartition,
+    AcknowledgeType, Acknowledgement, AcquiredRange, BLOCKING_OFFSET, JobFailure, QueueError, QueuePartition,
 };
 use ringmain_wire::peer::queues::{Acquire, DeadLetterCause, ShareSnapshot, UnfinishedRange};
 
@@ -176,6 +176,17 @@ impl Deliveries {
                 + self.available.range(..log.start).count() as u64,
             problem: None,
         }
+    }
+
+    /// Says that further records wait because too many are unfinished, if they do, and most of all for which key.
+    pub(crate) fn describe_limit(&self, cx: &Context<'_>) -> Option<String> {
+        let is_stopped = self.unfinished.len() >= cx.settings.locks_max && self.available.is_empty();
+        (is_stopped && self.failed.is_empty() && self.next < cx.log.readable_end).then(|| {
+            let key = self.order.as_ref().and_then(KeyOrder::most_frequent);
+            let key = key.map(|(first, count)| format!(", and {count} of them{BLOCKING_OFFSET}{first}"));
+            let (count, key) = (self.unfinished.len(), key.unwrap_or_default());
+            format!("its {count} unfinished jobs are all that share.partition.max.record.locks allows{key}")
+        })
     }
 
     pub(crate) const fn deadline(&self) -> Option<Mono> {
@@ -381,6 +392,14 @@ impl Deliveries {
         let now = cx.now.mono;
         self.is_read_only = cx.log.is_read_only;
         self.read_only_failure_at.take_if(|_| !cx.log.is_read_only);
+        // They would keep their keys, and their places below the limit, until their delays end.
+        let removed = self.unfinished.range(..cx.log.start);
+        let removed = removed.filter(|(_, it)| matches!(it.state, State::Delayed { .. } | State::Waiting));
+        for offset in removed.map(|(&offset, _)| offset).collect::<Vec<_>>() {
+            self.finish(offset);
+            self.expired += 1;
+            cx.counters.expired += 1;
+        }
         if self.scan_at.is_none_or(|due| now < due) {
             return;
         }

@@ -53,6 +53,13 @@ impl KeyOrder {
         self.keys.get(&offset).is_some_and(|&key| self.first_with(key) != Some(offset))
     }
 
+    /// Returns the first offset of the key with the most records, and their number, if that is more than one.
+    pub(crate) fn most_frequent(&self) -> Option<(Offset, usize)> {
+        let all = Vec::from_iter(&self.by_key);
+        let most = all.chunk_by(|one, next| one.0 == next.0).max_by_key(|records| records.len())?;
+        (most.len() > 1).then(|| (most[0].1, most.len()))
+    }
+
     fn first_with(&self, key: KeyHash) -> Option<Offset> {
         self.by_key.range((key, Offset::ZERO)..=(key, Offset(i64::MAX))).next().map(|&(_, offset)| offset)
     }

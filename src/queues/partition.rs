@@ -126,7 +126,7 @@ impl SharePartition {
     /// Describes the state, unless the coordinator's `token` shows that it is outdated.
     pub(crate) fn progress(&self, cx: &Context<'_>, token: u64) -> Option<QueuePartition> {
         (self.writer.token == Some(token)).then(|| QueuePartition {
-            problem: self.dead_letters.problem.clone(),
+            problem: self.dead_letters.problem.clone().or_else(|| self.deliveries.describe_limit(cx)),
             ..self.deliveries.progress(self.handle.key.partition, &cx.log)
         })
     }

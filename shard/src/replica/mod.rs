@@ -482,12 +482,6 @@ impl Replicas {
         self.outbox.poll(store.durable_upto())
     }
 
-    /// Returns whether [`poll_message`](Self::poll_message) may return one.
-    #[inline]
-    pub fn has_messages(&self) -> bool {
-        !self.outbox.is_empty()
-    }
-
     /// Returns the next leader change.
     pub fn poll_change(&mut self) -> Option<LeaderChange> {
         self.changes.pop_front()

@@ -33,12 +33,6 @@ impl Outbox {
         self.own.push_back((sequence, message));
     }
 
-    /// Returns whether there is no message for another node.
-    #[inline]
-    pub(super) fn is_empty(&self) -> bool {
-        self.ready.is_empty() && self.waiting.is_empty()
-    }
-
     /// Returns the next message for another node, given that everything up to `durable` is durable.
     pub(super) fn poll(&mut self, durable: Sequence) -> Option<(NodeId, Message)> {
         let due = self.waiting.pop_front_if(|(sequence, ..)| *sequence <= durable);

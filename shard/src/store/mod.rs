@@ -375,13 +375,6 @@ impl Store {
         }
     }
 
-    /// Returns the part of the [`deadline`](Self::deadline) that appends and completed writes set, and that must be met exactly.
-    pub fn log_deadline(&self) -> Option<Mono> {
-        let is_open = !self.abandoned && !self.closing;
-        let prefault = (is_open && self.should_prefault()).then(Mono::default);
-        earliest([self.commit.deadline_ns().map(Mono), prefault]).filter(|_| !self.failed)
-    }
-
     /// Records that the broker last wrote at `time`. A wall clock that is far from it may be wrong.
     pub fn set_last_seen(&mut self, time: TimestampMs) {
         self.retention.set_last_seen(time);
@@ -490,13 +483,16 @@ impl Store {
     }
 
     /// The part of [`finish_turn`](Self::finish_turn) that is enough unless the store [needs maintenance](Self::needs_maintenance).
-    pub fn finish_writes<M>(&mut self, now: Now, effects: &mut Effects<M>) {
+    ///
+    /// Returns the part of the [`deadline`](Self::deadline) that appends and completed writes set, and that must be met exactly.
+    pub fn finish_writes<M>(&mut self, now: Now, effects: &mut Effects<M>) -> Option<Mono> {
         self.start_groups(now, effects);
         self.sync_log(now, effects);
         self.commit.prefault_next_block();
         if self.should_prefault() {
             self.commit.prefault_more();
         }
+        earliest([self.commit.deadline_ns().map(Mono), self.should_prefault().then(Mono::default)])
     }
 
     /// Returns the next completed wait.

@@ -3,6 +3,8 @@
 use ringmain_client::{QueuePartition, TimestampMs};
 use ringmain_wire::plural::counted;
 
+use ringmain_wire::native::queues::BLOCKING_OFFSET;
+
 use super::{Finding, GroupStatus, age};
 
 /// A job that is older than this is late. It is twice the default lock duration.
@@ -26,7 +28,20 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
             let what = format!("the leader of {topic}/{index} has not responded");
             add("partition_unavailable", true, what, "see: ringmain cluster health".to_owned());
         }
-        if let Some(problem) = &partition.problem {
+        if let Some(problem) = partition.problem.as_ref().filter(|_| partition.pending_dead_letters == 0) {
+            let key = problem.rsplit_once(BLOCKING_OFFSET).map(|(_, offset)| {
+                format!(
+                    "; to see that key: ringmain topic consume {topic} -p {index} --from {offset} -n 1 -f %k"
+                )
+            });
+            let advice = format!("let those finish, or raise the limit{}", key.unwrap_or_default());
+            add(
+                "at_lock_limit",
+                true,
+                format!("{topic}/{index} delivers no further jobs: {problem}"),
+                advice,
+            );
+        } else if let Some(problem) = &partition.problem {
             let letters = counted(partition.pending_dead_letters, "dead letter");
             let what = format!("{letters} of {topic}/{index} cannot be written: {problem}");
             let advice = format!(
@@ -67,8 +82,8 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     });
     let late =
         oldest.filter(|(ms, it)| *ms > LATE_AFTER_MS && it.problem.is_none()).max_by_key(|(ms, _)| *ms);
-    // HTTP workers are not members, so only their locks show that they exist.
-    if waiting > 0 && locked == 0 && group.members.is_empty() {
+    // HTTP workers are not members, so only their locks show that they exist. Jobs may also wait for the key of a delayed one.
+    if waiting > 0 && locked + delayed == 0 && group.members.is_empty() {
         let what =
             format!("it has {}, and no worker is connected or holds one", counted(waiting, "waiting job"));
         let advice =
@@ -81,8 +96,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
         );
         if waiting > 0 {
             let advice = format!(
-                "start more workers for {topic}; if some are idle, raise share.partition.max.record.locks, or with share.ordering=key see which key holds the others up: ringmain topic consume {topic} -p {} --from {start} -n 1 -f %k",
-                partition.index
+                "start more workers for {topic}; if some are idle, jobs wait for earlier ones with their keys, or for share.partition.max.record.locks"
             );
             add("too_slow", true, what, advice);
         } else {

@@ -382,6 +382,8 @@ impl<'a> Drill<'a> {
         let mut access = self.access_changes.take()?;
         let reverse = async {
             let reversal = reversal.without_access(access.first.clone());
+            // A topic may have been deleted since the promotion.
+            let promoted = &checks::status(&reversal.new, name).await?;
             lost = reversal.reverse(promoted, false, None, format).await?.saved_records();
             checks::caught_up(&reversal.old, name, promoted).await
         };

@@ -105,21 +105,13 @@ impl ShardState {
     }
 
     /// Sends the local replicas' outgoing messages.
-    #[inline]
     pub(crate) fn send_replication_messages(&mut self) {
-        let Some(cluster) = &mut self.cluster else { return };
-        if cluster.replicas.has_messages() || cluster.has_backlog() {
-            self.send_backlog();
-        } else {
-            cluster.replicas.note_congested(Vec::new());
-        }
-    }
-
-    #[inline(never)]
-    fn send_backlog(&mut self) {
         self.queue_replication_messages();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         let Backlog { queues, frame, .. } = &mut cluster.backlog;
+        if queues.is_empty() {
+            return cluster.replicas.note_congested(Vec::new());
+        }
         let may_begin = cluster.past.may_begin(cluster.now, links);
         for &mut (peer, ref mut messages) in queues {
             let may_send = may_begin && cluster.past.has_report_from(peer.node, links);

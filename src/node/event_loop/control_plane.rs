@@ -86,11 +86,6 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     debug_assert_eq!(tasks::find_unscheduled(host), None, "a task has work but no timer");
 }
 
-/// Returns when the first part of the shard has work, if no event comes before.
-pub(super) fn deadline(host: &ShardHost) -> Option<Mono> {
-    earliest([request_deadline(host), background_deadline(host)])
-}
-
 /// Returns the deadline of the work that no request waits for. Records may bring it forward, which can go unnoticed until the control
 /// plane's next run.
 pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
@@ -103,10 +98,9 @@ pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
     ])
 }
 
-/// Returns the deadline of the work that requests and their records give rise to.
+/// Returns the deadline of the work that requests give rise to.
 pub(super) fn request_deadline(host: &ShardHost) -> Option<Mono> {
     earliest([
-        host.state.store.log_deadline().filter(|_| host.state.frozen_until().is_none()),
         host.requests.deadline(),
         host.clients.frame_memory_budget.deadline(),
         host.data.congestion.deadline(),

@@ -2,7 +2,7 @@
 
 use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
-use ringmain_shard::time::Now;
+use ringmain_shard::time::{Now, earliest};
 
 use super::control_plane;
 use crate::cluster::Cluster;
@@ -50,11 +50,11 @@ pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects
         return false;
     }
     let before = effects.len();
-    host.state.store.finish_writes(now, effects);
+    let log = host.state.store.finish_writes(now, effects);
     if !host.clients.turns.control.is_scheduled() {
         let background = control_plane::background_deadline(host);
         host.clients.turns.control.schedule(now.mono, background);
     }
-    let deadline = control_plane::request_deadline(host);
+    let deadline = earliest([log, control_plane::request_deadline(host)]);
     effects.len() == before && host.clients.turns.control.try_skip(now.mono, deadline)
 }

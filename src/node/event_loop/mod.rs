@@ -17,7 +17,7 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::Host;
 use ringmain_shard::store::is_log_write;
-use ringmain_shard::time::{Mono, Now};
+use ringmain_shard::time::{Mono, Now, earliest};
 use ringmain_wire::ids::ShardId;
 
 use crate::host::ShardHost;
@@ -50,7 +50,7 @@ impl Host for ShardHost {
         if let Some(cluster) = &mut self.state.cluster {
             cluster.replicas.handle_time(now.mono, &mut self.state.store);
         }
-        if self.is_for_links(&event) {
+        if self.state.links.as_ref().is_some_and(|links| links.concern(&event)) {
             return self.handle_link(now, event, effects);
         }
         match event {
@@ -120,7 +120,9 @@ impl Host for ShardHost {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.clients.turns.control.deadline().or_else(|| control_plane::deadline(self))
+        self.clients.turns.control.deadline().or_else(|| {
+            earliest([control_plane::request_deadline(self), control_plane::background_deadline(self)])
+        })
     }
 }
 

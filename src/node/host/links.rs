@@ -2,7 +2,7 @@
 
 use ringmain_peer::{Links, Proof};
 use ringmain_shard::effect::Effects;
-use ringmain_shard::event::{Event, Listener};
+use ringmain_shard::event::Event;
 use ringmain_shard::time::{Mono, Now};
 
 use super::ShardHost;
@@ -91,20 +91,7 @@ impl ShardHost {
         self.state.links.as_ref()
     }
 
-    /// Returns whether an event concerns a connection with another node.
-    #[inline]
-    pub(crate) fn is_for_links(&self, event: &Event<'_, Mail>) -> bool {
-        self.state.links.as_ref().is_some_and(|links| match *event {
-            Event::Accepted { listener, .. } => listener == Listener::Peer,
-            Event::Connected { .. } | Event::ConnectFailed { .. } => true,
-            Event::Received { connection, .. }
-            | Event::Sent { connection, .. }
-            | Event::Closed { connection, .. } => links.has(connection),
-            _ => false,
-        })
-    }
-
-    /// Handles such an event.
+    /// Handles an event that [concerns](Links::concern) the links.
     pub(crate) fn handle_link(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
         let Some(links) = &mut self.state.links else { return };
         let Now { mono, .. } = now;
@@ -147,15 +134,10 @@ impl ShardHost {
         self.handle_link_events(now, effects);
     }
 
-    #[inline]
     fn handle_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if self.state.links.as_ref().is_some_and(Links::has_events) {
-            self.drain_link_events(now, effects);
+        if !self.state.links.as_ref().is_some_and(Links::has_events) {
+            return;
         }
-    }
-
-    #[cold]
-    fn drain_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         while let Some(event) = self.state.links.as_mut().and_then(Links::poll_event) {
             self.handle_link_event(now, event, effects);
         }

@@ -14,7 +14,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{
     JobFailure, MEMBER_ID_BYTES_MAX, QueueError, QueueFetchRequest, QueueFetchResponse, QueueGroupRequest,
-    QueueGroupResponse,
+    QueueGroupResponse, QueuePartition,
 };
 use ringmain_wire::peer::queues::{CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply};
 
@@ -249,7 +249,10 @@ pub(super) fn handle_progress(host: &mut ShardHost, ticket: u64, index: usize, r
         && let Ok(position) =
             description.partitions.binary_search_by_key(&progress.partition, |it| it.partition)
     {
-        description.partitions[position] = progress;
+        // A leader that has not loaded the state knows no locks and delays.
+        let stored = &mut description.partitions[position];
+        let (locked, delayed) = (progress.locked.max(stored.locked), progress.delayed.max(stored.delayed));
+        *stored = QueuePartition { locked, delayed, ..progress };
     }
     respond_if_complete(host, ticket, pending);
 }

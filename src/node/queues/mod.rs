@@ -196,7 +196,7 @@ impl Queues {
 pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) -> bool {
     if !host.life.is_serving() && !core::mem::replace(&mut host.data.queues.is_closing, true) {
         host.data.queues.note_moved();
-        routing::abandon_remote_requests(host, now.mono, effects);
+        host.abandon_requests_where(now.mono, |_, request| routing::is_for_queues(request), effects);
     }
     if !host.data.queues.unconfirmed.is_empty() {
         partitions::poll_unconfirmed(host, now.mono);

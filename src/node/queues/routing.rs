@@ -198,11 +198,7 @@ pub(crate) fn handle_peer_response(host: &mut ShardHost, frame: &PeerFrame<'_>) 
     }
 }
 
-pub(super) fn abandon_remote_requests(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
-    host.abandon_requests_where(now, |_, request| is_for_queues(request), effects);
-}
-
-const fn is_for_queues(request: &RemoteRequest) -> bool {
+pub(super) const fn is_for_queues(request: &RemoteRequest) -> bool {
     matches!(request, RemoteRequest::Queue(_))
 }
 

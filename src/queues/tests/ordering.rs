@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use ringmain_metadata::share_settings::BackoffMode;
 use ringmain_wire::batch::{BatchBuilder, Codec};
-use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::ids::{Offset, TimestampMs};
 use ringmain_wire::native::queues::AcknowledgeType::{Accept, Reject, Release, Renew};
-use ringmain_wire::peer::queues::ShareReply;
+use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
 use super::World;
 
@@ -118,4 +118,27 @@ fn a_new_leader_keeps_delays_and_locks_until_they_end() {
     world.acknowledge("bob", &[2], Accept);
     world.pass(Duration::from_secs(90));
     assert_eq!(fetch(&mut world, "bob"), [0]);
+}
+
+#[test]
+fn a_delayed_record_that_retention_removes_gives_up_its_key() {
+    let mut world = ordered("a");
+    produce(&mut world, "a", Codec::None);
+    let settings = &mut world.log.settings;
+    (settings.backoff, settings.backoff_delay) = (BackoffMode::Fixed, Duration::from_secs(600));
+    assert_eq!(fetch(&mut world, "ann"), [0]);
+    world.acknowledge("ann", &[0], Release);
+    world.log.start = Offset(1);
+    world.pass(Duration::from_secs(5));
+    assert_eq!((fetch(&mut world, "ann"), world.leader.counters().expired), (vec![1], 1));
+}
+
+#[test]
+fn a_partition_at_its_limit_names_the_key_that_fills_it() {
+    let mut world = ordered(&format!("q{}b", "h".repeat(150)));
+    world.log.settings.locks_max = 100;
+    assert_eq!(fetch(&mut world, "ann"), [0, 1]);
+    let ticket = world.send(LeaderOperation::Describe(1, ShareSnapshot::starting_at(Offset::ZERO)));
+    let ShareReply::Progress(progress) = &world.replies[&ticket] else { panic!("no progress") };
+    assert!(progress.problem.as_ref().unwrap().ends_with("99 of them have the key of offset 1"));
 }

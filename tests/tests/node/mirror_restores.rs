@@ -180,3 +180,23 @@ fn a_restored_source_brings_back_neither_users_nor_the_readers_of_later_dead_let
     wait(|| west.run_as("bob", "topic consume payroll -n 1"), Result::is_ok).unwrap();
     assert_eq!(copies::readers(&west, "dead"), [""; 0]);
 }
+
+#[test]
+fn records_wait_while_the_source_hides_its_acls() {
+    let (east, west) = start();
+    let right = "--user link --operation describe --cluster";
+    east.run(&format!(
+        "user create link --password-file password
+         acl allow --user link --operation all --topic *
+         acl allow --user link --operation all --group *
+         acl allow {right}"
+    ));
+    west.run(&mirror_as("link", &east));
+    wait_for_values(&west, "orders", &[1, 2, 3]);
+    east.run(&format!("acl remove {right}"));
+    wait_for_status(&west, "revocations cannot be read");
+    east.produce("orders", "4");
+    assert_eq!(west.run("topic consume orders -e").lines().filter(|line| *line == "4").count(), 0);
+    east.run(&format!("acl allow {right}"));
+    wait_for_values(&west, "orders", &[1, 2, 3, 4]);
+}

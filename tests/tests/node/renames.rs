@@ -128,3 +128,28 @@ fn a_standby_learns_what_a_topic_gained_before_the_source_deleted_it() {
     node.restart("");
     wait(|| topics.map(|topic| readers(&node, topic)), |readers| *readers == [["cy"]; 3]);
 }
+
+#[test]
+fn a_standbys_own_copies_follow_a_rename_although_it_has_purged_their_original() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    node.run(&mirror_of(&source));
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    source.run("topic delete payroll");
+    node.run("topic delete payroll --now");
+    source.run("acl deny --user cy --operation read --topic later\ntopic undelete payroll --as later");
+    wait(|| readers(&node, "dead"), Vec::is_empty);
+}
+
+#[test]
+fn deleting_a_stopped_topic_spares_the_readers_of_its_mirrored_new_name() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run("acl allow --user bob --operation read --topic payroll");
+    node.run(&mirror_of(&source));
+    source.run("topic delete payroll\ntopic create payroll\ntopic undelete payroll --as copy");
+    wait(|| node.run_as("root", "topic describe payroll").unwrap(), |it| it.contains("acl.inherit.from"));
+    node.run("topic delete payroll");
+    assert_eq!(readers(&node, "copy"), ["bob", "cy"]);
+}

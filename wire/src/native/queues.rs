@@ -153,6 +153,9 @@ impl AcquiredRange {
     }
 }
 
+/// Precedes the offset at the end of a [`QueuePartition::problem`] that names a key.
+pub const BLOCKING_OFFSET: &str = " have the key of offset ";
+
 /// What a worker says about the records that it releases or rejects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -345,6 +348,6 @@ pub struct QueuePartition {
     pub pending_dead_letters: u32,
     /// The unfinished offsets that retention has removed.
     pub expired: u64,
-    /// Why dead letters cannot be written, and what to do.
+    /// Why dead letters cannot be written, and what to do. If there are none: why no further records are delivered.
     pub problem: Option<String>,
 }

@@ -105,9 +105,10 @@ impl Coordinator {
                 ShareReply::Client(self.share_heartbeat(now, name, beat, metadata)?, Vec::new()),
                 Vec::new(),
             )),
-            QueueAction::Describe => {
-                Ok((group.ok_or(QueueError::UnknownGroup)?.describe(name, metadata.catalog), Vec::new()))
-            }
+            QueueAction::Describe => Ok((
+                group.ok_or(QueueError::UnknownGroup)?.describe(now.wall, name, metadata.catalog),
+                Vec::new(),
+            )),
             _ if group.is_some_and(|group| group.members.count() > 0) => Err(QueueError::NotEmpty),
             QueueAction::AlterOffsets(offsets) => self.alter_share_offsets(name, &offsets, metadata.catalog),
             QueueAction::DeleteOffsets(mut topics) => {
@@ -321,7 +322,9 @@ impl Coordinator {
     pub(super) fn forget_share_topics(&mut self, now: Now, topics: &[TopicId]) {
         let groups =
             self.shares.by_name.iter().map(|(name, group)| (name.clone(), tombstones(group, topics)));
-        for (name, records) in groups.filter(|(_, records)| !records.is_empty()).collect::<Vec<_>>() {
+        for (name, mut records) in groups.filter(|(_, records)| !records.is_empty()).collect::<Vec<_>>() {
+            // All records of a topic that is created again are written after the group began.
+            records.push(ShareRecord::BeginsAtStart);
             self.write_share(now, &name, records, AppendAction::Nothing);
         }
     }

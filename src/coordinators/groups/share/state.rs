@@ -3,7 +3,7 @@
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::queues::{
     QueueDescription, QueueGroupResponse, QueuePartition, SHARE_PROTOCOL_TYPE,
 };
@@ -135,19 +135,24 @@ impl ShareGroup {
     }
 
     /// Describes the group as far as the coordinator knows it. The partitions' leaders add the rest.
-    pub(super) fn describe(&self, name: &str, catalog: &Catalog) -> ShareReply {
+    pub(super) fn describe(&self, now: TimestampMs, name: &str, catalog: &Catalog) -> ShareReply {
         let (unused, not_begun) = (ShareSnapshot::starting_at(Offset::ZERO), self.not_begun(name, catalog));
         let stored = self.partitions.iter().map(|(&id, stored)| (id, stored.token, &stored.state));
         let mut all: Vec<_> = stored.chain(not_begun.into_iter().map(|id| (id, 0, &unused))).collect();
         all.sort_by_key(|&(id, ..)| id);
         let describe = |(partition, token, state): (PartitionId, u64, &ShareSnapshot)| {
+            let timers = self.partitions.get(&partition).into_iter().flat_map(|stored| &stored.timers);
+            let count = |is_lock: bool| {
+                let running = timers.clone().filter(|it| it.until > now && it.holder.is_some() == is_lock);
+                running.map(|timer| u32::from(timer.records)).sum()
+            };
             let described = QueuePartition {
                 partition,
                 topic: catalog.visible_topic_of(partition)?.name.clone(),
                 start: state.start(),
                 lag: None,
-                locked: 0,
-                delayed: 0,
+                locked: count(true),
+                delayed: count(false),
                 pending_dead_letters: state.pending_dead_letters(),
                 expired: state.expired,
                 problem: None,
