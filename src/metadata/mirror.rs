@@ -2,6 +2,8 @@
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
+use std::collections::VecDeque;
+
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::{AlterQuota, Quotas};
 use ringmain_access::user_export::fingerprint;
@@ -85,6 +87,19 @@ pub struct Mirrors {
     pub(crate) displaced: SortedSet<TopicId>,
     /// The topics that were being copied when they went to the trash, each with its mirror and its id at the source.
     pub trashed: SortedMap<TopicId, (String, TopicId)>,
+    /// The latest of those that have been purged. Backups may still have their records.
+    pub purged: VecDeque<PurgedTopic>,
+}
+
+/// A mirrored topic that has been purged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PurgedTopic {
+    pub id: TopicId,
+    pub mirror: String,
+    /// Its id at the source.
+    pub source: TopicId,
+    /// Its name here, and then those that the source has given it.
+    pub names: Vec<String>,
 }
 
 /// A mirror.

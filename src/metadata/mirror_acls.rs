@@ -7,8 +7,10 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{MirrorOptions, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 
-use crate::mirror::{Mirror, Mirrors};
+use crate::mirror::{Mirror, Mirrors, PurgedTopic};
 use crate::mirror_updates::SourceAccessChange;
+
+const PURGED_MAX: usize = 1_000;
 
 /// What has become of an ACL that concerns a mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,7 +151,10 @@ impl Mirrors {
     pub(crate) fn handle_purged_topic(&mut self, id: TopicId, name: &str) {
         self.handle_deleted_topic(id, name);
         self.displaced.remove(&id);
-        self.trashed.remove(&id);
+        if let Some((mirror, source)) = self.trashed.remove(&id) {
+            self.purged.push_front(PurgedTopic { id, mirror, source, names: vec![name.to_owned()] });
+            self.purged.truncate(PURGED_MAX);
+        }
         for mirror in self.by_name.values_mut() {
             mirror.later_topics.remove(&id);
         }

@@ -7,7 +7,7 @@ use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, Scratch};
 use ringmain_wire::native::permissions::AclEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::catalog::{Catalog, PartitionChanges};
+use crate::catalog::{Catalog, LaterName, PartitionChanges};
 use crate::config::originals::inherit;
 use crate::mirror::{Mirror, MirrorChange};
 
@@ -28,7 +28,7 @@ pub enum MirrorUpdate {
     Pause(String),
     /// Adds to a mirror's [`left_out`](Mirror::left_out).
     LeaveOut { mirror: String, topics: Vec<StartKey> },
-    /// Has a hidden topic and its copies inherit the ACLs of a further name, such as the one that the source has given to their original.
+    /// Has a hidden or purged topic and its copies inherit the ACLs of a further name, such as the one that the source has given to their original.
     Inherit { topic: TopicId, name: String },
     /// Changes a mirror's [`SourceAccess`](crate::mirror_acls::SourceAccess), also before the mirror is created.
     TrackSource { mirror: String, change: SourceAccessChange },
@@ -142,6 +142,11 @@ impl Catalog {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.left_out.extend(topics));
             }
             MirrorUpdate::Inherit { topic, name } => {
+                if let Some(purged) = mirrors.purged.iter_mut().find(|it| it.id == topic) {
+                    let former = purged.names.last().cloned();
+                    purged.names.push(name.clone());
+                    self.remember_names([LaterName { topic, former, name: name.clone() }]);
+                }
                 self.handle_renamed(topic, &name);
                 self.topics.entry(topic).and_modify(|topic| inherit(&mut topic.configs, &name));
             }

@@ -198,7 +198,15 @@ mod tests {
         let mut catalog = Catalog::default();
         for setting in SHARE_SETTINGS {
             let (key, default) = (setting.key, setting.default_value(&GroupSettings::default()));
-            assert!(set(&mut catalog, Level::QUEUES, key, &default), "{key}");
+            assert_eq!(
+                set(&mut catalog, Level::QUEUES, key, &default),
+                !NEWER_SETTINGS.contains(&key),
+                "{key}"
+            );
+            assert!(
+                set(&mut catalog, Level::COPIES, key, &default) || !NEWER_SETTINGS.contains(&key),
+                "{key}"
+            );
             let row =
                 if default.is_empty() { format!("| `{key}` |") } else { format!("| `{key}` | `{default}`") };
             assert!(include_str!("../../docs/configuration.md").contains(&row), "{row}");

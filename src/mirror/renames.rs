@@ -164,6 +164,16 @@ impl Service<'_> {
         let protecting = self.find_protecting_names(client, mirror, metadata, &ids).await?;
         let by_id: SortedMap<_, _> = metadata.topics.iter().map(|(name, topic)| (topic.id, name)).collect();
         let catalog = self.host.catalog();
+        for purged in catalog.mirrors().purged.iter().filter(|it| it.mirror == mirror.spec.name) {
+            let current = by_id.get(&purged.source).filter(|_| purged.source != TopicId::default());
+            let new =
+                current.map(|name| local_name(mirror, name)).filter(|name| !purged.names.contains(name));
+            for name in purged.names.iter().skip(1).chain(&new) {
+                plan.originals.entry(name.clone()).or_default();
+            }
+            let inherit = |name| MirrorUpdate::Inherit { topic: purged.id, name }.into_command();
+            plan.renames.extend(current.zip(new).map(|(&topic, name)| (topic.clone(), inherit(name))));
+        }
         for it @ (copy, source) in detached(&catalog, mirror, metadata, &filter) {
             let mut names = SortedSet::from_iter(
                 source.and_then(|id| by_id.get(&id)).map(|name| local_name(mirror, name)),

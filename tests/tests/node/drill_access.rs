@@ -221,7 +221,7 @@ fn a_drill_keeps_dead_letters_readable_and_copies_a_denial_of_describing() {
     let (east, west) = start();
     create_users(&east);
     // A survey between the adoptions of the letters and of their topic would take that for a namesake.
-    east.run("topic create dead --set acl.inherit.from=orders");
+    east.run("topic create dead\ntopic alter dead --set acl.inherit.from=orders");
     (0..20).for_each(|index| drop(east.run(&format!("topic create filler-{index}"))));
     west.run(&format!("{} --users *", mirror_as("root", &east)));
     drill(&east, &west, || drop(west.run("acl deny --user eve --operation describe --topic orders")));

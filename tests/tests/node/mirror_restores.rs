@@ -189,10 +189,12 @@ fn records_wait_while_the_source_hides_its_acls() {
         "user create link --password-file password
          acl allow --user link --operation all --topic *
          acl allow --user link --operation all --group *
+         acl allow --user link --operation describe-configs --cluster
          acl allow {right}"
     ));
     west.run(&mirror_as("link", &east));
     wait_for_values(&west, "orders", &[1, 2, 3]);
+    assert!(west.run("acl list").contains("link"));
     east.run(&format!("acl remove {right}"));
     wait_for_status(&west, "revocations cannot be read");
     east.produce("orders", "4");

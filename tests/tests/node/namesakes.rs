@@ -272,5 +272,5 @@ fn a_limited_mirror_keeps_the_denials_of_a_topic_that_is_undeleted_here() {
     source.run("acl remove --user ann --operation read --topic payroll\nacl allow --user late --operation read --topic other");
     wait(|| node.run("acl list"), |acls| acls.contains("late"));
     let acls = node.run("acl list");
-    assert!(acls.lines().any(|acl| ["ann", "deny", "payroll"].iter().all(|it| acl.contains(it))), "{acls}");
+    assert!(acls.lines().any(|acl| ["ann", " no ", "payroll"].iter().all(|it| acl.contains(it))), "{acls}");
 }

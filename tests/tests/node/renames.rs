@@ -131,15 +131,19 @@ fn a_standby_learns_what_a_topic_gained_before_the_source_deleted_it() {
 
 #[test]
 fn a_standbys_own_copies_follow_a_rename_although_it_has_purged_their_original() {
-    let (source, node) = (start(""), Served::start(""));
+    let bucket = directory();
+    let (source, node) = (start(""), Served::start(&format!("--tier file://{}", bucket.path().display())));
     create_users(&node);
     node.run(&mirror_of(&source));
     node.run(DEAD_LETTER);
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
     assert_eq!(readers(&node, "dead"), ["cy"]);
     source.run("topic delete payroll");
     node.run("topic delete payroll --now");
     source.run("acl deny --user cy --operation read --topic later\ntopic undelete payroll --as later");
     wait(|| readers(&node, "dead"), Vec::is_empty);
+    node.run("backup restore payroll --as restored");
+    assert_eq!(readers(&node, "restored"), [""; 0]);
 }
 
 #[test]

@@ -88,9 +88,11 @@ impl Coordinator {
         let action = match operation {
             CoordinatorOperation::Load { partition, initial, topic_partitions } => {
                 let load = LoadState { partition, initial, topic_partitions, ..LoadState::default() };
-                return self.load_share_partition(name, load, false);
+                return self.load_share_partition(name, load, metadata.catalog, false);
             }
-            CoordinatorOperation::LoadState(load) => return self.load_share_partition(name, *load, true),
+            CoordinatorOperation::LoadState(load) => {
+                return self.load_share_partition(name, *load, metadata.catalog, true);
+            }
             CoordinatorOperation::Write { partition, token, sequence, state } => {
                 let save = SaveState { partition, token, sequence, state, ..SaveState::default() };
                 return Ok(self.save_share_partition(now, name, save, false));
@@ -150,6 +152,7 @@ impl Coordinator {
         &mut self,
         name: &Name,
         LoadState { partition, initial, topic_partitions, prefers_earliest, log_start }: LoadState,
+        catalog: &Catalog,
         is_upgraded: bool,
     ) -> Outcome {
         let (token, group) = (self.ids.next_random(), self.shares.by_name.get(name));
@@ -167,6 +170,9 @@ impl Coordinator {
             None => {
                 self.check_share_capacity(name, 1)?;
                 let mut initial = initial.ok_or(QueueError::UnknownGroup)?;
+                // A topic in the trash keeps its state.
+                let is_deleted = |id: &PartitionId| catalog.trashed_at(id.topic).is_some();
+                begins_at_start |= group.is_some_and(|group| group.partitions.keys().any(is_deleted));
                 // Its jobs must not be skipped because a Kafka client is the first to ask for them.
                 if begins_at_start && prefers_earliest.is_some() {
                     initial.next = log_start;
