@@ -125,6 +125,8 @@ pub struct Mirror {
     pub users: SortedMap<String, Vec<String>>,
     /// The latest fingerprints that its users have had before they were changed or deleted.
     pub former_users: SortedMap<String, Vec<String>>,
+    /// What those were when it was last given a restored source.
+    pub former_users_at_restore: SortedMap<String, Vec<String>>,
     /// The [starts](MirroredTopic::starts) of topics that it has not created yet.
     pub starts: SortedMap<StartKey, Vec<Offset>>,
     /// The source's topics that it does not create: those that were deleted or failed over after their promotion, and copies of this
@@ -273,6 +275,9 @@ impl Catalog {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
                 before_promotion.remove(&spec.name);
                 let mirror = by_name.entry(spec.name.clone()).or_default();
+                if mirror.cluster != cluster {
+                    mirror.former_users_at_restore = mirror.former_users.clone();
+                }
                 (mirror.spec, mirror.cluster, mirror.scratch) = (spec, cluster, scratch);
                 mirror.is_paused = matches!(self.storage.restore, ClusterRestore::Running(_));
                 return self.apply(&Record::ProducerIds { next: producers_from });

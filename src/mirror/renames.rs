@@ -3,7 +3,6 @@
 //! mirrored topic that has been purged since.
 
 use ringmain_metadata::catalog::{Catalog, Topic};
-use ringmain_metadata::config::originals::is_qualified;
 use ringmain_metadata::config::{ACL_INHERIT_FROM, DEAD_LETTERS};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::inherited_acls::{HAS_TOPIC_ID_RESOURCE, TOPIC_ID_RESOURCE};
@@ -34,6 +33,12 @@ fn detached<'a>(
     let is_later = |topic: &Topic| {
         mirrors.by_name.get(&mirror.spec.name).is_some_and(|it| it.later_topics.contains(&topic.id))
     };
+    let purged = mirrors.purged.iter().filter(|it| it.mirror == mirror.spec.name);
+    let purged: SortedSet<&str> = purged
+        .flat_map(|it| &it.names)
+        .map(|it| &**it)
+        .filter(|name| catalog.by_name(name).is_none())
+        .collect();
     let source_of = |topic: &Topic| {
         let current = metadata.topics.get(source_name(mirror, &topic.name)).map(|it| it.id);
         match (mirrors.topics.get(&topic.id), mirrors.trashed.get(&topic.id)) {
@@ -45,12 +50,7 @@ fn detached<'a>(
             _ => {
                 let is_reversed = mirror.options.adopts_acls && !topic.is_internal() && !is_later(topic);
                 // A topic that is still stored here passes its new names on by itself.
-                let is_purged = |name: &str| {
-                    name.strip_prefix(&mirror.options.prefix).is_some_and(|name| filter.matches(name))
-                        && !is_qualified(name)
-                        && catalog.stored_topics().all(|it| it.name != name)
-                };
-                let is_own_copy = mirror.scratch.is_none() && topic.originals().any(is_purged);
+                let is_own_copy = topic.originals().any(|name| purged.contains(name));
                 (is_reversed && current.is_none() && filter.matches(&topic.name) || is_own_copy)
                     .then_some(None)
             }

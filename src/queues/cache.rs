@@ -42,13 +42,13 @@ struct Chunk {
 }
 
 impl Chunk {
-    fn add_batch(&mut self, header: &BatchHeader, batch: Bytes, group: &str) {
+    fn add_batch(&mut self, header: &BatchHeader, batch: Bytes, queue: (&str, &str)) {
         let base = header.base_offset;
         self.push(base, Content::Gap);
         if header.is_control() || header.records == 0 {
             self.push(header.next_offset(), Content::Gap);
         } else if (header.records < header.offsets() || header.is_transactional())
-            && let Ok(offsets) = record_offsets(&batch, group)
+            && let Ok(offsets) = record_offsets(&batch, queue)
         {
             for run in offsets.chunk_by(|one, next| one.plus(1) == *next) {
                 self.push(run[0], Content::Gap);
@@ -69,14 +69,15 @@ impl Chunk {
 }
 
 /// Leaves out the records that a redrive, which always uses a transaction, has sent for another group alone.
-fn record_offsets(batch: &[u8], group: &str) -> Result<Vec<Offset>, BatchError> {
+fn record_offsets(batch: &[u8], (topic, group): (&str, &str)) -> Result<Vec<Offset>, BatchError> {
     let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?;
     let mut offsets = Vec::new();
     for record in &reader {
         let mut record = record?;
         let only = record.headers.find(|(name, _)| *name == ONLY_GROUP.as_bytes());
+        let only = only.and_then(|(_, value)| value?.strip_prefix(topic.as_bytes())?.strip_prefix(b"/"));
         let is_for_other =
-            reader.header().is_transactional() && only.is_some_and(|(_, it)| it != Some(group.as_bytes()));
+            reader.header().is_transactional() && only.is_some_and(|it| it != group.as_bytes());
         offsets.extend((!is_for_other).then_some(record.offset));
     }
     Ok(offsets)
@@ -116,7 +117,7 @@ impl Cache {
             ReadResult::Batches(bytes) => {
                 chunk.bytes = bytes.len();
                 for (header, batch) in Batches::new(&bytes).map_while(Result::ok) {
-                    chunk.add_batch(&header, bytes.slice_ref(batch), group);
+                    chunk.add_batch(&header, bytes.slice_ref(batch), (cx.log.topic, group));
                 }
             }
             ReadResult::RemovedBelow(start) => chunk.push(start, Content::Expired),

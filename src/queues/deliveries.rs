@@ -365,7 +365,8 @@ impl Deliveries {
         for offset in offsets.map(|(&offset, _)| offset).collect::<Vec<_>>() {
             self.errors.extend(error.clone().map(|error| (offset, error)));
             if let Some(delay_ms) = failure.delay_ms.filter(|_| !self.failed.contains(&offset)) {
-                let until = Expiry::after(cx.now, Duration::from_millis(delay_ms.into()));
+                let delay_min = if cx.log.is_read_only { UNCOUNTED_DELAY_MIN } else { Duration::ZERO };
+                let until = Expiry::after(cx.now, Duration::from_millis(delay_ms.into()).max(delay_min));
                 self.set(offset, State::Delayed { until }, self.attempts(offset));
             }
         }

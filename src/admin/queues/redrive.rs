@@ -330,9 +330,11 @@ async fn send(
         transaction.flush().await?;
         for (letter, origin) in letters {
             let partitions = client.topic(&origin.topic).await?.partitions();
+            let only = only_group.map(|group| format!("{}/{group}", origin.topic));
             let mut headers = original_headers(letter);
-            headers
-                .extend(only_group.map(|group| (dead_letter::ONLY_GROUP.as_bytes(), Some(group.as_bytes()))));
+            headers.extend(
+                only.as_ref().map(|only| (dead_letter::ONLY_GROUP.as_bytes(), Some(only.as_bytes()))),
+            );
             let record = ProduceRecord {
                 partition: Some(origin.partition).filter(|index| index.get() < partitions),
                 timestamp: None,

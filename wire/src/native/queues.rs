@@ -36,7 +36,7 @@ pub mod dead_letter {
     pub const INHERITED: &str = "__dlq.errors.acl.inherit.from";
     /// The last error text that a worker has given. Kafka has no such header.
     pub const WORKER_ERROR: &str = "__dlq.errors.worker.message";
-    /// On a redriven record: the only queue that delivers it.
+    /// On a redriven record: `TOPIC/GROUP`, the only queue of that topic that delivers it. It has no effect where it is passed on to.
     pub const ONLY_GROUP: &str = "__dlq.errors.only.group";
     /// The id of the record's topic. Kafka has no such header.
     pub const TOPIC_ID: &str = "__dlq.errors.topic.id";

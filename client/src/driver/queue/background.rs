@@ -103,9 +103,16 @@ impl Member {
         failure: &JobFailure,
     ) -> Result<(), ClientError> {
         let Lock { partition, offset, .. } = self.lock().locks.remove(&serial).ok_or(ClientError::Closed)?;
-        let mut results =
-            self.client.fail_jobs(&self.group, &self.id, &[(partition, offset, kind)], failure).await;
-        results.remove(0)
+        let jobs = [(partition, offset, kind)];
+        let result = self.client.fail_jobs(&self.group, &self.id, &jobs, failure).await.remove(0);
+        // The job must not stay locked because older brokers refuse the details. The caller still learns of that.
+        if result.as_ref().is_err_and(|error| {
+            error.code() == crate::ErrorCode::UnsupportedVersion
+                || matches!(error, ClientError::Queue { code: QueueError::UpgradeIncomplete, .. })
+        }) {
+            self.client.acknowledge_jobs(&self.group, &self.id, &jobs).await.remove(0)?;
+        }
+        result
     }
 
     /// Sends a heartbeat. Returns the epoch of the next one and the time until it is due.
