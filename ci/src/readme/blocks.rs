@@ -40,7 +40,12 @@ pub(crate) enum BlockError {
     Unclassified(usize, String),
     /// The fence on this line is never closed.
     Unclosed(usize),
+    /// The command on this line is run, and names a port that any outgoing connection can take.
+    EphemeralPort(usize, u16),
 }
+
+/// The first port of Linux's default `ip_local_port_range`.
+const EPHEMERAL_PORT_MIN: u16 = 32768;
 
 /// Returns all shell blocks of `text`, or all errors in them.
 pub(crate) fn parse(text: &str) -> Result<Vec<Block>, Vec<BlockError>> {
@@ -75,7 +80,16 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Block>, Vec<BlockError>> {
             _ => errors.push(BlockError::Unclassified(opened, fence.information.to_owned())),
         }
     }
+    let run = blocks.iter().filter(|block| block.purpose != Purpose::Shown);
+    errors.extend(run.flat_map(|block| &block.commands).filter_map(find_ephemeral_port));
     if errors.is_empty() { Ok(blocks) } else { Err(errors) }
+}
+
+fn find_ephemeral_port(command: &ReadmeCommand) -> Option<BlockError> {
+    let after_hosts = command.text.split("127.0.0.1:").skip(1);
+    let mut ports =
+        after_hosts.filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok());
+    ports.find(|&port| port >= EPHEMERAL_PORT_MIN).map(|port| BlockError::EphemeralPort(command.line, port))
 }
 
 /// Returns the text with its fenced blocks replaced by empty lines, preserving line numbers.
@@ -169,6 +183,12 @@ impl fmt::Display for BlockError {
                 "{line}: ```{information} must say `run`, `full` or `shown: WHY` after its language"
             ),
             Self::Unclosed(line) => write!(out, "{line}: this block is never closed"),
+            Self::EphemeralPort(line, port) => {
+                write!(
+                    out,
+                    "{line}: an outgoing connection may hold port {port}; use one below {EPHEMERAL_PORT_MIN}"
+                )
+            }
         }
     }
 }
@@ -179,6 +199,13 @@ mod tests {
 
     fn command(line: usize, text: &str) -> ReadmeCommand {
         ReadmeCommand { line, text: text.to_owned() }
+    }
+
+    #[test]
+    fn a_command_that_is_run_names_no_ephemeral_port() {
+        let block = |marker| format!("```sh {marker}\npeers=1@127.0.0.1:7301,2@127.0.0.1:33102\n```\n");
+        assert_eq!(parse(&block("run")), Err(vec![BlockError::EphemeralPort(2, 33102)]));
+        assert!(parse(&block("shown: needs hosts")).is_ok());
     }
 
     #[test]
