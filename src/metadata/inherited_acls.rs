@@ -101,9 +101,12 @@ impl Catalog {
         let Some(topic) = self.by_id(id) else { return };
         let list = configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM).map(|entry| &entry.value);
         let new = Vec::from_iter(names(list).filter(|&name| topic.originals().all(|it| it != name)));
-        if new.is_empty() {
-            return;
+        // Otherwise the mirror would bring back the name that an operator has taken out.
+        let is_released = topic.originals().any(|it| names(list).all(|name| name != it));
+        if is_released {
+            self.storage.mirrors.detached.remove(&id);
         }
+        let Some(topic) = self.by_id(id).filter(|_| !new.is_empty()) else { return };
         let has_copies = self.copies_of(topic).next().is_some();
         let is_replaced = |it: &&Topic| {
             new.contains(&&*it.name) && self.trashed_at(it.id).is_some() && self.by_name(&it.name).is_some()

@@ -85,8 +85,9 @@ pub struct Mirrors {
     pub copied_acls: SortedSet<Acl>,
     /// The topics in the trash whose names a mirror has taken, and whose ACLs it may so have changed.
     pub(crate) displaced: SortedSet<TopicId>,
-    /// The topics that were being copied when they went to the trash, each with its mirror and its id at the source.
-    pub trashed: SortedMap<TopicId, (String, TopicId)>,
+    /// The topics that have records of a source's topic without following it, each with its mirror and that topic's id. They went to the
+    /// trash while they were being copied, or a reversal has not continued them.
+    pub detached: SortedMap<TopicId, (String, TopicId)>,
     /// The latest of those that have been purged. Backups may still have their records.
     pub purged: VecDeque<PurgedTopic>,
 }
@@ -134,6 +135,8 @@ pub struct Mirror {
     pub left_out: SortedSet<StartKey>,
     /// The source's topics that a reversal brings back. Copies of their earlier records here are copies of the same topics.
     pub returning: SortedSet<StartKey>,
+    /// The topics that were deleted after their promotion, with their ids at the source. A reversal protects the source's records by them.
+    pub deleted: SortedMap<TopicId, TopicId>,
     /// A drill has cut it off from its source.
     pub is_disconnected: bool,
 }
@@ -270,7 +273,8 @@ impl Catalog {
     }
 
     pub(crate) fn apply_mirror(&mut self, change: MirrorChange) -> PartitionChanges {
-        let Mirrors { by_name, topics, left_users, before_promotion, .. } = &mut self.storage.mirrors;
+        let Mirrors { by_name, topics, left_users, before_promotion, detached, .. } =
+            &mut self.storage.mirrors;
         match change {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
                 before_promotion.remove(&spec.name);
@@ -297,6 +301,7 @@ impl Catalog {
                     .zip(name)
                     .and_then(|(mirror, name)| mirror.starts.remove(&(name.clone(), source)));
                 let (is_first_copy, starts) = (new.is_some(), starts.unwrap_or_default());
+                detached.remove(&id);
                 topics.insert(
                     id,
                     MirroredTopic {

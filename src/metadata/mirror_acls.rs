@@ -141,17 +141,17 @@ impl Mirrors {
     pub(crate) fn handle_deleted_topic(&mut self, id: TopicId, name: &str) {
         let Some(topic) = self.topics.remove(&id) else { return };
         if topic.state != TopicState::Promoted {
-            self.trashed.insert(id, (topic.mirror, topic.source));
-        } else if let Some(mirror) = self.by_name.get_mut(&topic.mirror).filter(|mirror| !mirror.is_promoted)
-        {
-            mirror.left_out.insert((name.to_owned(), topic.source));
+            self.detached.insert(id, (topic.mirror, topic.source));
+        } else if let Some(mirror) = self.by_name.get_mut(&topic.mirror) {
+            mirror.deleted.insert(id, topic.source);
+            mirror.left_out.extend((!mirror.is_promoted).then(|| (name.to_owned(), topic.source)));
         }
     }
 
     pub(crate) fn handle_purged_topic(&mut self, id: TopicId, name: &str) {
         self.handle_deleted_topic(id, name);
         self.displaced.remove(&id);
-        if let Some((mirror, source)) = self.trashed.remove(&id) {
+        if let Some((mirror, source)) = self.detached.remove(&id) {
             self.purged.push_front(PurgedTopic { id, mirror, source, names: vec![name.to_owned()] });
             self.purged.truncate(PURGED_MAX);
         }

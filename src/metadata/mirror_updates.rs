@@ -32,6 +32,8 @@ pub enum MirrorUpdate {
     Inherit { topic: TopicId, name: String },
     /// Changes a mirror's [`SourceAccess`](crate::mirror_acls::SourceAccess), also before the mirror is created.
     TrackSource { mirror: String, change: SourceAccessChange },
+    /// Adds to the [`detached`](crate::mirror::Mirrors::detached) topics: each with the id of its copy at the mirror's source.
+    Detach { mirror: String, topics: Vec<(TopicId, TopicId)> },
 }
 
 /// A change to a [`SourceAccess`](crate::mirror_acls::SourceAccess).
@@ -84,7 +86,11 @@ impl MirrorUpdate {
         }
         !matches!(
             self,
-            Self::Fence(..) | Self::AddLaterTopics { .. } | Self::LeaveOut { .. } | Self::Pause(_)
+            Self::Fence(..)
+                | Self::AddLaterTopics { .. }
+                | Self::LeaveOut { .. }
+                | Self::Detach { .. }
+                | Self::Pause(_)
         )
     }
 }
@@ -152,6 +158,13 @@ impl Catalog {
             }
             MirrorUpdate::TrackSource { mirror, change } => {
                 mirrors.source_access.entry(mirror).or_default().apply(change);
+            }
+            MirrorUpdate::Detach { mirror, topics } => {
+                for (id, source) in topics {
+                    if self.topics.contains_key(&id) && !mirrors.topics.contains_key(&id) {
+                        mirrors.detached.insert(id, (mirror.clone(), source));
+                    }
+                }
             }
             MirrorUpdate::Pause(name) => {
                 mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);

@@ -222,7 +222,6 @@ impl Catalog {
                     self.handle_renamed(id, &name);
                     self.topics.values_mut().for_each(|copy| _ = copy.unrelated.remove(&id));
                     self.storage.mirrors.displaced.remove(&id);
-                    self.storage.mirrors.trashed.remove(&id);
                 }
                 if let Some((topic, hidden)) = self.topics.get_mut(&id).zip(self.storage.hidden.remove(&id)) {
                     for name in

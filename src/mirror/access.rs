@@ -94,6 +94,7 @@ impl Service<'_> {
                 }
             }
             Scope::Limited(Limits {
+                detached: plan.detached.difference(&planned).cloned().collect(),
                 topics,
                 groups,
                 originals: plan.originals.keys().cloned().collect(),
@@ -147,6 +148,9 @@ impl Service<'_> {
             notes.push(format!("{UNCOMPARED}: {}", some_of(&Vec::from_iter(&memory.uncompared))));
         }
         detached.extend(catalog.failed_over_topics(name).filter(|it| !planned.contains(*it)).cloned());
+        if let Scope::Limited(limits) = &scope {
+            detached.extend(limits.detached.iter().filter(|it| !attached.contains(it.as_str())).cloned());
+        }
         // Records stay under the ACLs of their former names in the trash, and when they come back under another.
         let trashed = catalog
             .stored_topics()

@@ -5,6 +5,7 @@ use core::fmt::Display;
 use ringmain_access::user_export::fingerprint;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
+use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::other_source;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
@@ -20,6 +21,7 @@ use ringmain_wire::native::mirror::{
 use ringmain_wire::scram::Mechanism;
 
 use crate::acls::{AclMemory, describe_additions};
+use crate::controller::NAMES_PER_COMMAND;
 use crate::host::{Committed, Progress};
 use crate::namesakes::with_copies;
 use crate::service::{local_name, source_name};
@@ -147,6 +149,7 @@ impl Service<'_> {
             adopt,
             adopt_users,
             returning,
+            detached,
             resumes_access,
             promoted_access,
         } = request;
@@ -192,6 +195,13 @@ impl Service<'_> {
         };
         let mut adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
         adopted.extend(adopt_users.into_iter().map(track));
+        // Older nodes know no inherited ACLs.
+        if self.host.node.role().await.level >= Level::COPIES {
+            adopted.extend(detached.chunks(NAMES_PER_COMMAND).map(|topics| {
+                MirrorUpdate::Detach { mirror: mirror.spec.name.clone(), topics: topics.to_vec() }
+                    .into_command()
+            }));
+        }
         if revocations::are_copied(&mirror) && self.mirror(&mirror.spec.name).is_err() {
             self.start_revocations(&mirror.spec.name, promoted_access).await?;
         }

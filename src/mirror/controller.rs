@@ -38,7 +38,7 @@ const UNCONFIRMED: &str =
 pub(crate) const REFUSAL_REMEDY: &str = "if it has changed between queue and consumer group, run `ringmain group delete` on this cluster, or else leave it out with --exclude-groups";
 /// How many groups that the source has dropped are remembered.
 const DROPPED_MAX: usize = 100;
-const NAMES_PER_COMMAND: usize = 512;
+pub(crate) const NAMES_PER_COMMAND: usize = 512;
 
 /// What one controller knows of a mirror.
 pub(crate) struct Session {

@@ -1,5 +1,5 @@
 //! Has the copies that no longer get settings from the source follow their originals when those get other names or originals there.
-//! Such a copy is in the trash here, or the source has deleted its topic, perhaps before a reversal, or it was made here of a
+//! Such a copy is or was in the trash here, or the source has deleted its topic, perhaps before a reversal, or it was made here of a
 //! mirrored topic that has been purged since.
 
 use ringmain_metadata::catalog::{Catalog, Topic};
@@ -22,7 +22,7 @@ use crate::source::{Client, Metadata};
 use crate::topics::{Plan, TOPICS_PER_REQUEST, inherited, value_of};
 use crate::{Result, Service};
 
-/// Returns those copies, with the ids of their topics at the source. A reversed mirror knows none for those that it has never followed.
+/// Returns those copies, with the ids of their topics at the source. A reversed mirror knows none for those that its predecessor has not had.
 fn detached<'a>(
     catalog: &'a Catalog,
     mirror: &Mirror,
@@ -41,7 +41,7 @@ fn detached<'a>(
         .collect();
     let source_of = |topic: &Topic| {
         let current = metadata.topics.get(source_name(mirror, &topic.name)).map(|it| it.id);
-        match (mirrors.topics.get(&topic.id), mirrors.trashed.get(&topic.id)) {
+        match (mirrors.topics.get(&topic.id), mirrors.detached.get(&topic.id)) {
             (Some(it), _) => {
                 let is_followed = it.mirror == mirror.spec.name && it.state == TopicState::Mirroring;
                 (is_followed && current != Some(it.source)).then_some(Some(it.source))
@@ -199,6 +199,11 @@ impl Service<'_> {
                         .filter(may_be_renamed)
                         .map(|heir| heir.name.clone()),
                 );
+            }
+            if source.is_some() {
+                let all = names.iter().map(|it| &**it).chain(copy.originals()).chain([&*copy.name]);
+                let is_unshared = |name: &&str| catalog.by_name(name).is_none_or(|it| it.id == copy.id);
+                plan.detached.extend(all.filter(is_unshared).map(str::to_owned));
             }
             for name in names {
                 if name != copy.name && copy.originals().all(|it| it != name) {

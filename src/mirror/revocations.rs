@@ -134,8 +134,8 @@ impl Service<'_> {
             let (catalog, none) = (self.host.catalog(), SourceAccess::default());
             let seen = catalog.mirrors().source_access.get(&mirror.spec.name).unwrap_or(&none);
             // An earlier one may not be adopted yet, or have records that the source has deleted.
-            let names =
-                topics.topics.iter().map(ToString::to_string).chain(seen.topics.iter().cloned()).collect();
+            let earlier = seen.topics.iter().chain(&topics.detached).cloned();
+            let names = topics.topics.iter().map(ToString::to_string).chain(earlier).collect();
             plan((&catalog, mirror), seen, source, names)
         };
         for command in commands {

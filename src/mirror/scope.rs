@@ -31,6 +31,8 @@ pub(crate) struct Limits {
     pub(crate) groups: SortedSet<String>,
     /// The names whose ACLs the topics inherit. Only their deny ACLs are copied.
     pub(crate) originals: SortedSet<String>,
+    /// The names that protect copies which no longer follow the source. They lose rights as at the source, and gain none.
+    pub(crate) detached: SortedSet<String>,
     /// The source's ACLs were narrowed from this cluster's.
     pub(crate) is_reversed: bool,
 }
@@ -102,7 +104,7 @@ impl Limits {
             of_kind(Kind::Topic).flat_map(|acl| for_each_of(acl, &self.topics)).collect();
         let expanded = without_memberships(source);
         let writers: SortedSet<String> =
-            self.grants(&expanded, Operation::Write).map(|acl| acl.principal).collect();
+            grants(&expanded, Operation::Write, &self.topics).map(|acl| acl.principal).collect();
         let is_writer =
             |acl: &Acl| writers.contains(&acl.principal) || writers.contains(&format!("{USER}{ANY}"));
         // A wildcard would let them fence this cluster's own producers.
@@ -120,7 +122,7 @@ impl Limits {
         narrowed.extend(
             of_kind(Kind::Topic)
                 .filter(|acl| !acl.is_allowed)
-                .flat_map(|acl| for_each_of(acl, &self.originals)),
+                .flat_map(|acl| for_each_of(acl, &self.originals).chain(for_each_of(acl, &self.detached))),
         );
         // A group of the same name may read this cluster's own topics, so nobody gets to delete or configure it.
         let for_consumers = |acl: Acl| match acl.operation {
@@ -131,17 +133,6 @@ impl Limits {
             of_kind(Kind::Group).flat_map(|acl| for_each_of(acl, &self.groups)).filter_map(for_consumers),
         );
         narrowed
-    }
-
-    /// Returns an ACL for exactly this operation for each topic on which one of `acls` allows it.
-    fn grants<'a>(&'a self, acls: &'a SortedSet<Acl>, operation: Operation) -> impl Iterator<Item = Acl> {
-        let allows = move |acl: &&Acl| {
-            acl.is_allowed && acl.kind == Kind::Topic && [operation, Operation::All].contains(&acl.operation)
-        };
-        acls.iter()
-            .filter(allows)
-            .flat_map(|acl| for_each_of(acl, &self.topics))
-            .map(move |acl| Acl { operation, ..acl })
     }
 
     /// Leaves out what this cluster's wider ACLs imply, which would outlive them. Denies their users what the source has revoked.
@@ -156,9 +147,11 @@ impl Limits {
         wider.retain(|acl| acl.is_prefix || is_wildcard(acl) || !local.has(acl));
         let source = without_memberships(source);
         let everybody = format!("{USER}{ANY}");
+        let readable = self.topics.iter().chain(&self.detached).cloned().collect();
         for operation in PROTECTED_OPERATIONS {
+            let topics = if operation == Operation::Read { &readable } else { &self.topics };
             let allowed: SortedSet<_> =
-                self.grants(&source, operation).map(|acl| (acl.principal, acl.name)).collect();
+                grants(&source, operation, topics).map(|acl| (acl.principal, acl.name)).collect();
             // Denying a role, or everybody, would also lock out those who have rights of their own.
             let is_dropped = |acl: &Acl| {
                 acl.principal.starts_with(USER)
@@ -168,12 +161,29 @@ impl Limits {
                         .all(|&principal| !allowed.contains(&(principal.clone(), acl.name.clone())))
             };
             narrowed.extend(
-                self.grants(&wider, operation).filter(is_dropped).map(|acl| Acl { is_allowed: false, ..acl }),
+                grants(&wider, operation, topics)
+                    .filter(is_dropped)
+                    .map(|acl| Acl { is_allowed: false, ..acl }),
             );
         }
         narrowed.retain(|acl| local.has(acl) || !wider.iter().any(|wide| implies(wide, acl)));
         narrowed
     }
+}
+
+/// Returns an ACL for exactly this operation for each of `topics` on which one of `acls` allows it.
+fn grants<'a>(
+    acls: &'a SortedSet<Acl>,
+    operation: Operation,
+    topics: &'a SortedSet<String>,
+) -> impl Iterator<Item = Acl> {
+    let allows = move |acl: &&Acl| {
+        acl.is_allowed && acl.kind == Kind::Topic && [operation, Operation::All].contains(&acl.operation)
+    };
+    acls.iter()
+        .filter(allows)
+        .flat_map(|acl| for_each_of(acl, topics))
+        .map(move |acl| Acl { operation, ..acl })
 }
 
 /// Repeats the ACLs of roles for their members at the source. A role of the same name may have other rights and other members here, so

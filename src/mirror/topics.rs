@@ -22,7 +22,7 @@ use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsResult,
 };
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
+use ringmain_wire::native::mirror::{NAME_TAKEN, Scratch, TopicState};
 
 use crate::connection::{Reply, check};
 use crate::fetcher::{FIRST_COPY_TIME_MIN, tombstone_lifetime};
@@ -71,6 +71,8 @@ pub(crate) struct Plan {
     pub(crate) compacted: SortedSet<Rc<str>>,
     /// The local names whose ACLs topics inherit, with the local names of those.
     pub(crate) originals: SortedMap<String, Vec<String>>,
+    /// The names whose ACLs protect copies that no longer follow the source, unless another topic has the name here.
+    pub(crate) detached: SortedSet<String>,
     /// The source's topics that are read-only.
     pub(crate) read_only: SortedSet<Rc<str>>,
     /// The mirrored topics that the source has deleted.
@@ -312,7 +314,7 @@ impl Service<'_> {
         {
             if name.starts_with("__") && !filter.spells_out(name) {
                 plan.notes.entry(RESERVED.to_owned()).or_default().push(Rc::clone(name));
-            } else {
+            } else if !Scratch::is_topic(name) || filter.spells_out(name) {
                 names.insert(Rc::clone(name));
             }
         }

@@ -117,6 +117,7 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
             let source_ids = catalog
                 .topics_of_mirror(&name)
                 .map(|(topic, mirrored)| (topic.id, mirrored.source))
+                .chain(mirror.deleted.iter().map(|(&id, &source)| (id, source)))
                 .collect();
             let mut details = Box::<MirrorDetails>::default();
             (details.options, details.source_ids) = (mirror.options.clone(), source_ids);

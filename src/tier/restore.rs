@@ -218,6 +218,10 @@ async fn drive_cluster_restore(
             ));
         }
     }
+    for (&id, (mirror, source)) in &catalog.mirrors().detached {
+        let detach = MirrorUpdate::Detach { mirror: mirror.clone(), topics: vec![(id, *source)] };
+        changes.extend(catalog.visible(id).map(|_| Record::Mirror(detach.into())));
+    }
     changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
     // The nodes are others, so only the overrides for all of them apply.
     let overrides = catalog.overrides().list().into_iter().filter(|it| it.node.is_none());

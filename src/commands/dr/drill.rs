@@ -98,7 +98,7 @@ impl<'a> Drill<'a> {
         format: Format,
     ) -> Self {
         let started = now();
-        let scratch = format!("drill-{}-{}", started.get(), std::process::id());
+        let scratch = Scratch::mirror_name(started, std::process::id());
         let since = TimestampMs((started.get() - arguments.since.as_millis() as i64).max(0));
         let report = Report::new(&mirror.name, cluster, arguments.for_real, started);
         let recorder = Recorder { report, interrupts, is_interrupted: false, wait: arguments.wait, format };

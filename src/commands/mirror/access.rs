@@ -6,6 +6,7 @@ use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
 use ringmain_metadata::inherited_acls::for_earlier_records;
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::SortedSet;
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::plural::counted;
@@ -33,13 +34,18 @@ impl Reversal {
     pub(super) async fn prepare_acls(
         &self,
         status: &MirrorStatus,
-        existing: &[TopicSummary],
+        (existing, detached): (&[TopicSummary], &[(TopicId, TopicId)]),
         format: Format,
     ) -> Result<(), Failure> {
         let (before, promoted) = (acls(&self.old).await?, acls(&self.new).await?);
         let is_mirrored = |name: &String| status.topics.iter().any(|topic| topic.name == *name);
-        let mut trashed: SortedSet<String> =
-            self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic.name).collect();
+        let trash = Vec::from_iter(self.old.list_deleted_topics().await?.into_iter().map(|it| it.topic));
+        let mut trashed: SortedSet<String> = trash.iter().map(|it| it.name.clone()).collect();
+        // The promoted cluster may have deleted these topics, and its revocations apply all the same.
+        let detached: SortedSet<TopicId> = detached.iter().map(|&(id, _)| id).collect();
+        let detached: SortedSet<&String> =
+            existing.iter().chain(&trash).filter(|it| detached.contains(&it.id)).map(|it| &it.name).collect();
+        let was_mirrored = |name: &String| is_mirrored(name) || detached.contains(name);
         let mut own = trashed.clone();
         for topic in existing.iter().filter(|topic| !is_mirrored(&topic.name)) {
             let configs = self.old.describe_topic(&topic.name).await?.configs;
@@ -70,11 +76,12 @@ impl Reversal {
                 (is_literal, true) => {
                     is_literal
                         && acl.is_allowed
-                        && is_mirrored(&acl.name)
+                        && was_mirrored(&acl.name)
                         && !is_granted(&promoted, acl, &acl.name)
                 }
                 // A topic in the trash may inherit from any name.
-                (true, false) => is_mirrored(&acl.name) || acl.is_allowed && !own.contains(&acl.name),
+                (true, false) if acl.is_allowed => was_mirrored(&acl.name) || !own.contains(&acl.name),
+                (true, false) => is_mirrored(&acl.name),
                 (false, false) => true,
             };
         let mut removed: SortedSet<Acl> = before.difference(&promoted).filter(is_removed).cloned().collect();

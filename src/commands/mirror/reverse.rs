@@ -1,6 +1,6 @@
 //! `mirror reverse`: makes the old primary a mirror of the promoted cluster. `models/failback.rs` checks the order of the steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -42,6 +42,8 @@ struct Continued {
     adopt: Vec<TopicId>,
     /// The promoted cluster's ids of all of them.
     returning: Vec<TopicId>,
+    /// The old primary's ids of those that do not continue in place, each with the promoted cluster's, which may have deleted it.
+    detached: Vec<(TopicId, TopicId)>,
 }
 
 /// The arguments of `ringmain mirror reverse`.
@@ -288,7 +290,7 @@ impl Reversal {
         &self,
         status: &MirrorStatus,
         is_dry_run: bool,
-        Continued { adopt, returning }: Continued,
+        Continued { adopt, returning, detached }: Continued,
     ) -> Result<MirrorStatus, Failure> {
         let spec = MirrorSpec {
             name: status.name.clone(),
@@ -307,6 +309,7 @@ impl Reversal {
             adopt,
             adopt_users,
             returning,
+            detached,
             resumes_access,
             promoted_access: self.promoted_access.clone(),
         };
@@ -372,7 +375,7 @@ impl Reversal {
         if self.copies_access && !has_acls {
             let mut kept = existing.clone();
             kept.retain(|topic| namesakes.iter().all(|it| it.name != topic.name));
-            self.prepare_acls(status, &kept, format).await?;
+            self.prepare_acls(status, (&kept, &continued.detached), format).await?;
         }
         let mut mirror = self.create(status, false, continued).await?;
         replacements.restore(&mirror, format).await?;
@@ -548,6 +551,12 @@ impl Reversal {
             }
             topics.push(TopicDocument { name, action: if continues { "adopted" } else { "replaced" }, gaps });
         }
+        let has_records = |id: &TopicId| {
+            existing.iter().any(|it| it.id == *id) || trash.iter().any(|it| it.topic.id == *id)
+        };
+        let adopted = BTreeSet::from_iter(continued.adopt.iter().copied());
+        let originals = source_ids.into_iter().map(|(copy, original)| (original, copy));
+        continued.detached = originals.filter(|(id, _)| !adopted.contains(id) && has_records(id)).collect();
         Ok((topics, continued))
     }
 

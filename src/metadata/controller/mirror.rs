@@ -62,6 +62,7 @@ pub(super) fn decide_update(
         | MirrorUpdate::LeaveOut { .. }
         | MirrorUpdate::Inherit { .. }
         | MirrorUpdate::TrackSource { .. }
+        | MirrorUpdate::Detach { .. }
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

@@ -38,7 +38,7 @@ fn limits() -> Limits {
         topics: names(&["feed"]),
         groups: names(&["readers", ANY]),
         originals: names(&["jobs"]),
-        is_reversed: false,
+        ..Limits::default()
     }
 }
 

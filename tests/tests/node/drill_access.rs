@@ -228,3 +228,32 @@ fn a_drill_keeps_dead_letters_readable_and_copies_a_denial_of_describing() {
     assert!(!west.run("topic describe dead").contains("original."));
     assert_eq!(readers(&east), [true, true, false]);
 }
+
+#[test]
+fn a_topic_that_the_standby_renames_and_closes_during_a_drill_is_closed_under_its_old_name() {
+    let (east, west) = start();
+    create_users(&east);
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    let rename =
+        "topic delete orders\ntopic undelete orders --as hr\nacl deny --user eve --operation read --topic hr";
+    drill(&east, &west, || drop(west.run(rename)));
+    assert_eq!(readers(&east), [true, true, false]);
+}
+
+#[test]
+fn a_mirror_of_the_standby_leaves_out_the_scratch_topics_of_a_drill() {
+    let ((east, west), north) = (start(), Served::start(""));
+    west.run(&mirror_as("root", &east));
+    let mut drill = west.command("dr drill dr --sample 200ms --user root --password-file password");
+    let pause = "touch switched; until [ -f go ] || [ ! -f switched ]; do sleep 0.1; done";
+    let mut drill = drill.args(["--on-switch", pause]).stdout(Stdio::null()).spawn().unwrap();
+    wait(|| west.files.path().join("switched").exists(), |&has_switched| has_switched);
+    north.run(&mirror_as("root", &west));
+    let lists = [&west, &north].map(|node| node.run("topic list"));
+    std::fs::write(west.files.path().join("go"), "").unwrap();
+    assert!(drill.wait().unwrap().success());
+    assert_eq!(
+        lists.map(|list| (list.contains("orders"), list.contains("drill-"))),
+        [(true, true), (true, false)]
+    );
+}

@@ -65,6 +65,59 @@ fn an_old_primary_follows_a_rename_on_the_promoted_cluster() {
 }
 
 #[test]
+fn an_old_primarys_topics_lose_the_readers_that_they_had_lost_before_the_promoted_cluster_deleted_them() {
+    let topics = ["denied", "revoked", "renamed", "purged", "heir", "kept"];
+    for pattern in ["*".to_owned(), topics.join(",")] {
+        let (old, new) = (start(""), Served::start(""));
+        for topic in topics {
+            old.run(&format!("topic create {topic}\nacl allow --user bob --operation read --topic {topic}"));
+            old.produce(topic, SECRET);
+        }
+        new.run(&format!("{} --topics {pattern}\nmirror promote m", mirror_of(&old)));
+        new.run(
+            "acl deny --user cy --operation read --topic denied
+             acl remove --user bob --operation read --topic revoked
+             acl deny --user cy --operation read --topic hr --prefix
+             topic delete renamed
+             topic undelete renamed --as hr-1
+             topic delete purged
+             topic undelete purged --as hr-2
+             topic alter heir --set acl.inherit.from=hr-3
+             topic delete hr-2 --now",
+        );
+        for topic in ["denied", "revoked", "hr-1", "heir", "kept"] {
+            new.run(&format!("topic delete {topic}"));
+        }
+        let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+        new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+        // A limited mirror has given ann's wildcard no rights on the new names.
+        let of_renamed: &[&str] = if pattern == "*" { &["ann"] } else { &[] };
+        let expected =
+            [&["ann", "bob"], &["ann", "cy"], of_renamed, of_renamed, of_renamed, &["ann", "bob", "cy"]];
+        assert_eq!(topics.map(|topic| readers(&old, topic)), expected, "--topics {pattern}");
+    }
+}
+
+#[test]
+fn a_standbys_undeleted_copy_follows_the_source_until_it_is_released() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    let survey = format!("{} --topics payroll", mirror_of(&source));
+    node.run(&format!("{survey}\nacl allow --user * --operation read --topic *"));
+    assert_eq!(readers(&node, "payroll"), ["bob", "cy"]);
+    source.run("topic delete payroll");
+    node.run("topic delete payroll\ntopic undelete payroll --as old");
+    source.run("acl deny --user bob --operation read --topic payroll");
+    node.run(&survey);
+    assert_eq!(readers(&node, "old"), ["cy"]);
+    source.run("acl deny --user cy --operation read --topic hr\ntopic undelete payroll --as hr");
+    node.run(&survey);
+    assert_eq!(readers(&node, "old"), [""; 0]);
+    node.run(&format!("topic alter old --unset acl.inherit.from\n{survey}"));
+    assert_eq!(readers(&node, "old"), ["ann", "bob", "cy"]);
+}
+
+#[test]
 fn a_detached_copy_does_not_inherit_from_other_copies_of_a_followed_topic() {
     let (source, node) = (start(""), Served::start(""));
     create_users(&node);

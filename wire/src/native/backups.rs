@@ -69,7 +69,7 @@ bodies! {
     pub struct MirrorDetails {
         /// Its further options.
         pub options: MirrorOptions,
-        /// The id of each of its topics, and the id that this had at the source.
+        /// The id of each of its topics, also of those deleted since their promotion, and the id that this had at the source.
         pub source_ids: Vec<(TopicId, TopicId)>,
         /// The users that it follows, or did at its promotion.
         pub users: Vec<String>,

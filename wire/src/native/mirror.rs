@@ -67,6 +67,21 @@ impl MirrorRequest {
     }
 }
 
+impl Scratch {
+    /// Returns the name of a drill's mirror. With a dot, it is the prefix of the drill's topics.
+    pub fn mirror_name(started: TimestampMs, process: u32) -> String {
+        format!("drill-{}-{process}", started.get())
+    }
+
+    /// Returns whether a topic is named like those of a drill.
+    pub fn is_topic(name: &str) -> bool {
+        let numbers = name.strip_prefix("drill-").and_then(|rest| rest.split_once('.')?.0.split_once('-'));
+        numbers.is_some_and(|(started, process)| {
+            started.parse::<u64>().is_ok_and(|ms| ms > u64::from(u32::MAX)) && process.parse::<u32>().is_ok()
+        })
+    }
+}
+
 impl CreateMirrorRequest {
     /// Returns the request for nodes that know no further options, unless it would then copy something else.
     pub fn without_options(self) -> Option<MirrorRequest> {
@@ -266,6 +281,8 @@ bodies! {
         pub adopt_users: Vec<String>,
         /// The source's topics that continue the topics which this cluster has, or had, under their names.
         pub returning: Vec<TopicId>,
+        /// This cluster's topics that are not continued, each with the id of its copy at the source. They inherit what protects that.
+        pub detached: Vec<(TopicId, TopicId)>,
         /// Continues with the users, ACLs and quotas that the promoted mirror of this name had copied.
         pub resumes_access: bool,
         /// For a new mirror with [`MirrorOptions::suspended`]: it copies the revocations that the source has made since then.
