@@ -81,6 +81,14 @@ impl Record {
     }
 }
 
+/// How far a snapshot has got.
+#[derive(Clone, Copy, Debug, Default)]
+struct Position {
+    start: Offset,
+    next: Offset,
+    unfinished: u64,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Deliveries {
     /// The first offset that was never delivered.
@@ -99,6 +107,9 @@ pub(crate) struct Deliveries {
     /// Earlier leaders may have delivered the offsets below this one.
     end_at_load: Offset,
     expired: u64,
+    /// The positions of the last snapshot, and of the last one that is durable.
+    saving: Position,
+    durable: Position,
     /// There are changes that the next snapshot must make durable.
     pub(crate) is_dirty: bool,
     /// When a snapshot is due because locks have changed.
@@ -125,7 +136,33 @@ impl Deliveries {
                 restored.set(Offset(offset), state.clone(), range.delivery_count);
             }
         }
+        restored.saving = restored.position();
         restored
+    }
+
+    fn position(&self) -> Position {
+        let start = self.unfinished.keys().next().copied().unwrap_or(self.next);
+        Position { start, next: self.next, unfinished: self.unfinished.len() as u64 }
+    }
+
+    /// Handles that a snapshot is being written.
+    pub(crate) fn handle_snapshot(&mut self) {
+        (self.is_dirty, self.saving) = (false, self.position());
+        self.order.iter_mut().for_each(KeyOrder::handle_snapshot);
+    }
+
+    /// Handles that the last snapshot is durable.
+    pub(crate) fn handle_durable(&mut self) {
+        self.durable = self.saving;
+        self.release_successors();
+    }
+
+    /// Returns the start offset and the lag that a new leader would find.
+    pub(crate) fn durable_progress(&self, log: &LogState<'_>) -> (Offset, u64) {
+        let Position { start, next, unfinished } = self.durable;
+        let to_end =
+            |offset: Offset| log.high_watermark.0.saturating_sub(offset.max(log.start).0).max(0) as u64;
+        (start.max(log.start), (unfinished + to_end(next)).min(to_end(start)))
     }
 
     /// Has the restored records, and all later ones, wait for the earlier ones with their keys.
@@ -310,7 +347,7 @@ impl Deliveries {
         member: &str,
         ranges: &[Acknowledgement],
     ) -> Result<(), QueueError> {
-        let start = self.unfinished.keys().next().copied().unwrap_or(self.next);
+        let start = self.position().start;
         let offsets = |range: &Acknowledgement| (range.first.max(start).0..=range.last.0).map(Offset);
         let mut previous = Offset(-1);
         for range in ranges {

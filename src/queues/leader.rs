@@ -108,12 +108,13 @@ impl Leader {
                 None
             }
             LeaderOperation::Describe(token, state) => {
-                let live = slot.as_ref().and_then(|partition| partition.progress(cx, token));
                 // A partition that the group has not begun has no token, and has lost nothing.
                 let next = if token == 0 { state.next.max(cx.log.start) } else { state.next };
                 let state = ShareSnapshot { next, ..state };
                 let stored = || Deliveries::restore(&state, &cx.log).progress(key.partition, &cx.log);
-                Some(ShareReply::Progress(live.unwrap_or_else(stored)))
+                Some(ShareReply::Progress(
+                    slot.as_ref().map_or_else(stored, |it| it.progress(cx, token, stored)),
+                ))
             }
         });
         let reply = handled.unwrap_or_else(|error| Some(error.into()));

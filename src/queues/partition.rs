@@ -123,12 +123,25 @@ impl SharePartition {
         self.dead_letters.problem.as_ref().map_or(0, |_| self.deliveries.failed_count())
     }
 
-    /// Describes the state, unless the coordinator's `token` shows that it is outdated.
-    pub(crate) fn progress(&self, cx: &Context<'_>, token: u64) -> Option<QueuePartition> {
-        (self.writer.token == Some(token)).then(|| QueuePartition {
-            problem: self.dead_letters.problem.clone().or_else(|| self.deliveries.describe_limit(cx)),
-            ..self.deliveries.progress(self.handle.key.partition, &cx.log)
-        })
+    /// Describes the state. If it is not loaded, or the coordinator's `token` shows that it is outdated, that is the `stored` one.
+    pub(crate) fn progress(
+        &self,
+        cx: &Context<'_>,
+        token: u64,
+        stored: impl FnOnce() -> QueuePartition,
+    ) -> QueuePartition {
+        let unstored = self.writer.problem(cx.now.mono);
+        if self.writer.token != Some(token) {
+            return QueuePartition { problem: unstored, ..stored() };
+        }
+        let progress = self.deliveries.progress(self.handle.key.partition, &cx.log);
+        if unstored.is_some() {
+            // The jobs that have been accepted since would be delivered again.
+            let (start, lag) = self.deliveries.durable_progress(&cx.log);
+            return QueuePartition { start, lag: Some(lag), problem: unstored, ..progress };
+        }
+        let problem = self.dead_letters.problem.clone().or_else(|| self.deliveries.describe_limit(cx));
+        QueuePartition { problem, ..progress }
     }
 
     pub(crate) fn acquire(&mut self, now: Mono, ticket: u64, request: Acquire) {
@@ -255,12 +268,15 @@ impl SharePartition {
         }
         let mut deadline = self.maintenance_at;
         self.waiters.retain(|waiter| {
-            let expects_records = has_records || !self.writer.has_completed(waiter.round_trip);
-            let until = if expects_records { waiter.until + READ_GRACE } else { waiter.until };
-            if until <= now {
+            let is_ready = self.writer.token.is_some() && self.writer.has_completed(waiter.round_trip);
+            let until = if has_records || !is_ready { waiter.until + READ_GRACE } else { waiter.until };
+            if now < until {
+                deadline = deadline.min(until);
+            } else if is_ready {
                 cx.effects.push_back(no_records(waiter));
             } else {
-                deadline = deadline.min(until);
+                // An empty response would mean that no job waits.
+                cx.effects.push_back(Effect::Respond(waiter.ticket, QueueError::Unavailable.into()));
             }
             now < until
         });

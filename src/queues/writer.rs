@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::LeaderEpoch;
-use ringmain_wire::native::queues::QueueError;
+use ringmain_wire::native::queues::{QueueError, STATE_NOT_STORED};
 use ringmain_wire::peer::queues::{CoordinatorOperation, SaveState, ShareReply};
 
 use crate::context::{Context, Effect, Handle};
@@ -15,6 +15,8 @@ use crate::deliveries::Deliveries;
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long an acknowledgement waits to become durable.
 pub(crate) const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A write that takes longer than this is reported, which an election does not.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
@@ -28,6 +30,8 @@ pub(crate) struct Writer {
     last_snapshot: u64,
     is_in_flight: bool,
     retry_at: Option<Mono>,
+    /// When the first operation since the last success was sent.
+    waits_since: Option<Mono>,
     unconfirmed: VecDeque<Unconfirmed>,
 }
 
@@ -62,11 +66,19 @@ impl Writer {
 
     pub(crate) fn send(&mut self, cx: &mut Context<'_>, handle: &Handle, operation: CoordinatorOperation) {
         (self.sent, self.is_in_flight) = (self.sent + 1, true);
+        self.waits_since.get_or_insert(cx.now.mono);
         cx.effects.push_back(Effect::Store(handle.clone(), operation));
     }
 
     pub(crate) const fn handle_success(&mut self, token: u64) {
         (self.token, self.succeeded, self.is_in_flight) = (Some(token), self.sent, false);
+        self.waits_since = None;
+    }
+
+    /// Says for how long no load or write has succeeded, if that is too long.
+    pub(crate) fn problem(&self, now: Mono) -> Option<String> {
+        let waited = now.since(self.waits_since?);
+        (waited > REPORT_AFTER).then(|| format!("{STATE_NOT_STORED} for {} s", waited.as_secs()))
     }
 
     pub(crate) fn handle_failure(&mut self, now: Mono) {

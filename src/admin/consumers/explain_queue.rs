@@ -3,7 +3,7 @@
 use ringmain_client::{QueuePartition, TimestampMs};
 use ringmain_wire::plural::counted;
 
-use ringmain_wire::native::queues::BLOCKING_OFFSET;
+use ringmain_wire::native::queues::{BLOCKING_OFFSET, STATE_NOT_STORED};
 
 use super::{Finding, GroupStatus, age};
 
@@ -28,7 +28,14 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
             let what = format!("the leader of {topic}/{index} has not responded");
             add("partition_unavailable", true, what, "see: ringmain cluster health".to_owned());
         }
-        if let Some(problem) = partition.problem.as_ref().filter(|_| partition.pending_dead_letters == 0) {
+        if let Some(problem) = partition.problem.as_ref().filter(|it| it.starts_with(STATE_NOT_STORED)) {
+            let what = format!("no job of {topic}/{index} can be finished: {problem}");
+            let advice =
+                "its coordinator's disk may be full, or lack a majority; see: ringmain cluster health";
+            add("state_not_stored", true, what, advice.to_owned());
+        } else if let Some(problem) =
+            partition.problem.as_ref().filter(|_| partition.pending_dead_letters == 0)
+        {
             let key = problem.rsplit_once(BLOCKING_OFFSET).map(|(_, offset)| {
                 format!(
                     "; to see that key: ringmain topic consume {topic} -p {index} --from {offset} -n 1 -f %k"
@@ -83,7 +90,9 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     let late =
         oldest.filter(|(ms, it)| *ms > LATE_AFTER_MS && it.problem.is_none()).max_by_key(|(ms, _)| *ms);
     // HTTP workers are not members, so only their locks show that they exist. Jobs may also wait for the key of a delayed one.
-    if waiting > 0 && locked + delayed == 0 && group.members.is_empty() {
+    let has_problem =
+        partitions().any(|it| it.problem.as_ref().is_some_and(|it| it.starts_with(STATE_NOT_STORED)));
+    if waiting > 0 && locked + delayed == 0 && group.members.is_empty() && !has_problem {
         let what =
             format!("it has {}, and no worker is connected or holds one", counted(waiting, "waiting job"));
         let advice =
@@ -158,6 +167,7 @@ mod tests {
         };
         assert_eq!(codes(0, |_| ()), ["no_members"]);
         assert_eq!(codes(0, |it| it.locked = 1), ["well"]);
+        assert_eq!(codes(0, |it| it.problem = Some(STATE_NOT_STORED.to_owned())), ["state_not_stored"]);
         assert_eq!(codes(99_000, |it| it.locked = 1), ["too_slow"]);
         assert_eq!(codes(99_000, |it| it.delayed = 2), ["slow_job", "retrying"]);
         assert_eq!(

@@ -21,7 +21,7 @@ responses! {
         pending_dead_letters: u32,
         /// Unfinished jobs that retention has deleted.
         expired: u64,
-        /// Why dead letters cannot be written.
+        /// Why jobs wait, or why dead letters cannot be written.
         problem: Option<String>,
     }
 

@@ -41,14 +41,8 @@ impl Deliveries {
         order.must_wait(offset)
     }
 
-    /// Handles that a snapshot is being written.
-    pub(crate) fn handle_snapshot(&mut self) {
-        self.is_dirty = false;
-        self.order.iter_mut().for_each(KeyOrder::handle_snapshot);
-    }
-
-    /// Handles that the last snapshot is durable.
-    pub(crate) fn handle_durable(&mut self) {
+    /// Makes the records available whose predecessors have become durably finished.
+    pub(super) fn release_successors(&mut self) {
         for offset in self.order.as_mut().map(KeyOrder::handle_durable).unwrap_or_default() {
             if self.unfinished.get(&offset).is_some_and(|record| matches!(record.state, State::Waiting)) {
                 self.set(offset, State::Available, self.attempts(offset));

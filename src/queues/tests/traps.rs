@@ -5,7 +5,7 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{Marker, RecordReader, blanks, stamp};
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::queues::AcknowledgeType::{Accept, Reject, Release};
-use ringmain_wire::native::queues::{QueueFetchRequest, dead_letter};
+use ringmain_wire::native::queues::{QueueFetchRequest, STATE_NOT_STORED, dead_letter};
 
 use super::*;
 use crate::cache::DECOMPRESSED_BYTES_MAX;
@@ -133,6 +133,30 @@ fn an_acknowledgement_is_not_confirmed_before_it_is_stored() {
     world.pass(Duration::from_secs(1));
     assert_eq!(world.replies[&world.last_ticket], ShareReply::Done);
     assert_eq!(world.stored.unwrap().start(), Offset(1));
+}
+
+#[test]
+fn a_state_that_cannot_be_stored_or_loaded_is_reported_with_its_durable_lag() {
+    let describe = |world: &mut World| {
+        let ticket = world.send(LeaderOperation::Describe(1, world.stored.clone().unwrap()));
+        let ShareReply::Progress(it) = &world.replies[&ticket] else { panic!("no progress") };
+        (it.start, it.lag, it.problem.as_ref().is_some_and(|it| it.starts_with(STATE_NOT_STORED)))
+    };
+    let mut world = with_records(3);
+    world.fetch("a", 3);
+    world.acknowledge("a", &[0], Accept);
+    world.is_coordinator_down = true;
+    world.acknowledge("a", &[1, 2], Accept);
+    world.pass(Duration::from_secs(3));
+    assert_eq!(describe(&mut world), (Offset(1), Some(2), true));
+    world.elect();
+    let ticket = world.start_fetch("a", 1, 0);
+    world.pass(Duration::from_secs(3));
+    assert_eq!(world.replies[&ticket], QueueError::Unavailable.into());
+    assert_eq!(describe(&mut world), (Offset(1), Some(2), true));
+    world.is_coordinator_down = false;
+    world.pass(Duration::from_secs(1));
+    assert_eq!(describe(&mut world), (Offset(1), Some(2), false));
 }
 
 #[test]

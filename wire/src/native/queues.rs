@@ -156,6 +156,9 @@ impl AcquiredRange {
 /// Precedes the offset at the end of a [`QueuePartition::problem`] that names a key.
 pub const BLOCKING_OFFSET: &str = " have the key of offset ";
 
+/// Begins a [`QueuePartition::problem`] that means that the coordinator does not store the partition's state.
+pub const STATE_NOT_STORED: &str = "the queue's state has not been stored";
+
 /// What a worker says about the records that it releases or rejects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]

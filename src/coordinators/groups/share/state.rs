@@ -5,7 +5,7 @@ use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::queues::{
-    QueueDescription, QueueGroupResponse, QueuePartition, SHARE_PROTOCOL_TYPE,
+    QueueDescription, QueueGroupResponse, QueueMember, QueuePartition, SHARE_PROTOCOL_TYPE,
 };
 use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
@@ -105,18 +105,24 @@ impl ShareGroup {
         }
     }
 
-    /// Returns the partitions without a state in which the group will begin at the start, among those of the topics that it has used.
-    fn not_begun(&self, name: &str, catalog: &Catalog) -> Vec<PartitionId> {
+    /// Returns the partitions without a state in which the group will begin at the start, among those of the topics that it has used and
+    /// those of its `members`.
+    fn not_begun(&self, name: &str, catalog: &Catalog, members: &[QueueMember]) -> SortedSet<PartitionId> {
         let reset = catalog.share_settings(name).offset_reset;
-        let begins_at_start = reset.map_or(self.begins_at_start, |reset| reset == OffsetReset::Earliest);
+        let begins_at_start = |is_native: bool| {
+            reset.map_or(self.begins_at_start || is_native, |reset| reset == OffsetReset::Earliest)
+        };
         let mut first_use: Vec<_> =
             self.partitions.iter().map(|(id, it)| (id.topic, it.topic_partitions)).collect();
         first_use.dedup_by_key(|&mut (topic, _)| topic);
         let added = |(topic, partitions): (TopicId, u32)| {
             let ids = catalog.visible(topic).into_iter().flat_map(|topic| topic.partition_ids());
-            ids.filter(move |id| begins_at_start || id.index.0 >= partitions)
+            ids.filter(move |id| begins_at_start(false) || id.index.0 >= partitions)
         };
-        first_use.into_iter().flat_map(added).filter(|id| !self.partitions.contains_key(id)).collect()
+        let assigned = members.iter().filter(|it| begins_at_start(it.heartbeat.reads_all));
+        let assigned = assigned.flat_map(|it| it.assignment.iter().copied());
+        let all = first_use.into_iter().flat_map(added).chain(assigned);
+        all.filter(|id| !self.partitions.contains_key(id)).collect()
     }
 
     pub(super) fn partitions_of(
@@ -136,7 +142,8 @@ impl ShareGroup {
 
     /// Describes the group as far as the coordinator knows it. The partitions' leaders add the rest.
     pub(super) fn describe(&self, now: TimestampMs, name: &str, catalog: &Catalog) -> ShareReply {
-        let (unused, not_begun) = (ShareSnapshot::starting_at(Offset::ZERO), self.not_begun(name, catalog));
+        let (unused, members) = (ShareSnapshot::starting_at(Offset::ZERO), self.members.describe());
+        let not_begun = self.not_begun(name, catalog, &members);
         let stored = self.partitions.iter().map(|(&id, stored)| (id, stored.token, &stored.state));
         let mut all: Vec<_> = stored.chain(not_begun.into_iter().map(|id| (id, 0, &unused))).collect();
         all.sort_by_key(|&(id, ..)| id);
@@ -160,8 +167,7 @@ impl ShareGroup {
             Some((described, (token, state.clone())))
         };
         let (partitions, states) = all.into_iter().filter_map(describe).unzip();
-        let description =
-            QueueDescription { epoch: self.members.epoch, members: self.members.describe(), partitions };
+        let description = QueueDescription { epoch: self.members.epoch, members, partitions };
         ShareReply::Client(QueueGroupResponse::Described(description), states)
     }
 }

@@ -89,6 +89,18 @@ fn a_queue_that_began_at_the_start_describes_and_begins_further_partitions_there
 }
 
 #[test]
+fn the_partitions_of_a_worker_that_will_begin_at_the_start_are_described_before_they_are_loaded() {
+    for (reads_all, partitions) in [(true, 2), (false, 0)] {
+        let (world, topics) = (&mut World::quick(), Some(vec!["jobs".to_owned()]));
+        let beat =
+            QueueHeartbeat { member: "ann".to_owned(), topics, reads_all, ..QueueHeartbeat::default() };
+        send(world, CoordinatorOperation::Client(QueueAction::Heartbeat(beat)));
+        let described = send(world, CoordinatorOperation::Client(QueueAction::Describe));
+        assert!(matches!(described, ShareReply::Client(_, states) if states.len() == partitions));
+    }
+}
+
+#[test]
 fn a_large_state_survives_a_restart_after_any_number_of_changes() {
     for writes in [1, 2, 3, 30, 70] {
         let world = &mut World::quick();
