@@ -13,8 +13,7 @@ use ringmain_client::{
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_wire::native::queues::dead_letter;
 
-use super::settings::{create_topic, entry};
-use crate::consumers::queues::{find, topics_of};
+use super::settings::{create_topic, entry, topics_of_queue};
 use crate::documents::{RedriveDocument, SkippedLetterDocument};
 
 /// A transaction ends at this many letters or bytes.
@@ -91,7 +90,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     // Anyone who may write to the dead-letter topic can forge a letter, so its headers alone do not choose the target.
     let names = match request.topic {
         Some(topic) => vec![client.topic(topic).await?.name.to_string()],
-        None => find(client, request.group).await?.as_ref().map(topics_of).unwrap_or_default(),
+        None => topics_of_queue(client, request.group).await?,
     };
     let mut targets = Targets::new();
     for name in names {

@@ -50,12 +50,20 @@ pub async fn alter_settings(
     client.alter_topic(AlterTopicRequest { name: OFFSETS_TOPIC.to_owned(), set, unset }).await.map(drop)
 }
 
+/// Returns the topics that a queue has used, if it exists.
+///
+/// # Errors
+/// Returns the broker's error.
+pub async fn topics_of_queue(client: &Client, group: &str) -> Result<Vec<String>, ClientError> {
+    Ok(find(client, group).await?.as_ref().map(topics_of).unwrap_or_default())
+}
+
 /// Lets `topic` accept dead letters, and returns whether it had to be created. A new topic is encrypted if one of the queue's topics is.
 ///
 /// # Errors
 /// Returns an error if the queue reads that topic, or the broker's error.
 pub async fn enable_dead_letters(client: &Client, group: &str, topic: &str) -> Result<bool, ClientError> {
-    let sources = find(client, group).await?.as_ref().map(topics_of).unwrap_or_default();
+    let sources = topics_of_queue(client, group).await?;
     if sources.iter().any(|source| source == topic) {
         let message = format!(
             "queue {group:?} reads {topic:?}, so its dead letters would return as jobs; name another topic"

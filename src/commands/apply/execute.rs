@@ -22,7 +22,8 @@ pub(super) async fn validate(client: &Client, plan: &mut Plan, is_dry_run: bool)
             Err(ClientError::Refused { message, .. }) => {
                 plan.conflicts.push(format!("topic {name:?} cannot be created: {message}"));
             }
-            outcome => outcome?,
+            outcome if topic.replication_factor.is_none() => plan.default_replication_factor = Some(outcome?),
+            outcome => drop(outcome?),
         }
     }
     Ok(())
@@ -46,7 +47,7 @@ async fn send(client: &Client, changes: &[Change]) -> Result<(), Failure> {
     let mut acls = AlterAclsRequest::default();
     for change in changes {
         match change {
-            Change::CreateTopic(name, topic) => create(client, name, topic, false).await?,
+            Change::CreateTopic(name, topic) => create(client, name, topic, false).await.map(drop)?,
             Change::AddPartitions { topic, to, .. } => client.add_partitions(topic, *to).await.map(drop)?,
             Change::Configure(owner, edits) => configure(client, owner, edits).await?,
             Change::DeleteTopic(name) => client.delete_topic(name).await.map(drop)?,
@@ -60,7 +61,8 @@ async fn send(client: &Client, changes: &[Change]) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn create(client: &Client, name: &str, topic: &Topic, validate_only: bool) -> Result<(), ClientError> {
+/// Returns the topic's replication factor.
+async fn create(client: &Client, name: &str, topic: &Topic, validate_only: bool) -> Result<u16, ClientError> {
     let request = CreateTopicRequest {
         name: name.to_owned(),
         partitions: topic.partitions.unwrap_or(1),
@@ -69,7 +71,7 @@ async fn create(client: &Client, name: &str, topic: &Topic, validate_only: bool)
         configs: topic.config.clone().into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(),
         validate_only,
     };
-    client.create_topic_with_replicas(request).await.map(drop)
+    Ok(client.create_topic_with_replicas(request).await?.replication_factor)
 }
 
 async fn configure(client: &Client, owner: &Owner, edits: &[Edit]) -> Result<(), Failure> {

@@ -21,6 +21,8 @@ use crate::size::parse_byte_rate;
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Manifest {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) scope: Option<Vec<String>>,
     topics: Option<Vec<TopicEntry>>,
     groups: Option<Vec<GroupEntry>>,
     quotas: Option<Vec<QuotaEntry>>,
@@ -160,6 +162,7 @@ impl Manifest {
             }
         }
         Ok(Self {
+            scope: None,
             topics: non_empty(topics.collect()),
             groups: non_empty(groups.collect()),
             quotas: non_empty(quotas),

@@ -6,7 +6,9 @@ mod execute;
 mod manifest;
 mod plan;
 mod report;
+mod scope;
 mod state;
+mod warnings;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -17,6 +19,7 @@ use ringmain_client::ErrorCode;
 
 use self::manifest::Manifest;
 use self::plan::{Plan, Removals};
+use self::scope::Scope;
 use self::state::{Section, State};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{EXIT_FAILED, Failure, note};
@@ -42,7 +45,7 @@ pub struct ApplyArguments {
     /// Print the differences, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Delete whatever these sections of the file do not list.
+    /// Delete whatever these sections of the file do not list, within the file's scope if it has one.
     #[arg(long, value_name = "SECTION,…", value_delimiter = ',')]
     delete: Vec<Section>,
     /// Reset the settings that the file leaves out of its topics, groups and quotas.
@@ -57,11 +60,15 @@ pub struct ApplyArguments {
 #[command(after_help = "\
 Examples:
   ringmain export > cluster.toml
-  ringmain export --only topics,groups")]
+  ringmain export --only topics,groups
+  ringmain export --scope 'billing*' > billing.toml")]
 pub struct ExportArguments {
     /// The sections to export [default: all].
     #[arg(long, value_name = "SECTION,…", value_delimiter = ',')]
     only: Vec<Section>,
+    /// Only what has these names, or begins with one that ends in *. The file gets them as its scope.
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    scope: Option<Vec<String>>,
     #[command(flatten)]
     broker: BrokerArguments,
 }
@@ -74,8 +81,10 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
     };
     let manifest = Manifest::parse(&read(file)?).map_err(invalid)?;
     let declared = manifest.sections();
+    let scope = manifest.scope.clone().map(Scope::new).transpose().map_err(invalid)?.unwrap_or_default();
     let desired = manifest.into_state().map_err(invalid)?;
-    let removals = Removals { sections: delete, declared: &declared, settings: *reset_settings };
+    let removals =
+        Removals { sections: delete, declared: &declared, scope: &scope, settings: *reset_settings };
     with_client(broker, async |client| {
         let sections = [&declared[..], delete].concat();
         let actual = State::read(&client, &sections).await?;
@@ -104,6 +113,7 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
             }
         }
         execute::validate(&client, &mut plan, *dry_run).await?;
+        plan.warnings = warnings::find(&client, (&desired, &actual, &sections), &plan).await?;
         let mut applied = 0;
         let outcome = if *dry_run {
             Ok(())
@@ -133,14 +143,18 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
 /// Runs `ringmain export`.
 pub fn export(arguments: &ExportArguments, format: Format) -> Result<(), Failure> {
     let sections = if arguments.only.is_empty() { Section::value_variants() } else { &arguments.only };
+    let scope =
+        arguments.scope.clone().map(Scope::new).transpose().map_err(Failure::usage)?.unwrap_or_default();
     let state = with_client(&arguments.broker, async |client| {
-        let state = State::read(&client, sections)
+        let mut state = State::read(&client, sections)
             .await
             .map_err(|failure| failure.hint("--only exports fewer sections"))?;
+        scope.restrict(&mut state);
         state.check_complete(&client, &state, format).await.map(|()| state)
     })?;
-    let manifest =
+    let mut manifest =
         Manifest::of(&state).map_err(|problem| Failure::from_message(EXIT_FAILED, "export", &problem))?;
+    manifest.scope.clone_from(&arguments.scope);
     match format {
         Format::Json => write_document(&manifest),
         Format::Text => write_text(&manifest.to_toml()),

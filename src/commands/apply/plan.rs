@@ -10,6 +10,7 @@ use ringmain_admin::queues::JOURNAL_SUFFIX;
 use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
 use serde::Serialize;
 
+use super::scope::Scope;
 use super::state::{Section, Settings, State, Topic, is_operational};
 
 /// What the user has allowed to be removed.
@@ -18,6 +19,7 @@ pub(super) struct Removals<'a> {
     pub(super) sections: &'a [Section],
     /// The sections that the file has.
     pub(super) declared: &'a [Section],
+    pub(super) scope: &'a Scope,
     /// `--reset-settings`.
     pub(super) settings: bool,
 }
@@ -30,7 +32,11 @@ pub(super) struct Plan {
     pub(super) conflicts: Vec<String>,
     /// Settings that the file leaves out of its entries, and that are kept.
     pub(super) extra_settings: Vec<String>,
-    /// How many entries of each section exist only in the cluster, and are kept.
+    /// What will not work once it is applied.
+    pub(super) warnings: Vec<String>,
+    /// Known once the controller has checked a new topic without one.
+    pub(super) default_replication_factor: Option<u16>,
+    /// How many entries of each section exist only in the cluster and within the file's scope, and are kept.
     pub(super) unlisted: BTreeMap<Section, usize>,
 }
 
@@ -73,12 +79,11 @@ impl Plan {
         plan.compare_owners(Owner::Group, &desired.groups, &actual.groups, removals);
         plan.compare_owners(Owner::Quota, &desired.quotas, &actual.quotas, removals);
         // Without its journal, a redrive would send all letters again.
-        let is_wanted = |name: &str| {
+        let stays = |name: &str| {
             desired.topics.contains_key(name)
-                || name
-                    .strip_suffix(JOURNAL_SUFFIX)
-                    .is_some_and(|letters| desired.topics.contains_key(letters))
+                || actual.topics.contains_key(name) && !removals.scope.has_name(name)
         };
+        let is_wanted = |name: &str| stays(name) || name.strip_suffix(JOURNAL_SUFFIX).is_some_and(stays);
         for name in actual.topics.keys().filter(|name| !is_wanted(name)) {
             plan.remove(Change::DeleteTopic(name.clone()), removals);
         }
@@ -212,9 +217,15 @@ impl Plan {
     }
 
     fn remove(&mut self, change: Change, removals: &Removals<'_>) {
-        if removals.sections.contains(&change.section()) {
+        let is_owned = match &change {
+            Change::Configure(Owner::Group(name), _) => removals.scope.has_name(name),
+            Change::Configure(Owner::Quota(entity), _) => removals.scope.has_quota(entity),
+            Change::RemoveAcl(acl) => removals.scope.has_acl(acl),
+            _ => true,
+        };
+        if is_owned && removals.sections.contains(&change.section()) {
             self.changes.push(change);
-        } else {
+        } else if is_owned {
             *self.unlisted.entry(change.section()).or_default() += 1;
         }
     }

@@ -17,6 +17,7 @@ struct PlanDocument<'a> {
     changes: Vec<ChangeDocument>,
     conflicts: &'a [String],
     extra_settings: &'a [String],
+    warnings: &'a [String],
     unlisted: &'a BTreeMap<Section, usize>,
 }
 
@@ -31,7 +32,7 @@ struct ChangeDocument {
 
 /// `applied` is the number of changes that were made, or `None` in a dry run.
 pub(super) fn print(plan: &Plan, applied: Option<usize>, format: Format) -> Result<(), Failure> {
-    let Plan { changes, conflicts, extra_settings, unlisted } = plan;
+    let Plan { changes, conflicts, extra_settings, warnings, unlisted, .. } = plan;
     if format == Format::Json {
         let document = |(index, change): (usize, &Change)| ChangeDocument {
             action: change.action().1,
@@ -46,6 +47,7 @@ pub(super) fn print(plan: &Plan, applied: Option<usize>, format: Format) -> Resu
             changes,
             conflicts,
             extra_settings,
+            warnings,
             unlisted,
         });
     }
@@ -57,6 +59,7 @@ pub(super) fn print(plan: &Plan, applied: Option<usize>, format: Format) -> Resu
         None => format!("{} to apply", count(changes.len())),
     });
     write_text(&(lines.join("\n") + "\n"))?;
+    warnings.iter().for_each(|warning| note(format, "warning", warning));
     for (section, count) in unlisted {
         let message =
             format!("{section}: {count} not in the file, and kept; --dry-run --delete {section} lists them");

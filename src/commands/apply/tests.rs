@@ -17,11 +17,13 @@ fn state(text: &str) -> Result<State, String> {
 }
 
 fn diff(file: &str, cluster: &str, sections: &[Section], settings: bool) -> Vec<String> {
-    let declared = &Manifest::parse(file).unwrap().sections();
+    let manifest = Manifest::parse(file).unwrap();
+    let (declared, scope) =
+        (&manifest.sections(), &manifest.scope.map(|it| Scope::new(it).unwrap()).unwrap_or_default());
     let plan = Plan::new(
         &state(file).unwrap(),
         &state(cluster).unwrap(),
-        &Removals { sections, declared, settings },
+        &Removals { sections, declared, scope, settings },
     );
     report::diff(&plan, plan.changes.len())
 }
@@ -48,6 +50,30 @@ fn only_the_sections_of_delete_lose_entries() {
     assert_eq!(diff(empty, FULL, &[Section::Roles], false), [r#"- role "ops" has the member "ann""#]);
     assert_eq!(diff(empty, FULL, &[Section::Groups], false)[0], r#"- group "x:\"y\n""#);
     assert!(diff("", FULL, &[Section::Topics], false)[1].starts_with("! the file has no topics"));
+}
+
+#[test]
+fn nothing_beyond_the_scope_is_deleted() {
+    let cluster = r#"
+topics = [{ name = "pay" }, { name = "pay.dead.redriven" }, { name = "pay.dead" }, { name = "payroll" }]
+groups = [{ name = "pay", config.share.ordering = "key" }, { name = "hr", config.share.ordering = "key" }]
+quotas = [{ user = "pay", producer_byte_rate = 1 }, { user = "*", client_id = "pay", producer_byte_rate = 1 }]
+roles = [{ name = "pay", members = ["ann"] }, { name = "hr", members = ["pay"] }]
+acls = [
+    { principal = "User:a", resource = "topic", prefix = "pay.dead.x", allow = ["read"] },
+    { principal = "User:a", resource = "topic", prefix = "pay", allow = ["read"] },
+    { principal = "User:pay", resource = "topic", name = "*", allow = ["read"] },
+    { principal = "User:pay", resource = "cluster", allow = ["describe"] },
+]"#;
+    let file = "scope = ['pay', 'pay.dead.*', 'kafka*']\ntopics = []\ngroups = []\nquotas = []\nroles = []\nacls = []";
+    let mut lines = diff(file, cluster, Section::value_variants(), false);
+    lines.retain(|line| !line.starts_with("-  "));
+    let parts = [r#"group "pay""#, r#"quota of user "pay""#, r#"topic "pay""#, "pay.dead.x", r#"role "pay""#];
+    assert!(
+        lines.len() == parts.len() && lines.iter().zip(parts).all(|(line, it)| line.contains(it)),
+        "{lines:#?}"
+    );
+    assert!(Scope::new(vec!["*pay".to_owned()]).is_err());
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! These are integration tests because unit tests of the broker would compile all of a node's code a second time.
 #![expect(clippy::unwrap_used, reason = "helpers of tests, which end where something is missing")]
 
+mod apply;
 mod audit;
 mod backups;
 mod buckets;
