@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
-use ringmain_wire::native::queues::{AcknowledgeType, QueueDescription};
+use ringmain_wire::native::queues::{AcknowledgeType, JobFailure, QueueDescription};
 
 use super::{Client, IoThread};
 use crate::core::Record;
@@ -66,6 +66,17 @@ impl Client {
         jobs: &[(PartitionId, Offset, AcknowledgeType)],
     ) -> Vec<Result<(), ClientError>> {
         self.io_thread.wait(self.client.acknowledge_jobs(group, member, jobs))
+    }
+
+    /// See [`driver::Client::fail_jobs`].
+    pub fn fail_jobs(
+        &self,
+        group: &str,
+        member: &str,
+        jobs: &[(PartitionId, Offset, AcknowledgeType)],
+        failure: &JobFailure,
+    ) -> Vec<Result<(), ClientError>> {
+        self.io_thread.wait(self.client.fail_jobs(group, member, jobs, failure))
     }
 
     /// See [`driver::Client::describe_queue`].
@@ -153,6 +164,22 @@ impl QueueJob {
     /// Fails in the same cases as the async method.
     pub fn retry(self) -> Result<(), ClientError> {
         self.io_thread.wait(self.job.retry())
+    }
+
+    /// See [`driver::QueueJob::retry_with`].
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn retry_with(self, failure: JobFailure) -> Result<(), ClientError> {
+        self.io_thread.wait(self.job.retry_with(failure))
+    }
+
+    /// See [`driver::QueueJob::reject_with`].
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn reject_with(self, failure: JobFailure) -> Result<(), ClientError> {
+        self.io_thread.wait(self.job.reject_with(failure))
     }
 
     /// See [`driver::QueueJob::reject`].

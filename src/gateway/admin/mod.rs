@@ -1,8 +1,10 @@
-//! The routes for users, ACLs, quotas, transactions, deleted topics, backups and mirrors. The broker authorizes and audits each request.
+//! The routes for users, ACLs, quotas, queues, transactions, deleted topics, backups and mirrors.
+//! The broker authorizes and audits each request.
 
 mod acls;
 mod backups;
 mod mirrors;
+mod queues;
 mod quotas;
 mod transactions;
 mod trash;
@@ -21,6 +23,7 @@ pub(super) const ROUTES: &[&[Route]] = &[
     users::ROUTES,
     acls::ROUTES,
     quotas::ROUTES,
+    queues::ROUTES,
     transactions::ROUTES,
     trash::ROUTES,
     backups::ROUTES,

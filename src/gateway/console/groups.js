@@ -3,6 +3,7 @@
 import {
   ask, badge, button, confirmByName, counted, empty, field, h, heading, may, none, notice, number, path, select, table, tiles, time, update, utc, watch,
 } from "./lib.js";
+import { queueDetails } from "./queues.js";
 
 /** Maximum number of groups whose lag is fetched, one request each. Clients can create any number of groups. */
 const LOOKED_AT = 100;
@@ -14,6 +15,9 @@ const SHOWN = 1000;
 const lagging = (lag) => (lag > 0 ? h("span", { class: "warn" }, number(lag)) : number(lag));
 
 const isQueue = (group) => group.protocol_type === "share";
+
+/** Kafka's state "Empty" means that a group has no members, but reads as if a queue had no jobs. */
+export const stateOf = (group) => (isQueue(group) && group.state === "Empty" ? "No workers connected" : group.state);
 
 export async function groups(content, signal) {
   const list = h("div");
@@ -27,7 +31,7 @@ export async function groups(content, signal) {
     const found = wanted();
     const rows = found.slice(0, SHOWN).map((listed) => [
       h("th", { scope: "row", class: "name" }, h("a", { href: path`#/groups/${listed.group}` }, listed.group)),
-      isQueue(listed) ? "Queue" : "Consumer group", badge(listed.state, /^stable$/i.test(listed.state) && "good"), number(listed.members),
+      isQueue(listed) ? "Queue" : "Consumer group", badge(stateOf(listed), /^stable$/i.test(listed.state) && "good"), number(listed.members),
       lags.has(listed.group) ? lagging(lags.get(listed.group)) : "…",
     ]);
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
@@ -81,6 +85,7 @@ export async function group(content, signal, name) {
   const silence = h("p", { class: "wrong", role: "status" });
   const body = h("div");
   const findings = h("div");
+  const details = h("div");
   const remove = () => confirmByName(`Delete group ${name}?`, name,
     "Its committed offsets are deleted too, so returning consumers start as a new group.", "Delete group", async () => {
       await ask(address, "DELETE");
@@ -102,7 +107,7 @@ export async function group(content, signal, name) {
       : [">Committed offset", ">End offset", ">Lag", "Oldest unread (UTC)"];
     const jobs = ({ locked, delayed, pending_dead_letters }) => [number(locked), number(delayed), lagging(pending_dead_letters)];
     update(body,
-      tiles([["State", found.state], [members, number(found.members.length)], [queue ? "Unfinished jobs" : "Total lag", lagging(found.lag)]]),
+      tiles([["State", stateOf(found)], [members, number(found.members.length)], [queue ? "Unfinished jobs" : "Total lag", lagging(found.lag)]]),
       found.members.length
         ? table(members, ["Member ID", "Client ID", "Host", ">Partitions", ...(queue ? [] : [">Last heartbeat"])], found.members.map((member) => [
           member.instance ?? member.member, member.client, member.host, number(member.partitions.length),
@@ -118,9 +123,10 @@ export async function group(content, signal, name) {
     );
   };
   content.append(heading(name, may("read", "group") && button("Reset offsets", () => resetOffsets(name)),
-    may("delete", "group") && button("Delete group", remove, "danger")), silence, findings, body);
-  show(await ask(address, "GET", undefined, signal));
-  await explain();
+    may("delete", "group") && button("Delete group", remove, "danger")), silence, findings, body, details);
+  const first = await ask(address, "GET", undefined, signal);
+  show(first);
+  await Promise.all([explain(), isQueue(first) && queueDetails(details, signal, name)]);
   const timer = setInterval(() => document.hidden || explain().catch(() => {}), EVERY_MS);
   signal.addEventListener("abort", () => clearInterval(timer));
   watch(address, signal, show, (words) => { silence.textContent = words; });

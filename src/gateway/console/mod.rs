@@ -39,6 +39,7 @@ const FILES: &[File] = &[
     File("/console/mirrors.js", SCRIPT, include_str!("mirrors.js")),
     File("/console/nodes.js", SCRIPT, include_str!("nodes.js")),
     File("/console/overview.js", SCRIPT, include_str!("overview.js")),
+    File("/console/queues.js", SCRIPT, include_str!("queues.js")),
     File("/console/quotas.js", SCRIPT, include_str!("quotas.js")),
     File("/console/records.js", SCRIPT, include_str!("records.js")),
     File("/console/search.js", SCRIPT, include_str!("search.js")),

@@ -11,7 +11,7 @@ const LISTED_PARTITIONS = 1000;
 const isBinary = (content) => content !== null && typeof content === "object";
 
 /** A key, value or name as one line of text. */
-function line(content) {
+export function line(content) {
   if (content === null) return "null";
   return isBinary(content) ? `base64 ${content.base64}` : content;
 }

@@ -1,6 +1,7 @@
 // One topic: its records, partitions and settings.
 
 import { REPLICA_COLUMNS, replicaCells } from "./cluster.js";
+import { stateOf } from "./groups.js";
 import {
   ask, badge, button, bytes, confirmByName, dialog, empty, field, h, heading, may, none, notice, number, path, poll, settings, table, tiles, update,
 } from "./lib.js";
@@ -84,14 +85,15 @@ async function groups(body, signal, { name }) {
   const known = (await ask("/v1/groups", "GET", undefined, signal)).groups;
   const looked = known.slice(0, GROUPS_LOOKED_AT);
   const rows = [];
-  for (const { group, state } of looked) {
+  for (const listed of looked) {
+    const { group } = listed;
     // The group may have been deleted, or be hidden from this user.
     const described = await ask(path`/v1/groups/${group}`, "GET", undefined, signal)
       .catch((error) => [403, 404].includes(error.status) || signal.aborted ? { partitions: [] } : Promise.reject(error));
     if (signal.aborted) return;
     const read = described.partitions.filter((partition) => partition.topic === name);
     const lag = read.reduce((sum, partition) => sum + (partition.lag ?? 0), 0);
-    if (read.length) rows.push([h("a", { href: path`#/groups/${group}` }, group), state, number(read.length), number(lag)]);
+    if (read.length) rows.push([h("a", { href: path`#/groups/${group}` }, group), stateOf(listed), number(read.length), number(lag)]);
   }
   const among = looked.length < known.length ? `, among the first ${GROUPS_LOOKED_AT} of ${number(known.length)}` : "";
   body.append(rows.length

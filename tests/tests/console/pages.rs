@@ -1,6 +1,8 @@
 //! Tests the actions of the administration pages, with markup wherever a page shows text from elsewhere.
 
-use ringmain_client::CreateTopicRequest;
+use std::time::Duration;
+
+use ringmain_client::{AcknowledgeType, CreateTopicRequest, JobFailure, ProduceRecord, ProducerConfig};
 use ringmain_tests::administered::{Administered, PASSWORD};
 use ringmain_tests::http_client::Http;
 use ringmain_tests::skip::skip;
@@ -28,6 +30,8 @@ fn the_administration_pages_carry_out_their_actions() {
     pages.users();
     pages.quotas();
     pages.transactions(&broker);
+    pages.queues(&broker);
+    pages.copies(&broker);
     pages.deleted_topics(&broker);
     pages.backups();
     pages.mirrors(&broker, &source);
@@ -147,6 +151,57 @@ impl Pages {
         self.browser.click("Abort");
         self.confirm(&format!("{MARKUP}/?#\\u{{a}}"));
         self.browser.wait_for_text("There are no open transactions");
+    }
+
+    fn queues(&mut self, Administered { client, .. }: &Administered) {
+        client.create_topic(CreateTopicRequest::new("mails", 1)).expect("created");
+        let producer = client.producer(ProducerConfig::default());
+        for key in [MARKUP, "waiting"] {
+            producer.post("mails", &ProduceRecord::new("hello").key(key)).expect("sent");
+        }
+        producer.close().expect("stored");
+        let job =
+            client.receive_jobs("mailers", "ann", &["mails"], 1, Duration::from_secs(20)).expect("a job");
+        self.open("groups/mailers", "jobs that fail for good are dropped");
+        self.browser.wait_for_text("No workers connected");
+        self.browser.click("Edit configuration");
+        self.submit(&[("topic", "mails.dead"), ("settings", "share.ordering=key")]);
+        self.browser.wait_for_text("None of the last records of mails.dead");
+        let rejected = [(job.jobs[0].partition, job.jobs[0].record.offset, AcknowledgeType::Reject)];
+        let failure = JobFailure::default().because("no such mailbox");
+        assert_eq!(client.fail_jobs("mailers", "ann", &rejected, &failure), [Ok(())]);
+        self.browser
+            .wait_for("fetch('/v1/topics/mails.dead/messages?offset=0&wait_ms=20000').then((it) => it.ok)");
+        self.browser.click("Refresh");
+        self.check("queue", "no such mailbox");
+        self.browser.click("Redrive");
+        self.browser.click("Count letters");
+        self.check("queue-redrive", "Would send 1 dead letter back");
+        self.submit(&[]);
+        self.browser.wait_for_text("Sent 1 dead letter back");
+        assert_eq!(self.http.get("/v1/topics/mails/messages?offset=2").json()["messages"][0]["key"], MARKUP);
+    }
+
+    fn copies(&mut self, Administered { client, .. }: &Administered) {
+        let headers = [(&b"trace"[..], Some(&[0xff, 0][..])), (b"none", None)];
+        for (topic, value) in [("tombstones", None), ("documents", Some(&b"{\"price\":1.10}\r\n"[..]))] {
+            client.create_topic(CreateTopicRequest::new(topic, 1)).expect("created");
+            let producer = client.producer(ProducerConfig::default());
+            producer
+                .post(topic, &ProduceRecord { value, headers: &headers, ..ProduceRecord::new("").key("k") })
+                .expect("sent");
+            producer.close().expect("stored");
+            self.open(&format!("topics/{topic}"), topic);
+            self.browser.wait_for(&format!("document.title.startsWith('{topic}') && document.querySelectorAll('button.plain').length === 1"));
+            self.browser.evaluate("document.querySelector('button.plain').click()");
+            self.browser.click("Produce a copy");
+            self.submit(&[]);
+            let records =
+                self.http.get(&format!("/v1/topics/{topic}/messages?offset=0")).json()["messages"].take();
+            for field in ["key", "value", "headers"] {
+                assert_eq!(records[1].get(field), records[0].get(field), "{topic}");
+            }
+        }
     }
 
     fn deleted_topics(&mut self, broker: &Administered) {

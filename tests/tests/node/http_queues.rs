@@ -3,10 +3,12 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
+use ringmain_client::{ConsumerConfig, Start};
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use serde_json::{Value, json};
 
+use super::cluster::wait;
 use super::directory;
 
 const RECEIVE: &str = "/v1/topics/mails/queues/mailers/receive";
@@ -132,4 +134,90 @@ fn a_workers_delay_and_error_apply_and_a_redrive_can_be_for_one_queue() {
     let jobs = post("receive?wait_ms=20000&limit=9", &Value::Null)["jobs"].clone();
     assert_eq!((jobs.as_array().unwrap().len(), &jobs[0]["offset"]), (1, &json!(2)));
     assert_eq!(node.run("topic consume jobs --queue others -e").matches("broken").count(), 1);
+}
+
+#[test]
+fn receives_take_one_job_each_from_all_partitions_alike() {
+    let directory = directory();
+    let (node, http) = start(directory.path());
+    assert_eq!(http.post("/v1/topics/mails/partitions", &json!({ "partitions": 6 })).status, 200);
+    let messages = Vec::from_iter((0..1200).map(|number| json!({ "value": "job", "partition": number % 6 })));
+    for page in messages.chunks(300) {
+        assert_eq!(http.post("/v1/topics/mails/messages", &json!({ "messages": page })).status, 201);
+    }
+    let mut delivered = [0; 6];
+    for _ in 0..180 {
+        delivered[receive(&http, "wait_ms=10000")[0]["partition"].as_u64().unwrap() as usize] += 1;
+    }
+    assert!(delivered.iter().all(|count| (8..60).contains(count)), "{delivered:?}");
+    node.stop().unwrap();
+}
+
+#[test]
+fn an_accept_writes_little_while_many_jobs_are_delayed() {
+    let directory = directory();
+    let (node, http) = start(directory.path());
+    let set =
+        json!({ "set": { "share.release.backoff.mode": "fixed", "share.release.backoff.ms": "600000" } });
+    let headers = [("content-type", "application/json")];
+    assert_eq!(
+        http.send("PATCH", "/v1/groups/mailers/settings", &headers, set.to_string().as_bytes()).status,
+        200
+    );
+    for _ in 0..10 {
+        produce(&http, &["job"; 200]);
+        let jobs = receive(&http, "limit=200&wait_ms=10000");
+        let receipts = Vec::from_iter(jobs.as_array().unwrap().iter().map(|job| &job["receipt"]));
+        let [accept, retry] = [0, 1].map(|first| Vec::from_iter(receipts.iter().skip(first).step_by(2)));
+        assert_eq!(http.post(ACKNOWLEDGE, &json!({ "accept": accept, "retry": retry })).status, 200);
+    }
+    produce(&http, &["job"; 100]);
+    let stored_bytes = || {
+        let client = super::client_of(&node);
+        let consumer = client.consumer(ConsumerConfig::default());
+        consumer.assign_range("__consumer_offsets", Start::Beginning..Start::End).unwrap();
+        consumer.records().map(|record| record.unwrap().value.map_or(0, |it| it.len())).sum::<usize>()
+    };
+    let before = stored_bytes();
+    for _ in 0..100 {
+        let job = &receive(&http, "wait_ms=10000")[0];
+        assert_eq!(http.post(ACKNOWLEDGE, &json!({ "accept": [job["receipt"]] })).status, 200);
+    }
+    let each = (stored_bytes() - before) / 100;
+    assert!((1..2000).contains(&each), "{each} bytes");
+    node.stop().unwrap();
+}
+
+#[test]
+fn settings_and_redrives_have_routes() {
+    let directory = directory();
+    let (node, http) = start(directory.path());
+    let patch = |body: Value| {
+        http.send(
+            "PATCH",
+            "/v1/groups/mailers/settings",
+            &[("content-type", "application/json")],
+            body.to_string().as_bytes(),
+        )
+    };
+    let redrive = |body: Value| http.post("/v1/groups/mailers/redrive", &body);
+    assert_eq!(redrive(json!({})).json()["code"], "no_dead_letter_topic");
+    for set in [json!({ "share.ordering": "some" }), json!({ "share.ordering:others": "key" })] {
+        assert_eq!(patch(json!({ "set": set, "dead_letter_topic": "dead" })).status, 400, "{set}");
+    }
+    assert_eq!(http.get("/v1/topics/dead").status, 404);
+    let changed = patch(json!({ "set": { "share.delivery.max.records": "2" }, "dead_letter_topic": "dead" }));
+    assert_eq!(changed.json(), http.get("/v1/groups/mailers/settings").json());
+    produce(&http, &["a", "b", "c"]);
+    let jobs = receive(&http, "limit=3&wait_ms=10000");
+    assert_eq!(jobs.as_array().unwrap().len(), 2, "the group's limit applies");
+    assert_eq!(
+        http.post(ACKNOWLEDGE, &json!({ "reject": [jobs[0]["receipt"], jobs[1]["receipt"]] })).status,
+        200
+    );
+    wait(|| redrive(json!({ "dry_run": true })).json(), |report| report["sent"] == 2);
+    assert_eq!(redrive(json!({ "value": "b" })).json()["sent"], 1);
+    let rest = redrive(json!({})).json();
+    assert_eq!((&rest["sent"], &rest["already_sent"]), (&json!(1), &json!(1)));
+    node.stop().unwrap();
 }

@@ -9,8 +9,9 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use ringmain_client::blocking::{Client, QueueJob, QueueWorker};
 use ringmain_client::{
-    AcknowledgeType, ClientConfig, ClientError, ConsumerConfig, Offset, PartitionIndex, ProduceRecord,
-    ProducerConfig, Provenance, QueueConfig, QueueError, QueuePartition, Record, Start, TimestampMs,
+    AcknowledgeType, ClientConfig, ClientError, ConsumerConfig, JobFailure, Offset, PartitionIndex,
+    ProduceRecord, ProducerConfig, Provenance, QueueConfig, QueueError, QueuePartition, Record, Start,
+    TimestampMs,
 };
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
@@ -138,6 +139,20 @@ fn a_failed_job_returns_after_its_backoff() {
         next(&worker, 1, 1).ack().unwrap();
         assert_no_job(client);
         wait_for_partitions(client, |it| (it.start, it.delayed, it.lag) == (Offset(0), 1, Some(1)));
+    });
+}
+
+#[test]
+fn a_worker_chooses_the_delay_of_a_retry_and_the_error_of_a_letter() {
+    on_a_node("", TO_DEAD, |client, _| {
+        create(client, "dead", TAKES_LETTERS);
+        send(client, order(), 2);
+        let worker = join(client, 1);
+        next(&worker, 0, 1).retry_with(JobFailure::default().after(Duration::from_secs(600))).unwrap();
+        next(&worker, 1, 1).reject_with(JobFailure::default().because("no milk")).unwrap();
+        wait_for_partitions(client, |it| (it.delayed, it.lag) == (1, Some(1)));
+        let headers = read(client, "dead").remove(0).headers;
+        assert!(headers.iter().any(|(_, value)| value.as_deref() == Some(b"no milk")), "{headers:?}");
     });
 }
 
