@@ -5,16 +5,19 @@ import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.admin.*;
-import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.*;
 
 /** The load of scripts/queues.py. Reads commands from standard input, and responds to each with a line of numbers. */
 public class Queues {
-    static final int PARTITIONS = 4, JOB_BYTES = 100;
+    static final int JOB_BYTES = 100;
+    /** The job with this key fails, and is then delayed for longer than any measurement. */
+    static final byte[] STUCK = "stuck".getBytes();
 
     final String broker, name;
+    final int partitions, keys;
     final KafkaProducer<byte[], byte[]> producer;
     final List<Thread> workers = new ArrayList<>();
     final Set<Thread> served = ConcurrentHashMap.newKeySet();
@@ -23,16 +26,20 @@ public class Queues {
     /** Workers pause once this many jobs are confirmed. */
     volatile long limit;
     volatile boolean closed;
+    volatile int jobMillis;
     long sent;
 
     public static void main(String[] arguments) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
         Map<String, Queues> queues = new HashMap<>();
         for (Scanner in = new Scanner(System.in); in.hasNext(); ) {
-            String broker = in.next(), response = "";
-            Queues queue = queues.get(broker);
+            // A broker's address, and after a slash the name of one of its queues.
+            String target = in.next(), response = "";
+            Queues queue = queues.get(target);
             switch (in.next()) {
-                case "create" -> queues.put(broker, new Queues(broker));
+                case "create" -> queues.put(target, new Queues(target.split("/")[0], in.nextInt(), in.nextInt(), in.next()));
+                case "work" -> queue.jobMillis = in.nextInt();
+                case "stick" -> queue.stick(in.nextInt());
                 case "start" -> queue.start(in.nextInt(), in.nextInt(), in.next());
                 case "join" -> queue.join();
                 case "fill" -> queue.fill(in.nextInt());
@@ -54,21 +61,23 @@ public class Queues {
         }
     }
 
-    Queues(String broker) throws Exception {
+    Queues(String broker, int partitions, int keys, String settings) throws Exception {
         this.broker = broker;
+        this.partitions = partitions;
+        this.keys = keys;
         name = "jobs-" + UUID.randomUUID();
         try (Admin admin = Admin.create(Map.<String, Object>of("bootstrap.servers", broker))) {
-            admin.createTopics(List.of(new NewTopic(name, PARTITIONS, (short) 1))).all().get();
-            var earliest = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
-            admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, name), List.of(earliest))).all().get();
+            admin.createTopics(List.of(new NewTopic(name, partitions, (short) 1))).all().get();
+            var pairs = Arrays.stream(settings.split(",")).map(setting -> setting.split("="));
+            var changes = pairs.map(pair -> new AlterConfigOp(new ConfigEntry(pair[0], pair[1]), AlterConfigOp.OpType.SET)).toList();
+            admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, name), changes)).all().get();
         }
-        Map<String, Object> settings = Map.of("bootstrap.servers", broker, "linger.ms", 0);
-        producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+        producer = new KafkaProducer<>(Map.of("bootstrap.servers", broker, "linger.ms", 0), new ByteArraySerializer(), new ByteArraySerializer());
     }
 
     void start(int count, int perPoll, String mode) {
-        Map<String, Object> settings =
-            Map.of("bootstrap.servers", broker, "group.id", name, "max.poll.records", perPoll, "share.acquire.mode", mode);
+        Map<String, Object> settings = Map.of("bootstrap.servers", broker, "group.id", name, "max.poll.records", perPoll,
+            "share.acquire.mode", mode, "share.acknowledgement.mode", keys > 0 ? "explicit" : "implicit");
         for (int index = 0; index < count; index++) {
             workers.add(new Thread(() -> work(settings)));
         }
@@ -85,21 +94,36 @@ public class Queues {
                 }
                 var jobs = consumer.poll(Duration.ofMillis(100));
                 long now = System.nanoTime();
+                int accepted = 0;
                 for (var job : jobs) {
+                    boolean fails = Arrays.equals(job.key(), STUCK);
+                    if (jobMillis > 0) Thread.sleep(jobMillis);
+                    if (keys > 0) consumer.acknowledge(job, fails ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT);
+                    if (!fails) accepted++;
                     long due = ByteBuffer.wrap(job.value()).getLong();
                     if (due != 0) latencies.add(now - due);
                 }
                 if (jobs.isEmpty()) continue;
                 consumer.commitSync().values().forEach(error -> error.ifPresent(Queues::fail));
                 served.add(Thread.currentThread());
-                confirmed.addAndGet(jobs.count());
+                confirmed.addAndGet(accepted);
             }
+        } catch (InterruptedException error) {
+            fail(error);
         }
     }
 
     void send(long due) {
         byte[] value = ByteBuffer.allocate(JOB_BYTES).putLong(due).array();
-        producer.send(new ProducerRecord<>(name, (int) (sent++ % PARTITIONS), null, value), (stored, error) -> fail(error));
+        byte[] key = keys > 0 ? Long.toString(sent % keys).getBytes() : null;
+        producer.send(new ProducerRecord<>(name, (int) (sent++ % partitions), key, value), (stored, error) -> fail(error));
+    }
+
+    /** Sends a job that fails, and this many that wait behind it. */
+    void stick(int waiting) {
+        for (int job = 0; job <= waiting; job++) {
+            producer.send(new ProducerRecord<>(name, 0, STUCK, new byte[JOB_BYTES]), (stored, error) -> fail(error));
+        }
     }
 
     void fill(int jobs) {

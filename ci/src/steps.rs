@@ -365,7 +365,7 @@ const INTEROP_TRANSACTIONS: &[&str] =
     &["interop", "transactions", "--clients", "java,franz-go,librdkafka,kafka-python"];
 
 /// The clients that have a share consumer.
-const INTEROP_QUEUES: &[&str] = &["interop", "queues", "--clients", "java,franz-go,librdkafka"];
+const INTEROP_QUEUES: &[&str] = &["interop", "queues", "key-order", "--clients", "java,franz-go,librdkafka"];
 
 /// Everything in `/openapi.json`.
 const HTTP: &[&str] = &["interop", "http"];

@@ -49,6 +49,8 @@ enum Trial {
     ConsumerProtocol,
     /// Share groups behave as with Kafka, on one node and on three.
     Queues,
+    /// Share consumers get each key in order while leaders are killed.
+    KeyOrder,
     /// Topics and groups through the clients' admin APIs.
     Administration,
     /// Java's own tools print the same as with Kafka.
@@ -135,6 +137,7 @@ fn run(
             Trial::ConsumerProtocol => interop::consumer_protocol(&programs, &subject),
             Trial::Administration => interop::administration(&programs, &subject),
             Trial::Queues => interop::queues(&programs),
+            Trial::KeyOrder => interop::key_order(&programs, kills),
             Trial::Tools => interop::tools(&programs),
             Trial::Moves => interop::moves(&programs),
             Trial::Permissions => interop::permissions(&programs),

@@ -90,6 +90,18 @@ impl Package {
         made_of: &["go/go.mod", "go/go.sum", "go/franz-go-copier/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/copier\" ./franz-go-copier",
     };
+    pub(super) const FRANZ_GO_WORKER: Self = Self {
+        name: "franz-go-worker",
+        has: "worker",
+        made_of: &["go/go.mod", "go/go.sum", "go/franz-go-worker/main.go"],
+        script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/worker\" ./franz-go-worker",
+    };
+    pub(super) const JAVA_WORKER: Self = Self {
+        name: "java-worker",
+        has: "QueueWorker.class",
+        made_of: &["java/QueueWorker.java"],
+        script: "javac -cp \"$packages/kafka-4.3.1/lib/*\" -d . \"$sources/java/QueueWorker.java\"",
+    };
     /// franz-go's own integration tests.
     pub(super) const FRANZ_GO_TESTS: Self = Self {
         name: "franz-go-tests",

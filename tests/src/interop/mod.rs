@@ -15,6 +15,7 @@ mod groups;
 mod http;
 mod install;
 mod kafka;
+mod key_order;
 mod keycloak;
 mod logins;
 mod members;
@@ -50,10 +51,10 @@ pub use self::{
     administration::run as administration, cluster::run as cluster, compacted::run as compacted,
     connect::run as connect, consumer_protocol::run as consumer_protocol, exchange::run as exchange,
     full_disk::run as full_disk, groups::run as groups, groups::run_alike as cooperation, http::run as http,
-    keycloak::run as keycloak, logins::run as logins, moves::run as moves, permissions::run as permissions,
-    queues::run as queues, quotas::run as quotas, recreation::run as recreation, restart::run as restart,
-    streams::run as streams, tokens::run as tokens, tools::run as tools, traces::run as traces,
-    transactions::run as transactions,
+    key_order::run as key_order, keycloak::run as keycloak, logins::run as logins, moves::run as moves,
+    permissions::run as permissions, queues::run as queues, quotas::run as quotas,
+    recreation::run as recreation, restart::run as restart, streams::run as streams, tokens::run as tokens,
+    tools::run as tools, traces::run as traces, transactions::run as transactions,
 };
 
 /// The results of a test.
