@@ -44,6 +44,8 @@ pub(super) struct Incoming {
     pub(super) unverified: Option<Box<Greeting>>,
     /// When data was last received from the other end.
     pub(super) heard: Mono,
+    /// Whether anything has arrived since the hello was accepted.
+    pub(super) is_in_use: bool,
     /// A partial frame. The event loop holds this buffer while a large frame is received.
     received: BytesMut,
     /// The number of bytes already in the buffer that the event loop holds.
@@ -60,6 +62,7 @@ impl Incoming {
             process: Process::default(),
             unverified: None,
             heard: now,
+            is_in_use: false,
             received: BytesMut::new(),
             in_flight_buffer_bytes: 0,
         }

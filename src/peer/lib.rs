@@ -144,6 +144,8 @@ pub struct Links {
     events: VecDeque<LinkEvent>,
     /// Peers whose connection to this shard has closed.
     disconnected: Vec<Peer>,
+    /// See [`poll_reconnected`](Self::poll_reconnected).
+    reconnected: SortedSet<Peer>,
     problems: Problems,
     /// Links with frames that may be sent.
     ready_links: Vec<Peer>,
@@ -179,6 +181,7 @@ impl Links {
             dial_counter: 0,
             events: VecDeque::new(),
             disconnected: Vec::new(),
+            reconnected: SortedSet::new(),
             problems: Problems::default(),
             ready_links: Vec::new(),
             encoded: Vec::new(),
@@ -399,8 +402,12 @@ impl Links {
             self.close_connection(connection, effects);
             return None;
         };
-        if arrived.from.is_none() {
-            arrived.from = self.handle_greeting(now, &mut arrived, effects);
+        match arrived.from {
+            None => arrived.from = self.handle_greeting(now, &mut arrived, effects),
+            Some(from) if !core::mem::replace(&mut incoming.is_in_use, true) => {
+                self.reconnected.insert(from.peer);
+            }
+            Some(_) => {}
         }
         Some(arrived)
     }
@@ -438,10 +445,10 @@ impl Links {
         }
     }
 
-    /// Returns whether [`poll_event`](Self::poll_event) or [`poll_hung_up`](Self::poll_hung_up) has something.
+    /// Returns whether [`poll_event`](Self::poll_event) or one of the two functions after it has something.
     #[inline]
     pub fn has_events(&self) -> bool {
-        !self.events.is_empty() || !self.disconnected.is_empty()
+        !self.events.is_empty() || !self.disconnected.is_empty() || !self.reconnected.is_empty()
     }
 
     /// Returns the next change in the state of a link.
@@ -454,6 +461,13 @@ impl Links {
     #[inline]
     pub fn poll_hung_up(&mut self) -> Option<Peer> {
         self.disconnected.pop()
+    }
+
+    /// Returns the next peer that has begun to send on a new connection to this shard. Its earlier responses may have been lost, although
+    /// the requests went over a connection that is still up.
+    #[inline]
+    pub fn poll_reconnected(&mut self) -> Option<Peer> {
+        self.reconnected.pop_first()
     }
 
     /// Returns when to call [`poll`](Self::poll) next if no event occurs earlier.

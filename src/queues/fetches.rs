@@ -266,6 +266,11 @@ impl Fetches {
             }
             ShareReply::Failed(error) => {
                 fetch.result(partition).0.fetch_error = Some(error);
+                // A forwarded request that was abandoned may still wait at the leader, or have acquired records for nobody.
+                if fetch.is_native && error == QueueError::NotLeader {
+                    let undo = [LeaderOperation::Cancel(id), LeaderOperation::GiveBack(id)];
+                    self.effects.extend(undo.map(|operation| fetch.request(partition, operation, false)));
+                }
                 if error.is_retriable() && fetch.untried.is_empty() {
                     self.cut_short.push_back((now + WAIT_AFTER_ERROR, id));
                 }

@@ -9,6 +9,7 @@ use super::ShardHost;
 use super::mail::Mail;
 use crate::cluster::{Acceptance, Cluster};
 use crate::host::StartHistory;
+use crate::queues::is_for_queues;
 
 impl ShardHost {
     /// Turns this shard into a shard of a node that has peers.
@@ -144,6 +145,10 @@ impl ShardHost {
         while let Some(peer) = self.state.links.as_mut().and_then(Links::poll_hung_up) {
             self.data.congestion.forget_peer(peer);
             self.data.queues.cancel_fetches_of(peer);
+        }
+        // A share partition has one write in flight, and would deliver nothing until that times out.
+        while let Some(peer) = self.state.links.as_mut().and_then(Links::poll_reconnected) {
+            self.abandon_requests_where(now, |to, request| to == peer && is_for_queues(request), effects);
         }
     }
 }

@@ -33,7 +33,9 @@ pub use self::clients::{fetch, group_requests};
 pub(crate) use self::dead_letters::Letters;
 use self::partitions::{Held, Partitions};
 pub(crate) use self::partitions::{handle_appended, handle_found_time, handle_read};
-pub(crate) use self::routing::{handle_peer_request, handle_peer_response, send_to_coordinator};
+pub(crate) use self::routing::{
+    handle_peer_request, handle_peer_response, is_for_queues, send_to_coordinator,
+};
 use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
@@ -196,7 +198,7 @@ impl Queues {
 pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) -> bool {
     if !host.life.is_serving() && !core::mem::replace(&mut host.data.queues.is_closing, true) {
         host.data.queues.note_moved();
-        host.abandon_requests_where(now.mono, |_, request| routing::is_for_queues(request), effects);
+        host.abandon_requests_where(now.mono, |_, request| is_for_queues(request), effects);
     }
     if !host.data.queues.unconfirmed.is_empty() {
         partitions::poll_unconfirmed(host, now.mono);

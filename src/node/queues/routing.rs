@@ -198,7 +198,7 @@ pub(crate) fn handle_peer_response(host: &mut ShardHost, frame: &PeerFrame<'_>) 
     }
 }
 
-pub(super) const fn is_for_queues(request: &RemoteRequest) -> bool {
+pub(crate) const fn is_for_queues(request: &RemoteRequest) -> bool {
     matches!(request, RemoteRequest::Queue(_))
 }
 

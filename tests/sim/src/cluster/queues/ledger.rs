@@ -64,6 +64,8 @@ pub(super) struct Ledger {
     latest_of_keys: Option<BTreeMap<KeyId, (Offset, u64)>>,
     /// The highest start offsets that the group has reported.
     starts: BTreeMap<PartitionId, Offset>,
+    /// What the group has last reported to be wrong with each partition.
+    pub(super) problems: BTreeMap<PartitionId, Option<String>>,
 }
 
 pub(super) fn ensure(holds: bool, invariant: &'static str, what: impl FnOnce() -> String) -> Step {
@@ -251,7 +253,10 @@ impl Ledger {
         let is_old = |offset| self.logs.partitions[&id].committed_at(offset).is_some_and(|at| at < sent);
         let waiting = self.unfinished(id).find(|&(offset, _)| is_old(offset));
         ensure(waiting.is_none(), "queue-stall", || {
-            format!("a fetch from {id} has waited since {sent} despite {waiting:?}")
+            format!(
+                "a fetch from {id} has waited since {sent} despite {waiting:?}; {:?}",
+                self.problems.get(&id)
+            )
         })
     }
 

@@ -225,10 +225,10 @@ impl World {
 
     pub(super) fn check_queue_description(&mut self, response: Option<&[u8]>) -> Step {
         match response.map(|body| frame::decode(body).expect("nodes send valid responses")) {
-            Some(QueueGroupResponse::Described(group)) => group
-                .partitions
-                .iter()
-                .try_for_each(|it| self.queues.ledger.check_start(it.partition, it.start)),
+            Some(QueueGroupResponse::Described(group)) => group.partitions.iter().try_for_each(|it| {
+                self.queues.ledger.problems.insert(it.partition, it.problem.clone());
+                self.queues.ledger.check_start(it.partition, it.start)
+            }),
             _ => Ok(()),
         }
     }

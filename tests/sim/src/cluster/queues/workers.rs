@@ -273,8 +273,7 @@ impl World {
         })?;
         let has_waited =
             u64::from(request.wait_ms).min((now - sent) / MILLISECOND) * MILLISECOND >= LONG_WAIT / 10 * 9;
-        // A leader may wait for a response that the last fault has lost until its request times out.
-        let has_recovered = sent.saturating_sub(self.queries_ends_from) > TIMEOUT_MAX;
+        let has_recovered = sent >= self.queries_ends_from;
         if has_recovered && has_waited && jobs.is_empty() && request.records_max > 0 {
             let mut served = request
                 .partitions
