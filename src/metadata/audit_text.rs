@@ -120,9 +120,9 @@ fn describe_permissions(alter: &AlterAcls) -> Description {
 }
 
 fn describe_deletion(catalog: &Catalog, topic: &Topic) -> String {
-    let (copies, names) = catalog.passed_on(topic);
-    let names = names.join(",");
-    let changes = copies.iter().map(|copy| format!("topic {:?} inherits the ACLs of {names:?}", copy.name));
+    let changes = catalog
+        .passed_on(topic)
+        .map(|(copy, names)| format!("topic {:?} inherits the ACLs of {:?}", copy.name, names.join(",")));
     changes.flat_map(|change| ["; ".to_owned(), change]).collect()
 }
 

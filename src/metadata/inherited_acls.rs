@@ -127,26 +127,34 @@ impl Catalog {
         })
     }
 
-    /// Returns the copies of a topic, and the names that they inherit directly once it is deleted. If it has gained originals, dead letters
-    /// may not list those, so the qualified name keeps them from being sent to a later namesake.
-    pub(crate) fn passed_on<'a>(&'a self, topic: &'a Topic) -> (Vec<&'a Topic>, Vec<String>) {
-        let qualified = topic.has_later_originals.then(|| qualified(&topic.name));
-        let names = Vec::from_iter(topic.originals().map(str::to_owned).chain(qualified));
-        (if names.is_empty() { Vec::new() } else { self.copies_of(topic).collect() }, names)
+    /// Returns the copies of a topic that gain names once it is deleted, with those names. If it has gained originals, dead letters may not
+    /// list those, so the qualified name keeps them from being sent to a later namesake.
+    pub(crate) fn passed_on<'a>(
+        &'a self,
+        topic: &'a Topic,
+    ) -> impl Iterator<Item = (&'a Topic, Vec<String>)> {
+        let gained = move |copy: &Topic| {
+            // Its source decides which namesakes it is a copy of.
+            let follows_source = self.mirrors().unpromoted(copy.id).is_some_and(|it| it.stopped.is_empty());
+            let own = qualified(&topic.name);
+            let names =
+                topic.originals().map(str::to_owned).chain(topic.has_later_originals.then(|| own.clone()));
+            let is_new =
+                |name: &String| copy.acl_names().all(|it| it != name) && !(follows_source && *name == own);
+            Vec::from_iter(names.filter(is_new))
+        };
+        let has_names = topic.has_later_originals || topic.originals().next().is_some();
+        let copies = has_names.then(|| self.copies_of(topic)).into_iter().flatten();
+        copies.map(move |copy| (copy, gained(copy))).filter(|(_, names)| !names.is_empty())
     }
 
     /// Has the copies of a topic that is about to lose its name inherit directly what they have inherited through it.
     pub(crate) fn pass_on_originals(&mut self, id: TopicId) {
-        let Some((copies, names)) = self.visible(id).map(|topic| self.passed_on(topic)) else { return };
-        let own = self.by_id(id).map(|topic| qualified(&topic.name));
-        for id in Vec::from_iter(copies.iter().map(|copy| copy.id)) {
-            // Its source decides which namesakes it is a copy of.
-            let follows_source = self.mirrors().unpromoted(id).is_some_and(|it| it.stopped.is_empty());
-            self.topics.entry(id).and_modify(|copy| {
-                let is_needed =
-                    |it: &&String| **it != copy.name && !(follows_source && Some(*it) == own.as_ref());
-                names.iter().filter(is_needed).for_each(|it| inherit(&mut copy.configs, it));
-            });
+        let gains = self.visible(id).into_iter().flat_map(|topic| self.passed_on(topic));
+        for (id, names) in Vec::from_iter(gains.map(|(copy, names)| (copy.id, names))) {
+            self.topics
+                .entry(id)
+                .and_modify(|copy| names.iter().for_each(|it| inherit(&mut copy.configs, it)));
         }
     }
 

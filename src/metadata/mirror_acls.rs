@@ -30,6 +30,8 @@ pub struct SourceAccess {
     pub acls: SortedSet<Acl>,
     /// The topics that the source has had.
     pub topics: SortedSet<String>,
+    /// The users with passwords that the source had at its promotion.
+    pub users: SortedSet<String>,
     /// The denials that the mirror has added here, and the grants that it has removed.
     pub copied: SortedSet<Acl>,
 }
@@ -42,6 +44,7 @@ impl SourceAccess {
             SourceAccessChange::AddAcls(acls) => self.acls.extend(parse(acls)),
             SourceAccessChange::RemoveAcls(acls) => parse(acls).for_each(|acl| drop(self.acls.take(&acl))),
             SourceAccessChange::AddTopics(topics) => self.topics.extend(topics),
+            SourceAccessChange::AddUsers(users) => self.users.extend(users),
             SourceAccessChange::AddCopied(acls) => self.copied.extend(parse(acls)),
         }
     }

@@ -44,6 +44,7 @@ pub enum SourceAccessChange {
     RemoveAcls(Vec<AclEntry>),
     AddTopics(Vec<String>),
     AddCopied(Vec<AclEntry>),
+    AddUsers(Vec<String>),
 }
 
 /// A topic's local name, and its id at the source.

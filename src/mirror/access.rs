@@ -7,7 +7,6 @@ use ringmain_access::quotas::Quotas;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
-use ringmain_metadata::mirror_acls::AclState;
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionId;
@@ -29,19 +28,17 @@ use crate::source::{Client, Metadata};
 use crate::topics::Plan;
 use crate::{Result, Service, namesakes, quotas};
 
-/// Kafka's codes for a filter that matches anything, the cluster, a prefixed resource, and an ACL that allows.
+/// Kafka's codes for a filter that matches anything, a prefixed resource, and an ACL that allows.
 const ANY: i8 = 1;
-const CLUSTER: i8 = 4;
 const PREFIXED: i8 = 4;
 const ALLOW: i8 = 3;
 
 const NOT_GRANTED: &str = "no ACL of the source allows applications these topics; those that rely on allow.everyone.if.no.acl.found need ACLs here";
 const COPIES_DENIED: &str = "these ACLs keep users who have lost a promoted topic at the source from its copies, and stay after their promotion";
-const HIDDEN: &str = "its records wait, because the source's revocations cannot be read; allow the mirror's user `describe` on that cluster, or create the mirror with --no-access";
 const UNCOMPARED: &str = "these topics have failing or stopped partitions, and may have records that the source has lost, so its ACLs open them to no further readers";
 const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
 
-fn all_acls() -> DescribeAclsRequest<'static> {
+pub(crate) fn all_acls() -> DescribeAclsRequest<'static> {
     DescribeAclsRequest {
         resource_type_filter: ANY,
         pattern_type_filter: ANY,
@@ -176,29 +173,6 @@ impl Service<'_> {
         commands.extend(acls.into_iter().flat_map(plan));
         commands.extend(quotas::plan(&catalog, mirror, &quotas, notes));
         Ok(commands)
-    }
-
-    /// Fails if the source no longer shows its ACLs to a mirror whose earlier grants are in force here. Revocations would not arrive.
-    pub(crate) async fn check_acls_visible(
-        &self,
-        client: &mut Client,
-        mirror: &Mirror,
-        address: &Rc<str>,
-    ) -> Result<()> {
-        let has_grants = self.host.catalog().mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| {
-            it.spec.copies_access
-                && it.acls.iter().any(|(acl, state)| acl.is_allowed && *state == AclState::Present)
-        });
-        if !has_grants {
-            return Ok(());
-        }
-        // The filter only keeps the response small.
-        let request = DescribeAclsRequest { resource_type_filter: CLUSTER, ..all_acls() };
-        let reply = client.send(self.host, address, &request).await?;
-        if reply.decode::<DescribeAclsResponse<'_>>()?.error_code == ErrorCode::ClusterAuthorizationFailed {
-            return Err(HIDDEN.to_owned());
-        }
-        Ok(())
     }
 
     /// Returns the source's groups that have offsets in `topics`, which are local names.

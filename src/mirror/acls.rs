@@ -189,6 +189,16 @@ impl AclMemory {
         let trashed = catalog.trashed().map(|(_, topic)| &topic.name).filter(|name| reused.contains(*name));
         changes.keep_closed(catalog, &trashed.map(|name| qualified(name)).collect(), login.clone());
         changes.keep_closed(catalog, detached, None);
+        if !matches!(scope, Scope::Everything) {
+            // Their owner may rely on a copied denial. Unlike the unrelated topics, they may be opened by the source's grants.
+            let own = catalog
+                .topics()
+                .filter(|it| !it.name.starts_with("__") && !mirrors.topics.contains_key(&it.id));
+            let mut removals = Changes { remove: changes.remove.clone(), ..Changes::default() };
+            removals.keep_closed(catalog, &own.map(|it| it.name.clone()).collect(), login.clone());
+            removals.add.retain(|acl| !changes.add.contains(acl));
+            changes.add.extend(removals.add);
+        }
         changes.keep_closed(catalog, unrelated, login);
         let left_out: Vec<&Acl> = source
             .difference(&wanted)

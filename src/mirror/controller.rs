@@ -24,7 +24,7 @@ use crate::promotion::GroupWait;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Leader, Metadata, Name};
 use crate::topics::Plan;
-use crate::{Result, Service, namesakes, revocations};
+use crate::{Result, Service, gate, namesakes, revocations};
 
 const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
@@ -53,6 +53,8 @@ pub(crate) struct Copier {
     pub(crate) offsets: OffsetCopier,
     /// See [`Service::find_hidden`]. It is not asked often, because the source logs each refusal.
     pub(crate) hidden: Option<Vec<&'static str>>,
+    /// When the last survey that reached the source began.
+    pub(crate) surveyed_at: Option<Mono>,
     pub(crate) fence: Option<Fence>,
     pub(crate) group_wait: Option<GroupWait>,
 }
@@ -167,6 +169,7 @@ impl Service<'_> {
                 acls: AclMemory::default(),
                 offsets: OffsetCopier::default(),
                 hidden: None,
+                surveyed_at: None,
                 fence,
                 group_wait: None,
             };
@@ -232,7 +235,7 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<(Metadata, Plan)> {
-        let Copier { client, acls, hidden, .. } = copier;
+        let (Copier { client, acls, hidden, surveyed_at, .. }, began) = (copier, self.host.now().mono);
         if client.settings != Settings::of(mirror) {
             (*client, *hidden) = (Client::new(mirror), None);
         }
@@ -281,7 +284,7 @@ impl Service<'_> {
                     MirrorUpdate::LeaveOut { mirror: mirror.spec.name.clone(), topics: topics.to_vec() };
                 problems.extend(self.submit_for(mirror, update.into_command()).await.err());
             }
-            notes.extend(plan.notes());
+            notes.extend(plan.notes().chain(gate::describe_stale_grants(&self.host.catalog(), mirror)));
             problems.extend(
                 self.copy_group_settings(session, client, (mirror, &metadata), &mut notes).await.err(),
             );
@@ -297,6 +300,7 @@ impl Service<'_> {
             Ok((metadata, plan))
         };
         let surveyed: Result<_> = survey.await;
+        *surveyed_at = Some(began).filter(|_| surveyed.is_ok() && self.is_current(mirror));
         let mut report = session.report.borrow_mut();
         match &surveyed {
             Ok((_, plan)) => (report.notes, report.uncopied) = (notes, plan.problems.clone()),
@@ -343,6 +347,9 @@ impl Service<'_> {
             && catalog.permissions().iter().any(|acl| acl.is_allowed && acl.is_for_topic(topic))
         {
             return Err("ACLs here would grant it, and those of the source are not copied".to_owned());
+        }
+        if is_new {
+            gate::check_stale_grants(&catalog, mirror, topic)?;
         }
         if is_new && mirror.spec.copies_access && !mirror.options.copies_all_acls {
             namesakes::check_new_topic(&catalog, mirror, topic)?;

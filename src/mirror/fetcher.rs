@@ -19,7 +19,6 @@ use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, F
 use ringmain_wire::native::mirror::TopicState;
 
 use crate::connection::{Reply, check};
-use crate::controller::SURVEY_INTERVAL;
 use crate::follower::{Compaction, Cursor, FETCH_WAIT, Failure, Follower};
 use crate::host::Log;
 use crate::source::{Client, Position, by_topic};
@@ -123,7 +122,7 @@ impl Service<'_> {
     pub(crate) async fn fetch_from(&self, mirror: &Mirror, address: &Rc<str>) {
         let mut client = Client::new(mirror);
         let mut appending: Vec<(Shared, Bytes, Mono)> = Vec::new();
-        let mut check_acls_at = Mono::default();
+        let mut access_checked_at = None;
         for round in 0.. {
             let mut followers = self.followers_at(&mirror.spec.name, Some(address));
             if followers.is_empty() || !self.is_current(mirror) {
@@ -158,15 +157,15 @@ impl Service<'_> {
                 (topics_with(&|it| it.may_have_letters), topics_with(&|_| revocations::are_copied(mirror)));
             let mut unprotected = self.check_originals(&mut client, (mirror, address), with_letters).await;
             unprotected.extend(self.check_revocations(&mut client, (mirror, address), of_drill).await);
-            let mut hidden = None;
-            if self.host.now().mono >= check_acls_at && results.iter().any(|(_, result)| result.is_ok()) {
-                hidden = self.check_acls_visible(&mut client, mirror, address).await.err();
-                if hidden.is_none() {
-                    check_acls_at = self.host.now().mono + SURVEY_INTERVAL;
-                }
+            let mut outdated = None;
+            if results.iter().any(|(_, result)| result.is_ok()) {
+                outdated = self
+                    .check_access_current(&mut client, (mirror, address), &mut access_checked_at)
+                    .await
+                    .err();
             }
             for (follower, result) in results {
-                let problem = hidden.as_ref().or(unprotected.get(&follower.borrow().name.0)).cloned();
+                let problem = outdated.as_ref().or(unprotected.get(&follower.borrow().name.0)).cloned();
                 let result =
                     result.and_then(|batches| problem.map_or(Ok(batches), |problem| Err(problem.into())));
                 match result {

@@ -8,8 +8,8 @@
 //! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
-//! `renames`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `users`
-//! and `controller` (the rest), `promotion`, `fence`, `admin`, and `service`, which runs them.
+//! `renames`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `gate`,
+//! `users` and `controller` (the rest), `promotion`, `fence`, `admin`, and `service`, which runs them.
 
 pub mod host;
 
@@ -24,6 +24,7 @@ mod controller;
 mod fence;
 mod fetcher;
 mod follower;
+mod gate;
 mod group_settings;
 mod groups;
 mod moved;

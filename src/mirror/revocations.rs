@@ -3,7 +3,9 @@
 
 use std::rc::Rc;
 
-use ringmain_access::permissions::{Acl, AlterAcls, Kind, denials_to_keep, further_shared_grants};
+use ringmain_access::permissions::{
+    ANY, Acl, AlterAcls, Kind, Operation, USER, denials_to_keep, further_shared_grants,
+};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
@@ -11,10 +13,14 @@ use ringmain_metadata::mirror_acls::SourceAccess;
 use ringmain_metadata::mirror_updates::{MirrorUpdate, SourceAccessChange};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
+use ringmain_wire::kafka::describe_user_scram_credentials::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
 use ringmain_wire::native::mirror::{COPIED_REVOCATIONS, PromotedAccess};
 
 use crate::acls::ACLS_PER_COMMAND;
 use crate::admin::some_of;
+use crate::connection::check;
 use crate::namesakes::login;
 use crate::source::Client;
 use crate::topics::Plan;
@@ -45,6 +51,7 @@ fn track(mirror: &str, before: &SourceAccess, after: &SourceAccess) -> Vec<Comma
         .chain(acls(&after.acls, &before.acls).map(SourceAccessChange::AddAcls))
         .chain(acls(&before.acls, &after.acls).map(SourceAccessChange::RemoveAcls))
         .chain(pages(&after.topics, &before.topics).into_iter().map(SourceAccessChange::AddTopics))
+        .chain(pages(&after.users, &before.users).into_iter().map(SourceAccessChange::AddUsers))
         .map(|change| MirrorUpdate::TrackSource { mirror: mirror.to_owned(), change }.into_command())
         .collect()
 }
@@ -82,7 +89,11 @@ fn plan(
         commands.push(Command::AlterAcls(AlterAcls { add, remove, trial: None }));
     }
     let acls = source.into_iter().chain(open.iter().cloned()).collect();
-    commands.extend(track(&mirror.spec.name, seen, &SourceAccess { acls, topics, copied: changes }));
+    commands.extend(track(
+        &mirror.spec.name,
+        seen,
+        &SourceAccess { acls, topics, copied: changes, users: SortedSet::new() },
+    ));
     (commands, open)
 }
 
@@ -95,14 +106,33 @@ pub(crate) fn describe(catalog: &Catalog, mirror: &Mirror) -> Option<String> {
 }
 
 impl Service<'_> {
-    /// Returns the source's ACLs that decide who reads topics, if it has an authorizer.
+    /// Returns the source's ACLs that decide who reads topics, if it has an authorizer. A user that it has deleted, and that can still log
+    /// in here, is denied all topics.
     async fn describe_readers(
         &self,
         client: &mut Client,
-        address: &Rc<str>,
+        (mirror, address): (&Mirror, &Rc<str>),
     ) -> Result<Option<SortedSet<Acl>>> {
-        let acls = self.describe_acls(client, address).await?;
-        Ok(acls.map(|acls| acls.supported.into_iter().filter(Acl::affects_readers).collect()))
+        let Some(acls) = self.describe_acls(client, address).await? else { return Ok(None) };
+        let reply =
+            client.send(self.host, address, &DescribeUserScramCredentialsRequest { users: None }).await?;
+        let response: DescribeUserScramCredentialsResponse<'_> = reply.decode()?;
+        check(response.error_code, "its users")?;
+        let (users, catalog) =
+            (SortedSet::from_iter(response.results.iter().map(|it| &*it.user)), self.host.catalog());
+        let former =
+            catalog.mirrors().source_access.get(&mirror.spec.name).into_iter().flat_map(|it| &it.users);
+        let deleted = former.filter(|it| !users.contains(it.as_str()) && catalog.users().get(it).is_some());
+        let denials = deleted.map(|user| Acl {
+            principal: format!("{USER}{user}"),
+            kind: Kind::Topic,
+            name: ANY.to_owned(),
+            is_prefix: false,
+            operation: Operation::Read,
+            is_allowed: false,
+            host: ANY.to_owned(),
+        });
+        Ok(Some(acls.supported.into_iter().filter(Acl::affects_readers).chain(denials).collect()))
     }
 
     /// Records the state of the source from which a mirror that does not exist yet is to copy revocations.
@@ -110,6 +140,7 @@ impl Service<'_> {
         let first = SourceAccess {
             acls: access.acls.into_iter().flat_map(Acl::parse).collect(),
             topics: access.topics.into_iter().collect(),
+            users: access.users.into_iter().collect(),
             copied: SortedSet::new(),
         };
         let clear =
@@ -129,7 +160,7 @@ impl Service<'_> {
         (mirror, address): (&Mirror, &Rc<str>),
         topics: &mut Plan,
     ) -> Result<()> {
-        let Some(source) = self.describe_readers(client, address).await? else { return Ok(()) };
+        let Some(source) = self.describe_readers(client, (mirror, address)).await? else { return Ok(()) };
         let (commands, open) = {
             let (catalog, none) = (self.host.catalog(), SourceAccess::default());
             let seen = catalog.mirrors().source_access.get(&mirror.spec.name).unwrap_or(&none);
@@ -161,7 +192,7 @@ impl Service<'_> {
         if topics.is_empty() {
             return SortedMap::new();
         }
-        let source = match self.describe_readers(client, address).await {
+        let source = match self.describe_readers(client, (mirror, address)).await {
             Ok(Some(source)) => source,
             Ok(None) => return SortedMap::new(),
             Err(error) => return topics.into_keys().map(|name| (name, error.clone())).collect(),

@@ -111,6 +111,7 @@ impl<'s> Service<'s> {
                 ),
                 Rpc::MirrorProgress => rpc::encode(&self.progress().await),
                 Rpc::ComparedPartitions(cluster) => rpc::encode(&self.compared_here(&cluster).await),
+                Rpc::RefreshAccess(name) => rpc::encode(&self.refresh_access_here(&name).await),
                 Rpc::Commit(groups) => rpc::encode(&self.commit_here(groups, Vec::new()).await),
                 Rpc::ReplaceOffsets(request) => rpc::encode(&self.commit_here(request.0, request.1).await),
                 other => return Err(other),

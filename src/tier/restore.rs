@@ -227,7 +227,8 @@ async fn drive_cluster_restore(
     let overrides = catalog.overrides().list().into_iter().filter(|it| it.node.is_none());
     let overrides: Vec<Update> =
         overrides.filter_map(|it| Update::new(None, &it.key, it.value.as_deref()).ok()).collect();
-    changes.extend((!overrides.is_empty()).then_some(Record::Settings(overrides)));
+    let settings = (!overrides.is_empty()).then_some(overrides);
+    changes.extend(settings.clone().map(Record::Settings));
     let is_replaced = |name: &&str| {
         changes.iter().any(|it| matches!(it, Record::SetUser { name: user, .. } if user == *name))
     };
@@ -257,6 +258,13 @@ async fn drive_cluster_restore(
     let (users, acls) = (catalog.users().count(), catalog.permissions().count());
     Description::new(format!("{users} users and {acls} ACLs restored from the backup of {time}"))
         .log_as("(restore)", "changed");
+    let trial = (catalog.permissions().trial() == Some(true))
+        .then(|| Description::new("permissions: trial on".to_owned()));
+    for description in
+        trial.into_iter().chain(settings.and_then(|it| Command::Settings(it).describe(&catalog)))
+    {
+        description.log_as("(restore)", "changed");
+    }
     let mut logged_at = service.node.now();
     while !poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
         service.node.sleep(POLL_INTERVAL).await;

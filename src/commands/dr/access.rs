@@ -55,8 +55,18 @@ impl AccessChanges {
         let acls: SortedSet<Acl> = listed.acls.into_iter().flat_map(Acl::parse).collect();
         let of_readers = acls.iter().filter(|acl| acl.affects_readers()).map(Acl::entry).collect();
         let topics = mirror.topics.iter().map(|topic| topic.name.clone()).collect();
-        let first =
-            (listed.force != Force::Open.number()).then_some(PromotedAccess { acls: of_readers, topics });
+        let users = standby
+            .list_users()
+            .await?
+            .into_iter()
+            .filter(|it| !it.logins.is_empty())
+            .map(|it| it.name)
+            .collect();
+        let first = (listed.force != Force::Open.number()).then_some(PromotedAccess {
+            acls: of_readers,
+            topics,
+            users,
+        });
         Ok(Self { first, first_entries: entries(standby, &acls).await?, changes: Vec::new() })
     }
 

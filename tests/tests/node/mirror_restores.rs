@@ -1,7 +1,9 @@
 //! Mirrors whose clusters are restored from backups, or whose topics are deleted or encrypted on one side.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::process::Stdio;
 
 use tempfile::TempDir;
 
@@ -201,4 +203,72 @@ fn records_wait_while_the_source_hides_its_acls() {
     assert_eq!(west.run("topic consume orders -e").lines().filter(|line| *line == "4").count(), 0);
     east.run(&format!("acl allow {right}"));
     wait_for_values(&west, "orders", &[1, 2, 3, 4]);
+}
+
+#[test]
+fn a_resumed_mirror_copies_revocations_before_its_backlog() {
+    let (bucket, east) = (directory(), copies::start(""));
+    let west = Served::start(&format!("--tier {}", url(&bucket)));
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    assert_eq!(copies::readers(&west, "payroll"), ["cy"]);
+    back_up(&west);
+    drop(west);
+    east.run("acl deny --user cy --operation read --topic payroll");
+    east.produce("payroll", "later");
+    let west = Served::start(&format!("--restore {}", url(&bucket)));
+    let mut reader = west.command("topic consume payroll -n 2 --user cy --password-file password");
+    let mut reader = reader.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(reader.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().as_deref(), Some(copies::SECRET));
+    west.run("mirror resume dr");
+    assert_eq!(lines.next(), None);
+    assert!(!reader.wait().unwrap().success());
+    assert!(west.run("topic consume payroll -n 2").contains("later"));
+}
+
+#[test]
+fn a_restore_audits_the_switches_that_open_topics() {
+    let bucket = directory();
+    let node = Served::start(&format!("--tier {}", url(&bucket)));
+    node.run("topic create orders\nacl trial on\ncluster config set security.acl_inheritance off");
+    back_up(&node);
+    let restored = Served::start(&format!("--restore {}", url(&bucket)));
+    for change in ["trial on", "security.acl_inheritance=off"] {
+        restored.wait_for_line(&["changed:", change, "user=\"(restore)\""]);
+    }
+}
+
+#[test]
+fn grants_that_are_no_longer_followed_open_no_new_topic() {
+    let (east, west) = (copies::start(""), Served::start(""));
+    let create = mirror_as("root", &east);
+    west.run(&format!("{create}\n{create} --no-access"));
+    wait_for_status(&west, "none follows their revocation any more");
+    east.run("topic create later");
+    wait_for_status(&west, "topic \"later\" is not copied");
+    west.run(
+        "acl remove --user ann --operation all --topic *
+         acl remove --user cy --operation read --topic *
+         acl allow --user cy --operation read --topic *",
+    );
+    wait(|| west.run("topic list"), |topics| topics.contains("later"));
+}
+
+#[test]
+fn a_removal_at_the_source_opens_no_topic_of_this_cluster() {
+    let (east, west) = (copies::start(""), Served::start(""));
+    east.run(
+        "acl deny --user ann --operation read --topic hr --prefix
+         acl deny --role temps --operation read --topic hr --prefix
+         role add temps cy",
+    );
+    let create = format!("{} --users *", mirror_as("root", &east));
+    west.run(&format!("{create}\ntopic create hr-local"));
+    west.produce("hr-local", copies::SECRET);
+    east.run("acl remove --user ann --operation read --topic hr --prefix\nrole remove temps cy");
+    for _ in 0..2 {
+        west.run(&create);
+        assert!(!west.run("role list").contains("cy"));
+        assert_eq!(copies::readers(&west, "hr-local"), [""; 0]);
+    }
 }

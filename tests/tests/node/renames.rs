@@ -209,4 +209,6 @@ fn deleting_a_stopped_topic_spares_the_readers_of_its_mirrored_new_name() {
     wait(|| node.run_as("root", "topic describe payroll").unwrap(), |it| it.contains("acl.inherit.from"));
     node.run("topic delete payroll");
     assert_eq!(readers(&node, "copy"), ["bob", "cy"]);
+    node.wait_for_line(&["audit", r#"topic "payroll" deleted"#]);
+    assert!(!node.log().contains(r#"topic "copy" inherits"#), "{}", node.log());
 }

@@ -295,6 +295,8 @@ bodies! {
         pub acls: Vec<AclEntry>,
         /// Its topics.
         pub topics: Vec<String>,
+        /// Its users with passwords.
+        pub users: Vec<String>,
     }
 
     /// The Kafka listeners of a source cluster.

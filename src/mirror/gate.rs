@@ -1,0 +1,133 @@
+//! Keeps records from arriving under ACLs that are out of date: after an interruption, while the source hides its ACLs, and once a mirror
+//! no longer copies them.
+
+use std::rc::Rc;
+
+use ringmain_access::permissions::Acl;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_acls::AclState;
+use ringmain_service::rpc::{self, Rpc};
+use ringmain_shard::time::Mono;
+use ringmain_wire::kafka::ErrorCode;
+use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
+
+use crate::access::all_acls;
+use crate::admin::some_of;
+use crate::controller::SURVEY_INTERVAL;
+use crate::source::Client;
+use crate::{Result, Service};
+
+/// Kafka's code for the resource type of the cluster.
+const CLUSTER: i8 = 4;
+
+const HIDDEN: &str = "its records wait, because the source's revocations cannot be read; allow the mirror's user `describe` on that cluster, or create the mirror with --no-access";
+const STALE: &str = "a mirror has copied these ACLs, and none follows their revocation any more";
+const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
+
+/// Returns the grants that a mirror has added, if `mirror` copies no ACLs and no other one keeps them current.
+fn stale_grants<'a>(catalog: &'a Catalog, mirror: &Mirror) -> impl Iterator<Item = &'a Acl> {
+    let mirrors = catalog.mirrors();
+    let applies =
+        !mirror.spec.copies_access && mirror.scratch.is_none() && mirror.options.suspended.is_none();
+    let is_followed =
+        |acl: &Acl| mirrors.by_name.values().any(|it| it.spec.copies_access && it.acls.contains_key(acl));
+    mirrors
+        .copied_acls
+        .iter()
+        .filter(move |acl| applies && acl.is_allowed && acl.is_for_reading() && !is_followed(acl))
+}
+
+/// Fails if such grants would open a new topic.
+pub(crate) fn check_stale_grants(catalog: &Catalog, mirror: &Mirror, topic: &str) -> Result<()> {
+    let grants = Vec::from_iter(stale_grants(catalog, mirror).filter(|acl| acl.is_for_topic(topic)));
+    grants.is_empty().then_some(()).ok_or_else(|| format!("{STALE}: {}; {STALE_REMEDY}", some_of(&grants)))
+}
+
+/// Returns the note on those that open the mirror's topics.
+pub(crate) fn describe_stale_grants(catalog: &Catalog, mirror: &Mirror) -> Option<String> {
+    let opens =
+        |acl: &&Acl| catalog.topics_of_mirror(&mirror.spec.name).any(|(it, _)| acl.is_for_topic(&it.name));
+    let grants = Vec::from_iter(stale_grants(catalog, mirror).filter(opens));
+    (!grants.is_empty()).then(|| format!("{STALE}: {}; {STALE_REMEDY}", some_of(&grants)))
+}
+
+impl Service<'_> {
+    /// Checks, unless that was done a moment ago, that the ACLs here are current enough for the records that have just been fetched.
+    pub(crate) async fn check_access_current(
+        &self,
+        client: &mut Client,
+        (mirror, address): (&Mirror, &Rc<str>),
+        checked_at: &mut Option<Mono>,
+    ) -> Result<()> {
+        let age = checked_at.map(|at| self.host.now().mono.since(at));
+        if age.is_some_and(|age| age < SURVEY_INTERVAL) {
+            return Ok(());
+        }
+        self.check_acls_visible(client, mirror, address).await?;
+        // A backlog must not overtake the revocations that were made before its records were written.
+        if age.is_none_or(|age| age > 2 * SURVEY_INTERVAL) {
+            self.refresh_access(mirror)
+                .await
+                .map_err(|error| format!("its records wait until the source's ACLs are copied: {error}"))?;
+        }
+        *checked_at = Some(self.host.now().mono);
+        Ok(())
+    }
+
+    /// Fails if the source no longer shows its ACLs to a mirror whose earlier grants are in force here. Revocations would not arrive.
+    async fn check_acls_visible(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        address: &Rc<str>,
+    ) -> Result<()> {
+        let has_grants = self.host.catalog().mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| {
+            it.spec.copies_access
+                && it.acls.iter().any(|(acl, state)| acl.is_allowed && *state == AclState::Present)
+        });
+        if !has_grants {
+            return Ok(());
+        }
+        // The filter only keeps the response small.
+        let request = DescribeAclsRequest { resource_type_filter: CLUSTER, ..all_acls() };
+        let reply = client.send(self.host, address, &request).await?;
+        if reply.decode::<DescribeAclsResponse<'_>>()?.error_code == ErrorCode::ClusterAuthorizationFailed {
+            return Err(HIDDEN.to_owned());
+        }
+        Ok(())
+    }
+
+    async fn refresh_access(&self, mirror: &Mirror) -> Result<()> {
+        let (role, name) = (self.host.node.role().await, mirror.spec.name.as_str());
+        let copies_access = mirror.spec.copies_access || mirror.options.users.is_some();
+        // An older controller does not know the request.
+        if !copies_access || !role.enforces_acls || role.level < Level::COPIES {
+            return Ok(());
+        }
+        match rpc::forward_to_controller(&self.host.node, &Rpc::RefreshAccess(name.into())).await {
+            Some(result) => result.map_err(|refusal| refusal.message),
+            None => self.refresh_access_here(name).await,
+        }
+    }
+
+    /// Surveys the source, unless the controller has just done so.
+    pub(crate) async fn refresh_access_here(&self, name: &str) -> Result<()> {
+        let (mirror, requested_at) = (self.mirror(name)?, self.host.now().mono);
+        let session = self.session(&mirror);
+        let mut copier = session.copier.lock().await;
+        if copier.surveyed_at.is_some_and(|at| at + SURVEY_INTERVAL > requested_at) {
+            return Ok(());
+        }
+        let may_survey = self.is_current(&mirror)
+            && !(mirror.is_promoted || mirror.is_paused || self.state.adopting.borrow().contains(name))
+            && !(self.host.may_be_outdated)();
+        if may_survey {
+            self.survey(&session, &mut copier, &mirror).await?;
+        }
+        (may_survey && self.is_current(&mirror))
+            .then_some(())
+            .ok_or_else(|| "the mirror is being changed".to_owned())
+    }
+}
