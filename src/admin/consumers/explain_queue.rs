@@ -80,7 +80,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
                 "a transaction is open in {}/{} from offset {}",
                 share.topic, share.partition, ends.end
             );
-            let advice = "with share.isolation.level=read_committed, its jobs and all later ones wait for it; see: ringmain transaction list";
+            let advice = "with share.isolation.level=read_committed, its jobs and all later ones wait for it; see: ringmain txn list";
             add("open_transaction", false, what, advice.to_owned());
         }
     }
@@ -115,6 +115,12 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
             );
             add("slow_job", false, what, advice);
         }
+    }
+    if shares.is_empty() && group.members.is_empty() {
+        let what =
+            "it has no worker, and no progress in any topic that exists, so its jobs cannot be counted"
+                .to_owned();
+        add("no_members", true, what, format!("start its workers, or: ringmain group delete {name}"));
     }
     if delayed > 0 {
         let what = format!("{} will be retried after a backoff", counted(delayed, "failed job"));

@@ -78,6 +78,11 @@ impl ConsumedPartition {
         Some((ends.stored_end.get() - committed.max(ends.start).get()).max(0))
     }
 
+    /// Returns whether the lag is unknown because the partition's leader has not responded.
+    pub fn is_unavailable(&self) -> bool {
+        self.lag().is_none() && (self.queue.is_some() || self.ends.is_none())
+    }
+
     /// Returns the number of stored records.
     fn stored(&self) -> i64 {
         self.ends.map_or(0, |ends| ends.stored_end.get() - ends.start.get())

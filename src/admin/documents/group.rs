@@ -37,6 +37,8 @@ responses! {
         leader: Option<String>,
         /// Records that the group has not read, as far as known.
         lag: i64,
+        /// Whether `lag` lacks partitions whose leaders have not responded.
+        partial: bool,
         members: Vec<GroupMemberDocument>,
         partitions: Vec<GroupPartitionDocument>,
         /// The most recent rebalances, oldest first.
@@ -162,6 +164,7 @@ impl GroupDocument {
             protocol: group.protocol.clone(),
             leader: group.leader.clone(),
             lag: shares.iter().filter_map(ConsumedPartition::lag).sum(),
+            partial: shares.iter().any(ConsumedPartition::is_unavailable),
             members: group.members.iter().map(GroupMemberDocument::new).collect(),
             partitions: shares.iter().map(GroupPartitionDocument::new).collect(),
             rebalances: group.rebalances.iter().map(RebalanceDocument::new).collect(),

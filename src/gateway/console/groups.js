@@ -14,6 +14,9 @@ const SHOWN = 1000;
 
 const lagging = (lag) => (lag > 0 ? h("span", { class: "warn" }, number(lag)) : number(lag));
 
+/** A group's lag, which is a lower bound while a partition is unavailable. */
+const totalLag = (found) => (found?.partial ? h("span", { class: "warn" }, `≥ ${number(found.lag)}`) : lagging(found?.lag));
+
 const isQueue = (group) => group.protocol_type === "share";
 
 /** Kafka's state "Empty" means that a group has no members, but reads as if a queue had no jobs. */
@@ -32,7 +35,7 @@ export async function groups(content, signal) {
     const rows = found.slice(0, SHOWN).map((listed) => [
       h("th", { scope: "row", class: "name" }, h("a", { href: path`#/groups/${listed.group}` }, listed.group)),
       isQueue(listed) ? "Queue" : "Consumer group", badge(stateOf(listed), /^stable$/i.test(listed.state) && "good"), number(listed.members),
-      lags.has(listed.group) ? lagging(lags.get(listed.group)) : "…",
+      lags.has(listed.group) ? totalLag(lags.get(listed.group)) : "…",
     ]);
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
     update(list, known.length === 0
@@ -44,7 +47,7 @@ export async function groups(content, signal) {
       if (signal.aborted) return;
       // The group may have been deleted; the next list update removes it.
       const found = await ask(path`/v1/groups/${group}`, "GET", undefined, signal).catch(() => undefined);
-      lags.set(group, found?.lag);
+      lags.set(group, found && { lag: found.lag, partial: found.partial });
     }
     if (!signal.aborted) show();
   };
@@ -107,7 +110,7 @@ export async function group(content, signal, name) {
       : [">Committed offset", ">End offset", ">Lag", "Oldest unread (UTC)"];
     const jobs = ({ locked, delayed, pending_dead_letters }) => [number(locked), number(delayed), lagging(pending_dead_letters)];
     update(body,
-      tiles([["State", stateOf(found)], [members, number(found.members.length)], [queue ? "Unfinished jobs" : "Total lag", lagging(found.lag)]]),
+      tiles([["State", stateOf(found)], [members, number(found.members.length)], [queue ? "Unfinished jobs" : "Total lag", totalLag(found)]]),
       found.members.length
         ? table(members, ["Member ID", "Client ID", "Host", ">Partitions", ...(queue ? [] : [">Last heartbeat"])], found.members.map((member) => [
           member.instance ?? member.member, member.client, member.host, number(member.partitions.length),

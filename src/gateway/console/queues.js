@@ -26,7 +26,7 @@ function redrive(name, topic) {
   };
   const count = ({ target }) => send(new FormData(target.form), true).catch((error) => update(outcome, h("p", { class: "wrong" }, error.message)));
   dialog(`Redrive from ${topic}`, [
-    h("p", {}, "Each letter becomes a new record in its original topic, up to 10,000 at a time. None is sent twice."),
+    h("p", {}, "Each letter becomes a new record in its original topic, up to 10,000 at a time. Letters that an earlier redrive has sent are left out."),
     textField("Only from this topic", "topic"), textField("Key contains", "key"), textField("Value contains", "value"), textField("Reason contains", "reason"),
     checkbox("only_this_queue", "Other queues of these topics skip them"),
     h("p", {}, button("Count letters", count)), outcome,

@@ -2,7 +2,7 @@
 //!
 //! A record holds the whole state of one partition, or all changes since a committed one. It takes effect in memory at once, and the
 //! response waits until it is committed. If the append fails, the next write or load stores all of that again, so no leader relies on a
-//! state that is not in the log.
+//! state that is not in the log. Only deletions and resets, which their clients do not repeat, wait for the commit to take effect.
 
 mod backlog;
 mod members;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse, QueueHeartbeat};
 use ringmain_wire::peer::queues::{
@@ -131,7 +132,7 @@ impl Coordinator {
     ) -> (ShareReply, Vec<ShareRecord>) {
         let is_valid = |stored: &StoredPartition| stored.token == token && stored.sequence < sequence;
         let Some(group) = self.shares.by_name.get_mut(name).filter(|group| {
-            !group.deleting.contains(&partition) && group.partitions.get(&partition).is_some_and(is_valid)
+            !group.is_being_replaced(partition) && group.partitions.get(&partition).is_some_and(is_valid)
         }) else {
             return (ShareReply::Fenced, Vec::new());
         };
@@ -156,14 +157,7 @@ impl Coordinator {
         is_upgraded: bool,
     ) -> Outcome {
         let (token, group) = (self.ids.next_random(), self.shares.by_name.get(name));
-        // Storing the state again would undo a deletion that is about to be confirmed.
-        let is_tombstone =
-            |record: &Record| matches!(record, Record::Share { record: ShareRecord::Partition(_, None), .. });
-        if group.is_some_and(|group| group.deleting.contains(&partition))
-            && self.out.journal.unapplied_of(name).any(is_tombstone)
-        {
-            return Err(QueueError::Loading);
-        }
+        self.check_not_being_replaced(name, partition)?;
         let mut begins_at_start = group.is_some_and(|group| group.begins_at_start);
         let stored = match group.and_then(|group| group.partitions.get(&partition)) {
             Some(stored) => StoredPartition { token, sequence: 0, ..stored.clone() },
@@ -203,6 +197,16 @@ impl Coordinator {
         Ok((reply, records))
     }
 
+    /// Storing a state would undo a deletion or a reset that is about to be confirmed.
+    fn check_not_being_replaced(&self, name: &Name, partition: PartitionId) -> Result<(), QueueError> {
+        let Some(group) = self.shares.by_name.get(name).filter(|it| it.is_being_replaced(partition)) else {
+            return Ok(());
+        };
+        let is_deferred =
+            |it: &Record| matches!(it, Record::Share { record, .. } if group.is_deferred(record));
+        if self.out.journal.unapplied_of(name).any(is_deferred) { Err(QueueError::Loading) } else { Ok(()) }
+    }
+
     fn alter_share_offsets(
         &mut self,
         name: &Name,
@@ -210,9 +214,12 @@ impl Coordinator {
         catalog: &Catalog,
     ) -> Outcome {
         self.check_share_capacity(name, offsets.len())?;
+        // The last offset of a partition counts.
+        let offsets = SortedMap::from_iter(offsets.iter().copied());
         let unknown = if self.may_lack_topics { QueueError::Loading } else { QueueError::UnknownPartition };
-        let mut records = Vec::new();
-        for &(partition, offset) in offsets {
+        let (mut records, mut tokens) = (Vec::new(), Vec::new());
+        for (partition, offset) in offsets {
+            self.check_not_being_replaced(name, partition)?;
             let topic = catalog.visible_topic_of(partition).ok_or(unknown)?;
             let topic_partitions =
                 partitions_at_first_use(self.shares.by_name.get(name), topic.id).unwrap_or(topic.partitions);
@@ -223,6 +230,15 @@ impl Coordinator {
             let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
             let none = ShareGroup::default();
             records.extend(self.shares.by_name.get(name).unwrap_or(&none).replace(partition, Some(stored)));
+            tokens.push((partition, token));
+        }
+        if !tokens.is_empty() {
+            self.shares.update(name, |group| {
+                for (partition, token) in tokens {
+                    group.deleting.remove(&partition);
+                    group.resetting.insert(partition, token);
+                }
+            });
         }
         Ok((DONE, records))
     }
@@ -340,7 +356,7 @@ impl Coordinator {
             if let &ShareRecord::Partition(partition, None) = record {
                 // If the append fails, the state must still be there for the next attempt to delete it.
                 self.shares.update(name, |group| group.deleting.insert(partition));
-            } else {
+            } else if !self.shares.by_name.get(name).is_some_and(|group| group.is_deferred(record)) {
                 self.shares.apply(name, record.clone());
             }
             if let ShareRecord::Partition(partition, Some(_)) = record

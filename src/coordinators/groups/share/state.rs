@@ -44,6 +44,8 @@ pub(in crate::groups) struct ShareGroup {
     pub(super) partitions: SortedMap<PartitionId, StoredPartition>,
     /// The partitions whose latest record is a tombstone that is not committed yet.
     pub(super) deleting: SortedSet<PartitionId>,
+    /// The partitions whose offsets are being reset, each with the token of the record that is not committed yet.
+    pub(super) resetting: SortedMap<PartitionId, u64>,
     /// The group's own latest record is not a tombstone.
     pub(super) is_logged: bool,
     /// See [`ShareRecord::BeginsAtStart`].
@@ -65,6 +67,22 @@ impl ShareGroup {
         [ShareRecord::Partition(partition, stored)].into_iter().chain(tombstone).collect()
     }
 
+    /// Returns whether a record that deletes or resets a partition's state has been written, and has not taken effect.
+    pub(super) fn is_being_replaced(&self, partition: PartitionId) -> bool {
+        self.deleting.contains(&partition) || self.resetting.contains_key(&partition)
+    }
+
+    /// Returns whether a record takes effect only once it is committed. If its append fails, the request must have changed nothing.
+    pub(super) fn is_deferred(&self, record: &ShareRecord) -> bool {
+        match record {
+            ShareRecord::Partition(partition, None) => self.deleting.contains(partition),
+            ShareRecord::Partition(partition, Some(stored)) => {
+                self.resetting.get(partition) == Some(&stored.token)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns the changes to write instead of a whole state, until they have cost as much as that does.
     pub(super) fn changes(&self, partition: PartitionId, stored: &StoredPartition) -> Option<ShareRecord> {
         let base = self.bases.get(&partition).filter(|base| base.is_committed)?;
@@ -81,6 +99,7 @@ impl ShareGroup {
 
     fn apply_whole(&mut self, partition: PartitionId, stored: Option<StoredPartition>) {
         self.deleting.remove(&partition);
+        self.resetting.remove(&partition);
         self.partition_bytes -= self.bases.remove(&partition).map_or(0, |base| bytes_of(&base.stored));
         match &stored {
             Some(stored) if stored.entries() > WHOLE_ENTRIES_MAX => {
@@ -119,9 +138,15 @@ impl ShareGroup {
             let ids = catalog.visible(topic).into_iter().flat_map(|topic| topic.partition_ids());
             ids.filter(move |id| begins_at_start(false) || id.index.0 >= partitions)
         };
+        // The queue goes on with a topic that is created again.
+        let is_replaced = |id: &TopicId| catalog.trashed_at(*id).is_some() && begins_at_start(true);
+        let replaced = first_use.iter().map(|&(id, _)| id).filter(is_replaced);
+        let recreated = replaced
+            .filter_map(|id| catalog.by_name(&catalog.by_id(id)?.name))
+            .flat_map(|it| it.partition_ids());
         let assigned = members.iter().filter(|it| begins_at_start(it.heartbeat.reads_all));
         let assigned = assigned.flat_map(|it| it.assignment.iter().copied());
-        let all = first_use.into_iter().flat_map(added).chain(assigned);
+        let all = first_use.iter().copied().flat_map(added).chain(recreated).chain(assigned);
         all.filter(|id| !self.partitions.contains_key(id)).collect()
     }
 
@@ -190,7 +215,8 @@ impl ShareGroups {
         self.bytes -= self.by_name.get(name).map_or(0, bytes);
         let group = self.by_name.entry(name.clone()).or_default();
         let result = change(group);
-        if group.is_logged || group.members.count() > 0 || !group.partitions.is_empty() {
+        let has_partitions = !group.partitions.is_empty() || !group.resetting.is_empty();
+        if group.is_logged || group.members.count() > 0 || has_partitions {
             self.bytes += bytes(group);
         } else {
             self.by_name.remove(name);
@@ -201,7 +227,11 @@ impl ShareGroups {
     pub(in crate::groups) fn apply(&mut self, name: &Name, record: ShareRecord) {
         let partition = self.update(name, |group| {
             match record {
-                ShareRecord::Group(exists) => (group.is_logged, group.begins_at_start) = (exists, false),
+                ShareRecord::Group(exists) => {
+                    (group.is_logged, group.begins_at_start) = (exists, false);
+                    // A reset that has failed must not keep a deleted group in memory.
+                    group.resetting.retain(|id, _| exists || group.partitions.contains_key(id));
+                }
                 ShareRecord::BeginsAtStart => (group.is_logged, group.begins_at_start) = (true, true),
                 ShareRecord::Changes(_, None) => {}
                 ShareRecord::Changes(partition, Some(changes)) => {
@@ -224,12 +254,17 @@ impl ShareGroups {
         }
     }
 
-    /// Handles a committed record. A tombstone is applied, unless the partition has been written again since.
+    /// Handles a committed record. A tombstone or a reset is applied, unless the partition has been written again since.
     pub(in crate::groups) fn handle_committed(&mut self, name: &Name, record: ShareRecord) {
         let Some(group) = self.by_name.get_mut(name) else { return };
         match &record {
-            ShareRecord::Partition(partition, None) if group.deleting.contains(partition) => {
+            &ShareRecord::Partition(partition, ref stored) if group.is_deferred(&record) => {
+                // A tombstone may follow a reset.
+                let is_deleting = stored.is_some() && group.deleting.contains(&partition);
                 self.apply(name, record);
+                if is_deleting {
+                    self.update(name, |group| group.deleting.insert(partition));
+                }
             }
             ShareRecord::Partition(partition, Some(stored)) => {
                 if let Some(base) = group.bases.get_mut(partition) {

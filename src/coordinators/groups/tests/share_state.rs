@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
-use ringmain_wire::native::queues::{QueueAction, QueueGroupResponse, QueueHeartbeat};
+use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse, QueueHeartbeat};
 use ringmain_wire::peer::queues::{
     CoordinatorOperation, LeaderOperation, LoadState, SaveState, ShareReply, ShareSnapshot, ShareTimer,
     UnfinishedRange,
 };
 
 use super::world::World;
-use crate::groups::{ShareMetadata, Ticket};
+use crate::groups::{GroupError, ShareMetadata, Ticket};
 
 const TOPIC_ID: TopicId = TopicId([7; 16]);
 
@@ -97,6 +97,23 @@ fn the_partitions_of_a_worker_that_will_begin_at_the_start_are_described_before_
         send(world, CoordinatorOperation::Client(QueueAction::Heartbeat(beat)));
         let described = send(world, CoordinatorOperation::Client(QueueAction::Describe));
         assert!(matches!(described, ShareReply::Client(_, states) if states.len() == partitions));
+    }
+}
+
+#[test]
+fn a_reset_takes_effect_only_if_it_is_stored() {
+    for (result, next) in [(Ok(()), 7), (Err(GroupError::Unavailable), 2)] {
+        let world = &mut World::quick();
+        load(world, 0, true);
+        world.set_slow(true);
+        let reset = || CoordinatorOperation::Client(QueueAction::AlterOffsets(vec![(id(0), Offset(7))]));
+        send(world, reset());
+        assert_eq!(send(world, reset()), QueueError::Loading.into());
+        world.write(result);
+        world.set_slow(false);
+        assert_eq!(load(world, 0, true).1.next, Offset(next));
+        world.restart();
+        assert_eq!(load(world, 0, true).1.next, Offset(next));
     }
 }
 
