@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_shard::time::Mono;
-use ringmain_wire::batch::{BatchError, BatchHeader, Batches, RecordReader};
+use ringmain_wire::batch::{BatchError, BatchHeader, Batches, Codec, RecordReader};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::queues::dead_letter::ONLY_GROUP;
@@ -47,7 +47,7 @@ impl Chunk {
         self.push(base, Content::Gap);
         if header.is_control() || header.records == 0 {
             self.push(header.next_offset(), Content::Gap);
-        } else if (header.records < header.offsets() || header.is_transactional())
+        } else if (header.records < header.offsets() || may_be_redriven(header, &batch))
             && let Ok(offsets) = record_offsets(&batch, queue)
         {
             for run in offsets.chunk_by(|one, next| one.plus(1) == *next) {
@@ -68,7 +68,21 @@ impl Chunk {
     }
 }
 
-/// Leaves out the records that a redrive, which always uses a transaction, has sent for another group alone.
+/// Returns whether a redrive may have written a batch for one group alone. It uses a transaction, which a mirror or a restore removes with
+/// the producer, and marks every record. It compresses with gzip, if at all.
+fn may_be_redriven(header: &BatchHeader, batch: &[u8]) -> bool {
+    let is_first_marked = || {
+        let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).ok()?;
+        let mut first = reader.records().next()?.ok()?;
+        Some(first.headers.any(|(name, _)| name == ONLY_GROUP.as_bytes()))
+    };
+    header.is_transactional()
+        || !header.is_idempotent()
+            && (header.codec() == Ok(Codec::Gzip)
+                || header.codec() == Ok(Codec::None) && is_first_marked() == Some(true))
+}
+
+/// Leaves out the records that a redrive has sent for another group alone.
 fn record_offsets(batch: &[u8], (topic, group): (&str, &str)) -> Result<Vec<Offset>, BatchError> {
     let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?;
     let mut offsets = Vec::new();
@@ -76,8 +90,7 @@ fn record_offsets(batch: &[u8], (topic, group): (&str, &str)) -> Result<Vec<Offs
         let mut record = record?;
         let only = record.headers.find(|(name, _)| *name == ONLY_GROUP.as_bytes());
         let only = only.and_then(|(_, value)| value?.strip_prefix(topic.as_bytes())?.strip_prefix(b"/"));
-        let is_for_other =
-            reader.header().is_transactional() && only.is_some_and(|it| it != group.as_bytes());
+        let is_for_other = only.is_some_and(|it| it != group.as_bytes());
         offsets.extend((!is_for_other).then_some(record.offset));
     }
     Ok(offsets)

@@ -16,6 +16,8 @@ use crate::context::{Context, Effect, Handle, Key};
 use crate::deliveries::Deliveries;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The delay between two letters that are tried alone.
+const SINGLE_RETRY_DELAY: Duration = Duration::from_millis(10);
 /// The size beyond which no letter is added to a batch.
 const BATCH_BYTES_MAX: usize = 64 << 10;
 /// An upper bound for the length prefixes of a header, and for a record's other fields.
@@ -28,6 +30,8 @@ pub(crate) struct DeadLetters {
     /// Where the next batch begins. It advances after a failure too, so that a letter which is too large does not block the others.
     cursor: Offset,
     retry_at: Option<Mono>,
+    /// The last letter of a batch that was refused. Those up to it are tried alone, because the refusal may concern only one.
+    alone_until: Option<Offset>,
     /// Why the last attempt has failed.
     pub(crate) problem: Option<String>,
 }
@@ -69,10 +73,11 @@ impl DeadLetters {
         if cx.settings.copies_record && cache.get(first).is_none() {
             return cache.read(cx, handle, first, SMALL_READ_BYTES);
         }
+        let letters_max = if self.alone_until >= Some(first) { 1 } else { usize::MAX };
         // The record may only have fitted into its own topic because it was compressed. Every Kafka client reads gzip.
         let (builder, bytes_max) = (BatchBuilder::new(Codec::Gzip), bytes_max.min(BATCH_BYTES_MAX));
         let mut batch = LetterBatch { builder, bytes_max, offsets: Vec::new(), errors: &deliveries.errors };
-        batch.fill(cx, &handle.key, cache, deliveries.failed_from(first));
+        batch.fill(cx, &handle.key, cache, deliveries.failed_from(first).take(letters_max));
         self.cursor = batch.offsets.last().unwrap_or(&first).plus(1);
         match batch.builder.finish_smallest() {
             Ok(bytes) => {
@@ -98,6 +103,10 @@ impl DeadLetters {
             }
             ShareReply::Refused(why) => {
                 self.retry_later(cx, format!("the dead-letter topic refuses them: {why}"));
+                self.alone_until = self.alone_until.max(offsets.last().copied());
+                if deliveries.failed_from(self.cursor).next().is_some() {
+                    self.retry_at = Some(cx.now.mono + SINGLE_RETRY_DELAY);
+                }
             }
             _ => self.retry_later(
                 cx,

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ringmain_client::{
-    Bytes, Client, ClientError, Codec, ConsumerConfig, ErrorCode, ProduceRecord, ProducerConfig, Provenance,
-    Record, Records, Start, TransactionalProducer,
+    Bytes, Client, ClientError, Codec, ConsumerConfig, ErrorCode, Fault, ProduceRecord, ProducerConfig,
+    Provenance, Record, Records, Start, TransactionalProducer,
 };
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_wire::native::queues::dead_letter;
@@ -19,8 +19,8 @@ use crate::documents::{RedriveDocument, SkippedLetterDocument};
 /// A transaction ends at this many letters or bytes.
 const TRANSACTION_LETTERS_MAX: usize = 500;
 const TRANSACTION_BYTES_MAX: usize = 4 << 20;
-/// A larger letter gets a transaction of its own.
-const SHARED_LETTER_BYTES_MAX: usize = 256 << 10;
+/// The size of a batch. A larger letter gets a transaction of its own.
+const BATCH_BYTES_MAX: usize = 64 << 10;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of skipped letters that are listed. All are counted.
 const SKIPPED_LISTED_MAX: usize = 20;
@@ -96,6 +96,9 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     for name in names {
         targets.insert(name.clone(), Topic::describe(client, &name).await?);
     }
+    let limit = |topic: &Topic| topic.settings.get("max.message.bytes")?.parse::<usize>().ok();
+    // A batch that is closed at this size fits every topic, whatever its framing adds.
+    let batch_bytes = targets.values().filter_map(limit).map(|it| it / 2).fold(BATCH_BYTES_MAX, usize::min);
     let mut sources = Sources::new();
     for name in Topic::describe(client, request.dead_letter_topic).await?.originals() {
         let topic = match Topic::describe(client, name).await {
@@ -116,13 +119,27 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         // A record may fit into its topic only when it is compressed. Every Kafka client reads gzip.
         let config = ProducerConfig {
             codec: Codec::Gzip,
+            batch_bytes,
             record_bytes_max,
             delivery_timeout: request.timeout,
             ..defaults
         };
         producer = Some(client.transactional_producer(&journal, TRANSACTION_TIMEOUT, config).await?);
     }
-    let sent = request.open_journal(client, &journal).await?;
+    let mut sent = match request.read_journal(client, &journal).await? {
+        None if !request.dry_run => {
+            create_topic(client, &journal, vec![entry("retention.ms", "-1")]).await?;
+            BTreeSet::new()
+        }
+        sent => sent.unwrap_or_default(),
+    };
+    // The letters may have been undeleted or restored under another name.
+    for name in sources.keys().filter(|name| !targets.contains_key(*name)) {
+        match request.read_journal(client, &[name, super::JOURNAL_SUFFIX].concat()).await {
+            Err(error) if error.is_not_permitted() || error.code() == ErrorCode::InvalidTopicName => {}
+            former => sent.extend(former?.into_iter().flatten()),
+        }
+    }
     let mut report = RedriveDocument {
         group: request.group.to_owned(),
         dead_letter_topic: request.dead_letter_topic.to_owned(),
@@ -166,7 +183,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             let fields = letter.headers.iter().map(|(_, value)| value).chain([&letter.key, &letter.value]);
             let size = fields.flatten().map(Bytes::len).sum::<usize>();
             // Queues deliver aborted records by default, so a letter that its topic may refuse must not follow others in a transaction.
-            let size = if size > SHARED_LETTER_BYTES_MAX { TRANSACTION_BYTES_MAX } else { size };
+            let size = if size > batch_bytes { TRANSACTION_BYTES_MAX } else { size };
             let is_full = pending.len() >= TRANSACTION_LETTERS_MAX || bytes + size > TRANSACTION_BYTES_MAX;
             if pending.last().is_some_and(|(_, last)| is_full || last.topic != origin.topic) {
                 send(client, producer, &journal, &pending, only_group).await?;
@@ -180,6 +197,15 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         && !pending.is_empty()
     {
         send(client, producer, &journal, &pending, only_group).await?;
+    }
+    let topics = client.metadata(Some(vec![request.dead_letter_topic.to_owned()])).await?;
+    for (id, ends) in client.ends(&topics).await?.into_iter().filter(|(_, it)| it.end < it.stored_end) {
+        let why =
+            "a transaction is open there, and the letters after it wait for its end; see `ringmain txn list`";
+        let (topic, partition, offset) =
+            (request.dead_letter_topic.to_owned(), id.index.get(), ends.end.get());
+        report.skipped += 1;
+        report.skipped_letters.push(SkippedLetterDocument { topic, partition, offset, why: why.to_owned() });
     }
     Ok(report)
 }
@@ -195,16 +221,15 @@ impl Redrive<'_> {
             && self.value.is_none_or(|text| contains(&letter.value, text))
     }
 
-    /// Returns the letters that were sent before. Creates a missing journal, except in a dry run.
-    async fn open_journal(&self, client: &Client, journal: &str) -> Result<BTreeSet<LetterId>, ClientError> {
+    /// Returns the letters that were sent before, if the journal exists.
+    async fn read_journal(
+        &self,
+        client: &Client,
+        journal: &str,
+    ) -> Result<Option<BTreeSet<LetterId>>, ClientError> {
         let mut sent = BTreeSet::new();
         let mut entries = match read(client, journal, Start::Beginning).await {
-            Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => {
-                if !self.dry_run {
-                    create_topic(client, journal, vec![entry("retention.ms", "-1")]).await?;
-                }
-                return Ok(sent);
-            }
+            Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => return Ok(None),
             entries => entries?,
         };
         while let Some(Record { offset, value, .. }) = self.next(&mut entries).await? {
@@ -214,7 +239,7 @@ impl Redrive<'_> {
             })?;
             sent.extend(ids);
         }
-        Ok(sent)
+        Ok(Some(sent))
     }
 
     async fn next(&self, records: &mut Records) -> Result<Option<Record>, ClientError> {
@@ -345,9 +370,18 @@ async fn send(
         }
         Ok::<(), ClientError>(())
     };
-    match written.await {
+    let result = match written.await {
         Ok(()) => transaction.commit().await,
         // Abort before the process exits, or readers would wait for the timeout.
         failed => failed.and(transaction.abort().await),
-    }
+    };
+    let Err(error) = result else { return Ok(()) };
+    let (Provenance { topic, partition, offset, .. }, others) = (&letters[0].1, letters.len() - 1);
+    let others = if others > 0 { format!(" and {others} after it") } else { String::new() };
+    let message = format!("{error} (at the letter of offset {offset} of {topic}/{partition}{others})");
+    Err(if error.fault() == Fault::Retriable || error.is_not_permitted() {
+        error
+    } else {
+        ClientError::Refused { code: error.code(), message }
+    })
 }

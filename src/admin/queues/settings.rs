@@ -8,6 +8,7 @@ use ringmain_client::{
 };
 use ringmain_metadata::config::{DEAD_LETTERS, ENCRYPTION};
 use ringmain_metadata::group_settings::stored_key;
+use ringmain_wire::plural::counted;
 
 use crate::consumers::queues::{find, topics_of};
 
@@ -56,6 +57,18 @@ pub async fn alter_settings(
 /// Returns the broker's error.
 pub async fn topics_of_queue(client: &Client, group: &str) -> Result<Vec<String>, ClientError> {
     Ok(find(client, group).await?.as_ref().map(topics_of).unwrap_or_default())
+}
+
+/// Says how many pending letters a queue drops if it loses its dead-letter topic, if it is known to have any.
+pub async fn describe_dropped_letters(client: &Client, group: &str) -> Option<String> {
+    let letters: u32 =
+        find(client, group).await.ok()??.partitions.iter().map(|it| it.pending_dead_letters).sum();
+    (letters > 0).then(|| {
+        format!(
+            "without a dead-letter topic, queue {group:?} drops {} that could not be written yet",
+            counted(letters, "dead letter")
+        )
+    })
 }
 
 /// Lets `topic` accept dead letters, and returns whether it had to be created. A new topic is encrypted if one of the queue's topics is.

@@ -113,7 +113,7 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
             }
         }
         execute::validate(&client, &mut plan, *dry_run).await?;
-        plan.warnings = warnings::find(&client, (&desired, &actual, &sections), &plan).await?;
+        plan.warnings = warnings::find(&client, (&desired, &actual, &sections), &plan).await;
         let mut applied = 0;
         let outcome = if *dry_run {
             Ok(())

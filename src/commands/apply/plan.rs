@@ -78,13 +78,15 @@ impl Plan {
         }
         plan.compare_owners(Owner::Group, &desired.groups, &actual.groups, removals);
         plan.compare_owners(Owner::Quota, &desired.quotas, &actual.quotas, removals);
-        // Without its journal, a redrive would send all letters again.
-        let stays = |name: &str| {
-            desired.topics.contains_key(name)
-                || actual.topics.contains_key(name) && !removals.scope.has_name(name)
+        let is_unlisted = |name: &str| {
+            actual.topics.contains_key(name)
+                && !desired.topics.contains_key(name)
+                && removals.scope.has_name(name)
         };
-        let is_wanted = |name: &str| stays(name) || name.strip_suffix(JOURNAL_SUFFIX).is_some_and(stays);
-        for name in actual.topics.keys().filter(|name| !is_wanted(name)) {
+        // Without its journal, a redrive would send all letters again. A dead-letter topic that looks absent may be hidden.
+        let is_unwanted =
+            |name: &str| is_unlisted(name) && name.strip_suffix(JOURNAL_SUFFIX).is_none_or(is_unlisted);
+        for name in actual.topics.keys().filter(|name| is_unwanted(name)) {
             plan.remove(Change::DeleteTopic(name.clone()), removals);
         }
         // If the ACLs need several requests, what restricts is added first and removed last: deny ACLs, then roles, which may have some.

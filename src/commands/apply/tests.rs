@@ -55,7 +55,7 @@ fn only_the_sections_of_delete_lose_entries() {
 #[test]
 fn nothing_beyond_the_scope_is_deleted() {
     let cluster = r#"
-topics = [{ name = "pay" }, { name = "pay.dead.redriven" }, { name = "pay.dead" }, { name = "payroll" }]
+topics = [{ name = "pay" }, { name = "pay.dead.redriven" }, { name = "pay.dead" }, { name = "payroll" }, { name = "pay.dead.hidden.redriven" }]
 groups = [{ name = "pay", config.share.ordering = "key" }, { name = "hr", config.share.ordering = "key" }]
 quotas = [{ user = "pay", producer_byte_rate = 1 }, { user = "*", client_id = "pay", producer_byte_rate = 1 }]
 roles = [{ name = "pay", members = ["ann"] }, { name = "hr", members = ["pay"] }]

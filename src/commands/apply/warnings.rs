@@ -2,43 +2,48 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_admin::queues::topics_of_queue;
+use ringmain_admin::queues::{describe_dropped_letters, topics_of_queue};
 use ringmain_client::Client;
 use ringmain_metadata::config::{DEAD_LETTERS, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
 use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
 
 use super::plan::{Change, Owner, Plan};
 use super::state::{Section, State, Topic};
-use crate::failure::Failure;
 
 /// Returns the warnings for the entries of the file, and for the queues whose topics it has or deletes. `actual` has the `sections`.
 pub(super) async fn find(
     client: &Client,
     (desired, actual, sections): (&State, &State, &[Section]),
     plan: &Plan,
-) -> Result<Vec<String>, Failure> {
+) -> Vec<String> {
     let mut after =
         State { topics: actual.topics.clone(), groups: actual.groups.clone(), ..State::default() };
     let (has_topics, has_groups) = (sections.contains(&Section::Topics), sections.contains(&Section::Groups));
+    let has_letters = |state: &State, group: &str| {
+        state.groups.get(group).is_some_and(|it| it.contains_key(DEAD_LETTER_TOPIC))
+    };
     // The file needs no rights on the sections that it lacks, so one that cannot be read gives no warnings.
+    let mut knows_topics = has_topics;
     if has_topics && !has_groups {
         after.groups = State::read(client, &[Section::Groups]).await.unwrap_or_default().groups;
-    } else if !has_topics && desired.groups.values().any(|it| it.contains_key(DEAD_LETTER_TOPIC)) {
-        let Ok(state) = State::read(client, &[Section::Topics]).await else { return Ok(Vec::new()) };
-        after.topics = state.topics;
+    } else if !has_topics
+        && desired.groups.keys().any(|it| has_letters(desired, it) || has_letters(actual, it))
+        && let Ok(state) = State::read(client, &[Section::Topics]).await
+    {
+        (after.topics, knows_topics) = (state.topics, true);
     }
     let deleted = after.apply(plan);
     let listed = after.topics.iter().filter(|(name, _)| desired.topics.contains_key(*name));
     let mut warnings = Vec::from_iter(listed.filter_map(|(name, topic)| check_replicas(name, topic)));
-    for (group, settings) in &after.groups {
+    for group in actual.groups.keys().filter(|it| has_letters(actual, it) && !has_letters(&after, it)) {
+        warnings.extend(describe_dropped_letters(client, group).await);
+    }
+    for (group, settings) in after.groups.iter().filter(|_| knows_topics) {
         let Some(name) = settings.get(DEAD_LETTER_TOPIC) else { continue };
         let problem = if deleted.contains(name) {
             Some("is deleted by this file".to_owned())
         } else if desired.groups.contains_key(group) || desired.topics.contains_key(name) {
-            let sources = match topics_of_queue(client, group).await {
-                Err(error) if error.is_not_permitted() => Vec::new(),
-                sources => sources?,
-            };
+            let sources = topics_of_queue(client, group).await.unwrap_or_default();
             check_dead_letter_topic(&after.topics, name, &sources)
         } else {
             None
@@ -47,7 +52,7 @@ pub(super) async fn find(
             format!("the failed jobs of queue {group:?} would stay pending: its dead-letter topic {name:?} {problem}")
         }));
     }
-    Ok(warnings)
+    warnings
 }
 
 impl State {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ringmain_admin::documents::GroupSettingsDocument;
-use ringmain_admin::queues::{alter_settings, enable_dead_letters, settings};
+use ringmain_admin::queues::{alter_settings, describe_dropped_letters, enable_dead_letters, settings};
 use ringmain_client::{Client, ConfigEntry};
 use ringmain_metadata::group_settings::GroupSetting;
 use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
@@ -56,6 +56,12 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
             && enable_dead_letters(&client, group, topic).await?
         {
             note(format, "topic_created", &format!("created the topic {topic}"));
+        }
+        let is_cleared = set.iter().any(|it| it.key == DEAD_LETTER_TOPIC && it.value.is_empty());
+        if (is_cleared || unset.iter().any(|key| key == DEAD_LETTER_TOPIC))
+            && let Some(message) = describe_dropped_letters(&client, group).await
+        {
+            note(format, "dead_letters_discarded", &message);
         }
         if !keys.is_empty() {
             alter_settings(&client, group, &set, unset).await?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
+use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::queues::{AcknowledgeType, Acknowledgement, QueueError};
@@ -73,6 +73,8 @@ struct World {
     delivered_bytes: usize,
     is_coordinator_down: bool,
     letters: Vec<Bytes>,
+    /// Whether the dead-letter topic refuses batches with a record that has no key, as a compacted one does.
+    needs_keys: bool,
     /// Reads at the end of the log.
     waiting_reads: Vec<Effect>,
     replies: SortedMap<u64, ShareReply>,
@@ -129,6 +131,15 @@ impl World {
                 (handle, Event::Read(from, ReadResult::Batches(self.log.batches[first..].concat().into())))
             }
             Effect::FindTime(handle, _) => (handle, Event::FoundTime(Ok(None))),
+            Effect::Append(handle, _, batch)
+                if self.needs_keys
+                    && RecordReader::new(&batch, 1 << 20)
+                        .unwrap()
+                        .records()
+                        .any(|it| it.unwrap().key.is_none()) =>
+            {
+                (handle, Event::Appended(ShareReply::Refused("no key".to_owned())))
+            }
             Effect::Append(handle, _, batch) => {
                 self.letters.push(batch);
                 (handle, Event::Appended(ShareReply::Done))

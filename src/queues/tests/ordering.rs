@@ -142,3 +142,13 @@ fn a_partition_at_its_limit_names_the_key_that_fills_it() {
     let ShareReply::Progress(progress) = &world.replies[&ticket] else { panic!("no progress") };
     assert!(progress.problem.as_ref().unwrap().ends_with("99 of them have the key of offset 1"));
 }
+
+#[test]
+fn a_letter_that_is_refused_holds_back_no_other() {
+    let mut world = ordered("-aa");
+    (world.log.settings.dead_letter_topic, world.needs_keys) = (Some("dead".to_owned()), true);
+    assert_eq!(fetch(&mut world, "ann"), [0, 1]);
+    world.acknowledge("ann", &[0, 1], Reject);
+    (0..2).for_each(|_| world.pass(Duration::from_secs(1)));
+    assert_eq!((fetch(&mut world, "bob"), world.letters.len()), (vec![2], 1));
+}

@@ -2,7 +2,7 @@
 
 use ringmain_metadata::share_settings::{BackoffMode, OffsetReset};
 use ringmain_shard::event::ConnectionId;
-use ringmain_wire::batch::{Marker, RecordReader, blanks, stamp};
+use ringmain_wire::batch::{Marker, blanks, stamp};
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::queues::AcknowledgeType::{Accept, Reject, Release};
 use ringmain_wire::native::queues::{QueueFetchRequest, STATE_NOT_STORED, dead_letter};
@@ -157,6 +157,24 @@ fn a_state_that_cannot_be_stored_or_loaded_is_reported_with_its_durable_lag() {
     world.is_coordinator_down = false;
     world.pass(Duration::from_secs(1));
     assert_eq!(describe(&mut world), (Offset(1), Some(2), false));
+}
+
+#[test]
+fn a_record_that_is_redriven_for_another_queue_is_skipped_also_in_a_copy_without_its_transaction() {
+    for codec in [Codec::None, Codec::Gzip] {
+        let mut world = with_records(1);
+        let mut builder = BatchBuilder::new(codec);
+        for only in ["jobs/others", "jobs/workers"] {
+            builder.append(
+                TimestampMs(0),
+                None,
+                Some(b"job"),
+                &[(dead_letter::ONLY_GROUP.as_bytes(), Some(only.as_bytes()))],
+            );
+        }
+        append(&mut world, builder.finish().unwrap().to_vec());
+        assert_eq!(world.fetch("a", 9), [(0, 1), (2, 1)]);
+    }
 }
 
 #[test]

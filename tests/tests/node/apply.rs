@@ -57,3 +57,17 @@ fn settings_that_cannot_work_get_a_warning() {
     }
     assert_eq!(apply(&node, &node.run("export"), "--delete topics"), "the cluster matches the file\n");
 }
+
+#[test]
+fn dropping_pending_letters_gets_a_warning() {
+    let node = Served::start("");
+    node.run("topic create pay\ngroup configure payers --dead-letter-topic dead");
+    assert_eq!(apply(&node, "groups = [{ name = 'payers' }]", "").matches("note").count(), 0);
+    node.produce("pay", "job");
+    node.run("topic delete dead\ntopic consume pay --queue payers -n 1 --ack reject");
+    assert!(apply(&node, "groups = []", "--delete groups --dry-run").contains("drops 1 dead letter"));
+    assert!(
+        node.run("group configure payers --unset errors.deadletterqueue.topic.name")
+            .contains("drops 1 dead letter")
+    );
+}

@@ -43,6 +43,7 @@ mod peers;
 mod providers;
 mod queues;
 mod ranges;
+mod redrives;
 mod released_api;
 mod released_data;
 mod renames;
