@@ -369,6 +369,12 @@ impl World {
             self.wires.iter().filter(|(_, wire)| is_its(wire)).map(|(&number, _)| number).collect();
         wires.into_iter().for_each(|wire| self.cut(wire));
     }
+
+    /// Breaks the connections on which a node sends to the others. Theirs stay up, so they do not learn that responses are lost.
+    pub(super) fn cut_outgoing(&mut self, node: usize) {
+        let outgoing = self.wires.iter().filter(|(_, wire)| node_of(wire.ends[0].who) == Some(node));
+        Vec::from_iter(outgoing.map(|(&number, _)| number)).into_iter().for_each(|wire| self.cut(wire));
+    }
 }
 
 /// Returns the node and port that an address refers to.
