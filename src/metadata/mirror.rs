@@ -379,6 +379,8 @@ impl Catalog {
                     left_users.entry(deleted.cluster).or_default().extend(deleted.users);
                 }
                 topics.retain(|_, topic| topic.mirror != name);
+                // A new mirror of that name may have another source.
+                detached.retain(|id, (mirror, _)| *mirror != name || self.storage.hidden.contains_key(id));
                 self.storage.mirrors.source_access.remove(&name);
             }
         }

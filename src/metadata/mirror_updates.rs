@@ -34,6 +34,8 @@ pub enum MirrorUpdate {
     TrackSource { mirror: String, change: SourceAccessChange },
     /// Adds to the [`detached`](crate::mirror::Mirrors::detached) topics: each with the id of its copy at the mirror's source.
     Detach { mirror: String, topics: Vec<(TopicId, TopicId)> },
+    /// Adds to a restored mirror's [`deleted`](Mirror::deleted) topics.
+    AddDeletedTopics { mirror: String, topics: Vec<(TopicId, TopicId)> },
 }
 
 /// A change to a [`SourceAccess`](crate::mirror_acls::SourceAccess).
@@ -91,6 +93,7 @@ impl MirrorUpdate {
                 | Self::AddLaterTopics { .. }
                 | Self::LeaveOut { .. }
                 | Self::Detach { .. }
+                | Self::AddDeletedTopics { .. }
                 | Self::Pause(_)
         )
     }
@@ -144,6 +147,9 @@ impl Catalog {
             }
             MirrorUpdate::AddLaterTopics { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.later_topics.extend(topics));
+            }
+            MirrorUpdate::AddDeletedTopics { mirror, topics } => {
+                mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.deleted.extend(topics));
             }
             MirrorUpdate::LeaveOut { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.left_out.extend(topics));

@@ -1,6 +1,6 @@
 //! The controller's part of a mirror: keeps topics, ACLs, quotas, users and settings current, and has groups' offsets copied.
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -45,6 +45,8 @@ pub(crate) struct Session {
     /// Held while anything is copied, so that older offsets never replace newer ones.
     pub(crate) copier: Mutex<Copier>,
     pub(crate) report: RefCell<Report>,
+    /// When the last survey began that has copied the source's revocations, or had none to copy.
+    pub(crate) access_copied_at: Cell<Option<Mono>>,
 }
 
 pub(crate) struct Copier {
@@ -53,8 +55,6 @@ pub(crate) struct Copier {
     pub(crate) offsets: OffsetCopier,
     /// See [`Service::find_hidden`]. It is not asked often, because the source logs each refusal.
     pub(crate) hidden: Option<Vec<&'static str>>,
-    /// When the last survey that reached the source began.
-    pub(crate) surveyed_at: Option<Mono>,
     pub(crate) fence: Option<Fence>,
     pub(crate) group_wait: Option<GroupWait>,
 }
@@ -169,11 +169,14 @@ impl Service<'_> {
                 acls: AclMemory::default(),
                 offsets: OffsetCopier::default(),
                 hidden: None,
-                surveyed_at: None,
                 fence,
                 group_wait: None,
             };
-            Rc::new(Session { copier: Mutex::new(copier), report: RefCell::new(report) })
+            Rc::new(Session {
+                copier: Mutex::new(copier),
+                report: RefCell::new(report),
+                access_copied_at: Cell::new(None),
+            })
         };
         Rc::clone(self.state.sessions.borrow_mut().entry(mirror.spec.name.clone()).or_insert_with(new))
     }
@@ -235,7 +238,7 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<(Metadata, Plan)> {
-        let (Copier { client, acls, hidden, surveyed_at, .. }, began) = (copier, self.host.now().mono);
+        let (Copier { client, acls, hidden, .. }, began) = (copier, self.host.now().mono);
         if client.settings != Settings::of(mirror) {
             (*client, *hidden) = (Client::new(mirror), None);
         }
@@ -244,14 +247,17 @@ impl Service<'_> {
             let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
             let mut plan = self.plan_topics(client, mirror, &metadata).await?;
             acls.uncompared.retain(|_| mirror.spec.copies_access);
+            let mut has_revocations = true;
             // A new topic's deny ACLs must be here before its records.
             if mirror.spec.copies_access {
+                has_revocations = !gate::has_grants(&self.host.catalog(), mirror);
                 let copy = async {
                     for command in
                         self.plan_access(client, mirror, (&metadata, &plan), acls, &mut notes).await?
                     {
                         self.submit_audited(mirror, command).await?;
                     }
+                    has_revocations = true;
                     acls.unsupported_denial.clone().map_or(Ok(()), Err)?;
                     acls.has_new_scope = false;
                     Ok(())
@@ -265,6 +271,10 @@ impl Service<'_> {
             // A new user's deny ACLs must be here before it can log in.
             if !lacks_acls {
                 problems.extend(self.copy_users(client, mirror, &metadata, &mut notes).await.err());
+                has_revocations &= problems.is_empty() || !gate::has_users(&self.host.catalog(), mirror);
+            }
+            if has_revocations && self.is_current(mirror) {
+                session.access_copied_at.set(Some(began));
             }
             for (topic, command) in core::mem::take(&mut plan.commands) {
                 let result =
@@ -300,7 +310,6 @@ impl Service<'_> {
             Ok((metadata, plan))
         };
         let surveyed: Result<_> = survey.await;
-        *surveyed_at = Some(began).filter(|_| surveyed.is_ok() && self.is_current(mirror));
         let mut report = session.report.borrow_mut();
         match &surveyed {
             Ok((_, plan)) => (report.notes, report.uncopied) = (notes, plan.problems.clone()),

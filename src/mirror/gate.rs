@@ -1,6 +1,7 @@
 //! Keeps records from arriving under ACLs that are out of date: after an interruption, while the source hides its ACLs, and once a mirror
 //! no longer copies them.
 
+use core::time::Duration;
 use std::rc::Rc;
 
 use ringmain_access::permissions::Acl;
@@ -22,9 +23,23 @@ use crate::{Result, Service};
 /// Kafka's code for the resource type of the cluster.
 const CLUSTER: i8 = 4;
 
+/// The longest time between two checks after which records need not wait for a survey.
+const INTERRUPTION_MAX: Duration = Duration::from_secs(10);
+
 const HIDDEN: &str = "its records wait, because the source's revocations cannot be read; allow the mirror's user `describe` on that cluster, or create the mirror with --no-access";
 const STALE: &str = "a mirror has copied these ACLs, and none follows their revocation any more";
 const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
+
+/// Returns whether a mirror follows grants that are in force here.
+pub(crate) fn has_grants(catalog: &Catalog, mirror: &Mirror) -> bool {
+    let tracked = catalog.mirrors().by_name.get(&mirror.spec.name).filter(|it| it.spec.copies_access);
+    tracked.is_some_and(|it| it.acls.iter().any(|(acl, state)| acl.is_allowed && *state == AclState::Present))
+}
+
+/// Returns whether a mirror follows users that it has copied.
+pub(crate) fn has_users(catalog: &Catalog, mirror: &Mirror) -> bool {
+    catalog.mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| !it.users.is_empty())
+}
 
 /// Returns the grants that a mirror has added, if `mirror` copies no ACLs and no other one keeps them current.
 fn stale_grants<'a>(catalog: &'a Catalog, mirror: &Mirror) -> impl Iterator<Item = &'a Acl> {
@@ -61,18 +76,21 @@ impl Service<'_> {
         (mirror, address): (&Mirror, &Rc<str>),
         checked_at: &mut Option<Mono>,
     ) -> Result<()> {
-        let age = checked_at.map(|at| self.host.now().mono.since(at));
-        if age.is_some_and(|age| age < SURVEY_INTERVAL) {
+        let (now, name) = (self.host.now().mono, &mirror.spec.name);
+        if checked_at.is_some_and(|at| now < at + SURVEY_INTERVAL) {
             return Ok(());
         }
         self.check_acls_visible(client, mirror, address).await?;
-        // A backlog must not overtake the revocations that were made before its records were written.
-        if age.is_none_or(|age| age > 2 * SURVEY_INTERVAL) {
+        // A backlog must not overtake the revocations that were made before its records were written. A source's broker that takes over
+        // from another is no interruption.
+        let last = self.state.access_checked_at.borrow().get(name).copied();
+        if last.is_none_or(|at| now > at + INTERRUPTION_MAX) {
             self.refresh_access(mirror)
                 .await
                 .map_err(|error| format!("its records wait until the source's ACLs are copied: {error}"))?;
         }
         *checked_at = Some(self.host.now().mono);
+        self.state.access_checked_at.borrow_mut().insert(name.clone(), self.host.now().mono);
         Ok(())
     }
 
@@ -83,11 +101,7 @@ impl Service<'_> {
         mirror: &Mirror,
         address: &Rc<str>,
     ) -> Result<()> {
-        let has_grants = self.host.catalog().mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| {
-            it.spec.copies_access
-                && it.acls.iter().any(|(acl, state)| acl.is_allowed && *state == AclState::Present)
-        });
-        if !has_grants {
+        if !has_grants(&self.host.catalog(), mirror) {
             return Ok(());
         }
         // The filter only keeps the response small.
@@ -116,18 +130,18 @@ impl Service<'_> {
     pub(crate) async fn refresh_access_here(&self, name: &str) -> Result<()> {
         let (mirror, requested_at) = (self.mirror(name)?, self.host.now().mono);
         let session = self.session(&mirror);
-        let mut copier = session.copier.lock().await;
-        if copier.surveyed_at.is_some_and(|at| at + SURVEY_INTERVAL > requested_at) {
+        let is_current =
+            || session.access_copied_at.get().is_some_and(|at| at + SURVEY_INTERVAL > requested_at);
+        if is_current() {
             return Ok(());
         }
+        let mut copier = session.copier.lock().await;
         let may_survey = self.is_current(&mirror)
             && !(mirror.is_promoted || mirror.is_paused || self.state.adopting.borrow().contains(name))
             && !(self.host.may_be_outdated)();
-        if may_survey {
+        if may_survey && !is_current() {
             self.survey(&session, &mut copier, &mirror).await?;
         }
-        (may_survey && self.is_current(&mirror))
-            .then_some(())
-            .ok_or_else(|| "the mirror is being changed".to_owned())
+        is_current().then_some(()).ok_or_else(|| "see the mirror's other problems".to_owned())
     }
 }

@@ -3,6 +3,7 @@
 //! mirrored topic that has been purged since.
 
 use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::config::originals::is_qualified;
 use ringmain_metadata::config::{ACL_INHERIT_FROM, DEAD_LETTERS};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::inherited_acls::{HAS_TOPIC_ID_RESOURCE, TOPIC_ID_RESOURCE};
@@ -201,7 +202,14 @@ impl Service<'_> {
                 );
             }
             if source.is_some() {
-                let all = names.iter().map(|it| &**it).chain(copy.originals()).chain([&*copy.name]);
+                // The source knows nothing of the names that were given here.
+                let own = (!catalog.was_renamed(copy.id)).then_some(&*copy.name);
+                let all = names
+                    .iter()
+                    .map(|it| &**it)
+                    .chain(copy.originals())
+                    .chain(own)
+                    .filter(|it| !is_qualified(it));
                 let is_unshared = |name: &&str| catalog.by_name(name).is_none_or(|it| it.id == copy.id);
                 plan.detached.extend(all.filter(is_unshared).map(str::to_owned));
             }

@@ -38,6 +38,8 @@ pub struct State {
     /// The mirrors whose topics are being adopted. A survey would take those that are not yet for this cluster's own.
     pub(crate) adopting: RefCell<SortedSet<String>>,
     pub(crate) throttled_until: RefCell<SortedMap<String, Mono>>,
+    /// When this node has last let records of each mirror pass the [`gate`](crate::gate).
+    pub(crate) access_checked_at: RefCell<SortedMap<String, Mono>>,
     pub(crate) copied_bytes: Cell<u64>,
 }
 
@@ -178,6 +180,7 @@ impl<'s> Service<'s> {
                 self.state.followers.take();
                 self.state.sessions.take();
                 self.state.throttled_until.take();
+                self.state.access_checked_at.take();
                 self.host.node.catalog_changed.notified().await;
             }
             self.scan().await

@@ -212,6 +212,10 @@ async fn drive_cluster_restore(
             |ids: &[TopicId]| MirrorUpdate::AddLaterTopics { mirror: name.clone(), topics: ids.to_vec() };
         let later: Vec<TopicId> = mirror.later_topics.iter().copied().collect();
         changes.extend(later.chunks(TOPICS_MAX).map(|ids| Record::Mirror(add(ids).into())));
+        for topics in Vec::from_iter(mirror.deleted.clone()).chunks(NAMES_MAX) {
+            let add = MirrorUpdate::AddDeletedTopics { mirror: name.clone(), topics: topics.to_vec() };
+            changes.push(Record::Mirror(add.into()));
+        }
         for topics in Vec::from_iter(mirror.left_out.iter().cloned()).chunks(NAMES_MAX) {
             changes.push(Record::Mirror(
                 MirrorUpdate::LeaveOut { mirror: name.clone(), topics: topics.to_vec() }.into(),

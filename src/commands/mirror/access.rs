@@ -43,8 +43,13 @@ impl Reversal {
         let mut trashed: SortedSet<String> = trash.iter().map(|it| it.name.clone()).collect();
         // The promoted cluster may have deleted these topics, and its revocations apply all the same.
         let detached: SortedSet<TopicId> = detached.iter().map(|&(id, _)| id).collect();
-        let detached: SortedSet<&String> =
-            existing.iter().chain(&trash).filter(|it| detached.contains(&it.id)).map(|it| &it.name).collect();
+        let unnamed = trash.iter().filter(|it| existing.iter().all(|other| other.name != it.name));
+        let detached: SortedSet<&String> = existing
+            .iter()
+            .chain(unnamed)
+            .filter(|it| detached.contains(&it.id))
+            .map(|it| &it.name)
+            .collect();
         let was_mirrored = |name: &String| is_mirrored(name) || detached.contains(name);
         let mut own = trashed.clone();
         for topic in existing.iter().filter(|topic| !is_mirrored(&topic.name)) {

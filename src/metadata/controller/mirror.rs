@@ -63,6 +63,7 @@ pub(super) fn decide_update(
         | MirrorUpdate::Inherit { .. }
         | MirrorUpdate::TrackSource { .. }
         | MirrorUpdate::Detach { .. }
+        | MirrorUpdate::AddDeletedTopics { .. }
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

@@ -272,3 +272,17 @@ fn a_removal_at_the_source_opens_no_topic_of_this_cluster() {
         assert_eq!(copies::readers(&west, "hr-local"), [""; 0]);
     }
 }
+
+#[test]
+fn a_restored_promoted_cluster_still_closes_the_topics_that_it_had_deleted() {
+    let (bucket, east) = (directory(), copies::start(""));
+    let west = Served::start(&format!("--tier {}", url(&bucket)));
+    west.run(&format!("{} --topics payroll\nmirror promote dr", mirror_as("root", &east)));
+    west.run("acl deny --user cy --operation read --topic payroll\ntopic delete payroll");
+    back_up(&west);
+    drop(west);
+    let west = Served::start(&format!("--restore {}", url(&bucket)));
+    let route = format!("--to {} --from kafka://{}", east.address("native"), west.address("kafka"));
+    west.run(&format!("mirror reverse dr {route} --source-user root --source-password-file password"));
+    assert_eq!(copies::readers(&east, "payroll"), [""; 0]);
+}

@@ -99,6 +99,19 @@ fn an_old_primarys_topics_lose_the_readers_that_they_had_lost_before_the_promote
 }
 
 #[test]
+fn a_topic_that_a_reversal_has_left_behind_keeps_its_readers_under_another_name() {
+    let (old, new) = (start(""), Served::start(""));
+    new.run(&format!("{} --topics payroll\nmirror promote m\ntopic delete payroll", mirror_of(&old)));
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    old.run(&format!(
+        "topic delete payroll\ntopic undelete payroll --as old\n{} --topics payroll",
+        mirror_of(&new)
+    ));
+    assert_eq!(readers(&old, "old"), ["cy"]);
+}
+
+#[test]
 fn a_standbys_undeleted_copy_follows_the_source_until_it_is_released() {
     let (source, node) = (start(""), Served::start(""));
     create_users(&node);
