@@ -153,10 +153,6 @@ impl World {
 
     /// Ends all faults. Writers continue until each partition has accepted a record.
     pub(super) fn heal(&mut self) {
-        if self.queues.is_enabled() {
-            let node = self.random.below(self.nodes.len() as u64) as usize;
-            self.cut_outgoing(node);
-        }
         self.report("faults end", [0; 3]);
         self.end_identity_faults();
         self.phase = Phase::Healing { until: self.now + HEALED_WITHIN };

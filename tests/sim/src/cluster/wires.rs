@@ -5,12 +5,14 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_client::core::ConnectionId as ClientConnection;
+use ringmain_peer::Kind;
 use ringmain_shard::effect::DialToken;
 use ringmain_shard::event::{ConnectionId, DialError, Ends};
+use ringmain_wire::native::frame::FrameHeader;
 
 use super::arrival::Arrival;
 use super::joining::APPLICANTS;
-use super::{NODES_MAX, SimEvent, World};
+use super::{NODES_MAX, QUIET, SimEvent, World};
 use crate::{MICROSECOND, MILLISECOND, SECOND};
 
 /// How long a closing connection may take to send its remaining data.
@@ -187,7 +189,14 @@ impl World {
         assert!(sender.sending.is_none(), "one send at a time");
         let mut bytes = segments.concat();
         sender.sending = Some(segments);
-        let is_torn = self.phase == super::Phase::Active && self.random.chance(self.plan.cuts);
+        // The node that waits for such a response keeps its own connection, and no later fault makes it ask again.
+        let is_last_response = self.now + 200 * MILLISECOND > QUIET + self.plan.active
+            && matches!(sender.who, Who::Shard { .. })
+            && self.queues.is_enabled()
+            && FrameHeader::parse(&bytes)
+                .is_ok_and(|it| it.is_some_and(|it| it.api == Kind::ShareResponse.number()));
+        let is_torn = self.phase == super::Phase::Active
+            && self.random.chance(if is_last_response { 300 } else { self.plan.cuts });
         if is_torn {
             sender.is_torn = true;
             bytes.truncate(self.random.below(bytes.len() as u64 + 1) as usize);
@@ -368,12 +377,6 @@ impl World {
         let wires: Vec<u64> =
             self.wires.iter().filter(|(_, wire)| is_its(wire)).map(|(&number, _)| number).collect();
         wires.into_iter().for_each(|wire| self.cut(wire));
-    }
-
-    /// Breaks the connections on which a node sends to the others. Theirs stay up, so they do not learn that responses are lost.
-    pub(super) fn cut_outgoing(&mut self, node: usize) {
-        let outgoing = self.wires.iter().filter(|(_, wire)| node_of(wire.ends[0].who) == Some(node));
-        Vec::from_iter(outgoing.map(|(&number, _)| number)).into_iter().for_each(|wire| self.cut(wire));
     }
 }
 

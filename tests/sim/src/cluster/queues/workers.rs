@@ -275,10 +275,10 @@ impl World {
             u64::from(request.wait_ms).min((now - sent) / MILLISECOND) * MILLISECOND >= LONG_WAIT / 10 * 9;
         let has_recovered = sent >= self.queries_ends_from;
         if has_recovered && has_waited && jobs.is_empty() && request.records_max > 0 {
-            let mut served = request
-                .partitions
-                .iter()
-                .filter(|(id, _)| result_of(*id).is_none_or(|it| it.fetch_error.is_none()));
+            let mut served = request.partitions.iter().filter(|(id, _)| {
+                result_of(*id)
+                    .is_none_or(|it| it.fetch_error.is_none_or(|error| error == QueueError::Unavailable))
+            });
             served.try_for_each(|&(id, _)| ledger.check_idle(id, sent))?;
         }
         if request.is_last {
