@@ -1,6 +1,7 @@
 //! `ringmain mirror …`.
 
 pub(crate) mod access;
+mod continued;
 mod create;
 mod fence;
 mod gap;

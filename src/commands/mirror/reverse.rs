@@ -1,6 +1,6 @@
 //! `mirror reverse`: makes the old primary a mirror of the promoted cluster. `models/failback.rs` checks the order of the steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,22 +8,19 @@ use clap::Args;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
-use ringmain_metadata::config::ENCRYPTION;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
-use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
     NAME_TAKEN, PromotedAccess, Source, SuspendedAccess, TopicStatus,
 };
-use ringmain_wire::plural::counted;
 
-use super::fence::{connect_to_all, fence};
-use super::gap::{self, Gap};
+use super::continued::Continued;
+use super::fence::connect_to_all;
 use super::preconditions::{check_promoted, is_promoted, require_no_other_source};
 use super::replace::Replacements;
-use super::reversed::{ReversedDocument, TopicDocument};
+use super::reversed::ReversedDocument;
 use super::source::{Brokers, SourceArguments, parse_brokers};
 use super::{groups, read, request};
 use crate::clock::instant;
@@ -34,17 +31,6 @@ use crate::session::{TIMEOUT_DEFAULT, connect_to, with_connected};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
-
-/// The topics that are the same on both clusters.
-#[derive(Default)]
-struct Continued {
-    /// The old primary's ids of those that continue in place.
-    adopt: Vec<TopicId>,
-    /// The promoted cluster's ids of all of them.
-    returning: Vec<TopicId>,
-    /// The old primary's ids of those that do not continue in place, each with the promoted cluster's, which may have deleted it.
-    detached: Vec<(TopicId, TopicId)>,
-}
 
 /// The arguments of `ringmain mirror reverse`.
 #[derive(Debug, Args)]
@@ -108,9 +94,9 @@ pub(crate) struct Reversal {
     resumes_access: bool,
     /// Set by a drill.
     promoted_access: PromotedAccess,
-    security: Security,
-    save_to: PathBuf,
-    saves_plaintext: bool,
+    pub(super) security: Security,
+    pub(super) save_to: PathBuf,
+    pub(super) saves_plaintext: bool,
 }
 
 pub(super) fn run(arguments: &ReverseArguments, format: Format) -> Result<(), Failure> {
@@ -493,101 +479,6 @@ impl Reversal {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(replaced)
-    }
-
-    /// Fences the old primary's topics, saves and deletes those with a gap, and returns the ids of the others.
-    async fn prepare(
-        &self,
-        mirror: &str,
-        (promoted, existing): (&[&TopicStatus], &[TopicSummary]),
-        replacements: &mut Replacements<'_>,
-        replaces_diverged: bool,
-        timeout: Option<Duration>,
-        format: Format,
-    ) -> Result<(Vec<TopicDocument>, Continued), Failure> {
-        let id_of = |topic: &TopicStatus| existing.iter().find(|it| it.name == topic.name).map(|it| it.id);
-        let present: Vec<_> = promoted.iter().filter(|topic| id_of(topic).is_some()).collect();
-        let source_ids: BTreeMap<TopicId, TopicId> =
-            self.new.mirror_details(mirror).await?.source_ids.into_iter().collect();
-        let is_original = |topic: &TopicStatus| source_ids.get(&topic.id).copied() == id_of(topic);
-        // A wrong --to must be noticed before anything changes.
-        for topic in &present {
-            self.gaps(topic, is_original(topic), replaces_diverged).await?;
-        }
-        let names: Vec<_> = present.iter().map(|topic| topic.name.as_str()).collect();
-        fence(&self.old, &self.security, &names, timeout, format).await?;
-        let mut all_gaps = BTreeMap::new();
-        for topic in &present {
-            all_gaps.insert(&*topic.name, self.gaps(topic, is_original(topic), replaces_diverged).await?);
-        }
-        all_gaps.retain(|_, gaps| !gaps.is_empty());
-        super::members::require_no_readers(&self.old, &Vec::from_iter(all_gaps.keys().copied())).await?;
-        let (mut topics, mut continued) = (Vec::new(), Continued::default());
-        let trash = self.old.list_deleted_topics().await?;
-        for topic in promoted {
-            let name = topic.name.clone();
-            let Some(id) = id_of(topic) else {
-                // An earlier attempt may have deleted it.
-                let is_in_trash = trash.iter().any(|it| source_ids.get(&topic.id) == Some(&it.topic.id));
-                continued.returning.extend(is_in_trash.then_some(topic.id));
-                topics.push(TopicDocument { name, action: "absent", gaps: Vec::new() });
-                continue;
-            };
-            let mut gaps = all_gaps.remove(&*name).unwrap_or_default();
-            for gap in &mut gaps {
-                gap::save(&self.old, &name, id, gap, &self.save_to).await?;
-                // The final report may never be printed.
-                if let Some(file) = &gap.file {
-                    note(format, "gap_saved", &format!("saved {} to {file}", counted(gap.records, "record")));
-                }
-            }
-            let continues = gaps.is_empty() && !gap::must_be_replaced(&self.old, &self.new, &name).await?;
-            let is_same = !topic.partitions.is_empty() && gaps.iter().all(|gap| !gap.diverged);
-            continued.returning.extend((is_same || is_original(topic)).then_some(topic.id));
-            if continues {
-                continued.adopt.push(id);
-            } else {
-                replacements.delete(&name, is_same.then_some(&gaps), format).await?;
-            }
-            topics.push(TopicDocument { name, action: if continues { "adopted" } else { "replaced" }, gaps });
-        }
-        let has_records = |id: &TopicId| {
-            existing.iter().any(|it| it.id == *id) || trash.iter().any(|it| it.topic.id == *id)
-        };
-        let adopted = BTreeSet::from_iter(continued.adopt.iter().copied());
-        let originals = source_ids.into_iter().map(|(copy, original)| (original, copy));
-        continued.detached = originals.filter(|(id, _)| !adopted.contains(id) && has_records(id)).collect();
-        Ok((topics, continued))
-    }
-
-    async fn gaps(
-        &self,
-        topic: &TopicStatus,
-        is_original: bool,
-        replaces_diverged: bool,
-    ) -> Result<Vec<Gap>, Failure> {
-        let mut gaps = gap::find(&self.old, &self.new, topic, is_original).await?;
-
-        if !topic.partitions.is_empty() {
-            gaps.extend(gap::find_unrestored(&self.old, &self.new, &topic.name, &gaps).await?);
-        }
-        if !self.saves_plaintext && gaps.iter().any(|gap| gap.from_offset < gap.to_offset) {
-            let configs = self.old.describe_topic(&topic.name).await?.configs;
-            if configs.iter().any(|entry| entry.key == ENCRYPTION && entry.value == "on") {
-                let message =
-                    format!("{} is encrypted, and has records that would be saved in plaintext", topic.name);
-                return Err(Failure::failed("encrypted", message).hint(
-                    "choose a directory on an encrypted disk with --save-to, and add --save-plaintext",
-                ));
-            }
-        }
-        let Some(gap) = gaps.iter().find(|gap| gap.diverged && !replaces_diverged) else { return Ok(gaps) };
-        let (name, partition, address) = (&topic.name, gap.partition, &self.old_address);
-        let message =
-            format!("{name}/{partition} on {address} cannot be shown to be what the mirror had copied");
-        Err(Failure::failed("diverged", message).hint(
-            "check --to; if it is right, --replace-diverged saves such partitions whole and copies them again",
-        ))
     }
 }
 
