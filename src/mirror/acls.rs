@@ -75,6 +75,9 @@ impl AclMemory {
         let spared = moved.spare(&mut wanted, (catalog, tracked), attached.iter().chain(detached));
         let no_topics = SortedSet::new();
         let unrelated = scope.unrelated_topics().unwrap_or(&no_topics);
+        // The records that had these names before stay closed under the qualified ones.
+        let reused = namesakes::reused_names(catalog, attached);
+        let earlier: SortedSet<String> = reused.iter().map(|name| qualified(name)).collect();
         // A new prefix or wildcard is narrowed to the other topics. A user can keep it for future topics, and be denied unrelated ones.
         let reaches_detached = |acl: &Acl| {
             let reaches = |names: &SortedSet<String>| names.iter().any(|name| acl.is_for_topic(name));
@@ -83,7 +86,7 @@ impl AclMemory {
             acl.is_allowed
                 && !catalog.permissions().has(acl)
                 && !is_removed(acl)
-                && (reaches(detached) || opens && !is_of_user && reaches(unrelated))
+                && (reaches(detached) || opens && !is_of_user && (reaches(unrelated) || reaches(&earlier)))
         };
         let too_wide: Vec<Acl> = wanted.iter().filter(|acl| reaches_detached(acl)).cloned().collect();
         wanted.retain(|acl| !too_wide.contains(acl));
@@ -176,18 +179,14 @@ impl AclMemory {
             changes.add.retain(|acl| !acl.is_allowed);
             changes.remove.retain(|acl| acl.is_allowed);
         }
-        let (reused, login) = (
-            namesakes::reused_names(catalog, attached),
-            mirrors.by_name.get(name).and_then(namesakes::login),
-        );
+        let login = mirrors.by_name.get(name).and_then(namesakes::login);
         changes.replace = changes
             .remove
             .iter()
             .flat_map(|acl| moved.part_of(acl).chain(for_earlier_records(acl, &reused)))
             .filter(|acl| !catalog.permissions().has(acl))
             .collect();
-        let trashed = catalog.trashed().map(|(_, topic)| &topic.name).filter(|name| reused.contains(*name));
-        changes.keep_closed(catalog, &trashed.map(|name| qualified(name)).collect(), login.clone());
+        changes.keep_closed(catalog, &earlier, login.clone());
         changes.keep_closed(catalog, detached, None);
         if !matches!(scope, Scope::Everything) {
             // Their owner may rely on a copied denial. Unlike the unrelated topics, they may be opened by the source's grants.

@@ -414,3 +414,24 @@ fn mirrored_letters_are_closed_when_everybody_loses_their_promoted_topic() {
     wait(|| readers(&node, "dead"), |readers| *readers == ["cy"]);
     assert_eq!(readers(&node, "payroll"), ["bob", "cy"]);
 }
+
+#[test]
+fn a_wildcard_does_not_reach_earlier_records_when_the_source_takes_their_name() {
+    for principal in ["--user *", "--role staff", "--user cy"] {
+        for flags in ["", " --now"] {
+            let (source, node) = (Served::start(""), Served::start(""));
+            source.run(&format!("role add staff cy\nacl allow {principal} --operation read --topic *"));
+            create_users(&node);
+            node.run("topic create payroll");
+            node.produce("payroll", SECRET);
+            node.run(&format!("{}\n{DEAD_LETTER}", mirror_of(&source)));
+            assert_eq!(readers(&node, "dead"), [""; 0]);
+            node.run(&format!("topic delete payroll{flags}\n{}", mirror_of(&source)));
+            source.run("topic create payroll");
+            source.produce("payroll", SECRET);
+            node.run(&format!("{0}\n{0}", mirror_of(&source)));
+            assert!(readers(&node, "payroll").contains(&"cy"), "{principal}{flags}");
+            assert_eq!(readers(&node, "dead"), [""; 0], "{principal}{flags}");
+        }
+    }
+}
