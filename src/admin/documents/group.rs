@@ -121,6 +121,9 @@ responses! {
         /// Whether the offsets were only computed, not committed.
         dry_run: bool,
         partitions: Vec<MoveDocument>,
+        /// The pending dead letters of a queue that are discarded, if there are any.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        discarded_dead_letters: Option<u32>,
     }
 
     /// The change of a group's offset in one partition.
@@ -135,6 +138,9 @@ responses! {
     /// The deleted groups.
     struct DeletedGroupsDocument {
         groups: Vec<String>,
+        /// The pending dead letters of a queue that are discarded, if there are any.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        discarded_dead_letters: Option<u32>,
     }
 }
 
@@ -234,13 +240,25 @@ impl ExplanationDocument {
 
 impl SeekDocument {
     /// Describes an offset reset, or what a dry run would change.
-    pub fn new(group: &str, dry_run: bool, moves: &[Move]) -> Self {
+    pub fn new(group: &str, dry_run: bool, moves: &[Move], letters: u32) -> Self {
         let document = |one: &Move| MoveDocument {
             topic: one.topic.clone(),
             partition: one.partition.get(),
             from_offset: one.from.map(|from| from.get()),
             to_offset: one.to.get(),
         };
-        Self { group: group.to_owned(), dry_run, partitions: moves.iter().map(document).collect() }
+        Self {
+            group: group.to_owned(),
+            dry_run,
+            partitions: moves.iter().map(document).collect(),
+            discarded_dead_letters: (letters > 0).then_some(letters),
+        }
+    }
+}
+
+impl DeletedGroupsDocument {
+    /// Describes the deletion of groups that had this many pending dead letters.
+    pub fn new(groups: Vec<String>, letters: u32) -> Self {
+        Self { groups, discarded_dead_letters: (letters > 0).then_some(letters) }
     }
 }

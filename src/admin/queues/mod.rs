@@ -7,7 +7,8 @@ use ringmain_client::{ErrorCode, GroupErrorCode, QueueError};
 
 pub use self::redrive::{Redrive, redrive};
 pub use self::settings::{
-    all_settings, alter_settings, describe_dropped_letters, enable_dead_letters, settings, topics_of_queue,
+    COMPACTED, PendingLetters, all_settings, alter_settings, enable_dead_letters, is_compacted, settings,
+    topics_of_queue,
 };
 
 /// Follows the name of a dead-letter topic in that of the topic which lists its redriven letters.

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_client::{
-    AlterTopicRequest, Client, ClientError, ConfigEntry, CreateTopicRequest, ErrorCode, TopicDescription,
+    AlterTopicRequest, Client, ClientError, ConfigEntry, CreateTopicRequest, ErrorCode, QueuePartition,
+    TopicDescription,
 };
-use ringmain_metadata::config::{DEAD_LETTERS, ENCRYPTION};
+use ringmain_metadata::config::{DEAD_LETTERS, ENCRYPTION, SettingsInForce};
 use ringmain_metadata::group_settings::stored_key;
 use ringmain_wire::plural::counted;
 
+use crate::consumers::Move;
 use crate::consumers::queues::{find, topics_of};
 
 /// Returns the settings that a group overrides.
@@ -59,16 +61,46 @@ pub async fn topics_of_queue(client: &Client, group: &str) -> Result<Vec<String>
     Ok(find(client, group).await?.as_ref().map(topics_of).unwrap_or_default())
 }
 
-/// Says how many pending letters a queue drops if it loses its dead-letter topic, if it is known to have any.
-pub async fn describe_dropped_letters(client: &Client, group: &str) -> Option<String> {
-    let letters: u32 =
-        find(client, group).await.ok()??.partitions.iter().map(|it| it.pending_dead_letters).sum();
-    (letters > 0).then(|| {
-        format!(
-            "without a dead-letter topic, queue {group:?} drops {} that could not be written yet",
-            counted(letters, "dead letter")
-        )
-    })
+/// Why a compacted topic is a bad choice for dead letters.
+pub const COMPACTED: &str =
+    "is compacted, so a letter replaces earlier ones with its key, and one without a key is refused";
+
+/// Returns whether a topic is known to be compacted.
+pub async fn is_compacted(client: &Client, topic: &str) -> bool {
+    let configs = client.describe_topic(topic).await.map(|it| it.configs).unwrap_or_default();
+    SettingsInForce::of(&configs.into_iter().map(|it| (it.key, it.value)).collect()).is_compacted()
+}
+
+/// The dead letters of a queue that are not written yet. They are lost with its progress, or with its dead-letter topic's setting.
+#[derive(Debug)]
+pub struct PendingLetters(Vec<QueuePartition>);
+
+impl PendingLetters {
+    /// Finds none if the queue cannot be described; the request that follows reports why.
+    pub async fn of(client: &Client, group: &str) -> Self {
+        Self(client.describe_queue(group).await.map(|queue| queue.partitions).unwrap_or_default())
+    }
+
+    /// Returns their number.
+    pub fn count(&self) -> u32 {
+        self.0.iter().map(|it| it.pending_dead_letters).sum()
+    }
+
+    /// Keeps those of the partitions that a seek moves.
+    #[must_use]
+    pub fn within(mut self, moves: &[Move]) -> Self {
+        self.0.retain(|it| {
+            moves.iter().any(|moved| moved.topic == it.topic && moved.partition == it.partition.index)
+        });
+        self
+    }
+
+    /// Says that they are discarded, if there are any.
+    pub fn describe_loss(&self, group: &str) -> Option<String> {
+        let letters = counted(self.count(), "dead letter");
+        (self.count() > 0)
+            .then(|| format!("this discards {letters} of queue {group:?} that could not be written yet"))
+    }
 }
 
 /// Lets `topic` accept dead letters, and returns whether it had to be created. A new topic is encrypted if one of the queue's topics is.

@@ -78,15 +78,9 @@ impl Plan {
         }
         plan.compare_owners(Owner::Group, &desired.groups, &actual.groups, removals);
         plan.compare_owners(Owner::Quota, &desired.quotas, &actual.quotas, removals);
-        let is_unlisted = |name: &str| {
-            actual.topics.contains_key(name)
-                && !desired.topics.contains_key(name)
-                && removals.scope.has_name(name)
-        };
-        // Without its journal, a redrive would send all letters again. A dead-letter topic that looks absent may be hidden.
-        let is_unwanted =
-            |name: &str| is_unlisted(name) && name.strip_suffix(JOURNAL_SUFFIX).is_none_or(is_unlisted);
-        for name in actual.topics.keys().filter(|name| is_unwanted(name)) {
+        // Without its journal, a redrive would send all letters again. They may be hidden, renamed, or come back from the trash.
+        let is_wanted = |name: &str| desired.topics.contains_key(name) || name.ends_with(JOURNAL_SUFFIX);
+        for name in actual.topics.keys().filter(|name| !is_wanted(name)) {
             plan.remove(Change::DeleteTopic(name.clone()), removals);
         }
         // If the ACLs need several requests, what restricts is added first and removed last: deny ACLs, then roles, which may have some.
@@ -220,7 +214,9 @@ impl Plan {
 
     fn remove(&mut self, change: Change, removals: &Removals<'_>) {
         let is_owned = match &change {
-            Change::Configure(Owner::Group(name), _) => removals.scope.has_name(name),
+            Change::DeleteTopic(name) | Change::Configure(Owner::Group(name), _) => {
+                removals.scope.has_name(name)
+            }
             Change::Configure(Owner::Quota(entity), _) => removals.scope.has_quota(entity),
             Change::RemoveAcl(acl) => removals.scope.has_acl(acl),
             _ => true,

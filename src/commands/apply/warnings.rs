@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_admin::queues::{describe_dropped_letters, topics_of_queue};
+use ringmain_admin::queues::{COMPACTED, PendingLetters, topics_of_queue};
 use ringmain_client::Client;
 use ringmain_metadata::config::{DEAD_LETTERS, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
 use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
@@ -36,7 +36,7 @@ pub(super) async fn find(
     let listed = after.topics.iter().filter(|(name, _)| desired.topics.contains_key(*name));
     let mut warnings = Vec::from_iter(listed.filter_map(|(name, topic)| check_replicas(name, topic)));
     for group in actual.groups.keys().filter(|it| has_letters(actual, it) && !has_letters(&after, it)) {
-        warnings.extend(describe_dropped_letters(client, group).await);
+        warnings.extend(PendingLetters::of(client, group).await.describe_loss(group));
     }
     for (group, settings) in after.groups.iter().filter(|_| knows_topics) {
         let Some(name) = settings.get(DEAD_LETTER_TOPIC) else { continue };
@@ -48,9 +48,9 @@ pub(super) async fn find(
         } else {
             None
         };
-        warnings.extend(problem.map(|problem| {
-            format!("the failed jobs of queue {group:?} would stay pending: its dead-letter topic {name:?} {problem}")
-        }));
+        warnings.extend(
+            problem.map(|problem| format!("the dead-letter topic {name:?} of queue {group:?} {problem}")),
+        );
     }
     warnings
 }
@@ -92,7 +92,7 @@ fn check_replicas(name: &str, topic: &Topic) -> Option<String> {
     })
 }
 
-/// Says why a queue that reads `sources` cannot write its letters to the topic `name`.
+/// Says why a queue that reads `sources` cannot keep its letters in the topic `name`.
 fn check_dead_letter_topic(
     topics: &BTreeMap<String, Topic>,
     name: &str,
@@ -110,6 +110,8 @@ fn check_dead_letter_topic(
         Some("is read by the queue itself".to_owned())
     } else if settings.is_read_only {
         Some(format!("has {READ_ONLY} = true"))
+    } else if settings.is_compacted() {
+        Some(COMPACTED.to_owned())
     } else if check_replicas(name, topic).is_some() {
         Some(format!("has fewer replicas than {IN_SYNC_MIN}"))
     } else {

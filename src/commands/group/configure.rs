@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ringmain_admin::documents::GroupSettingsDocument;
-use ringmain_admin::queues::{alter_settings, describe_dropped_letters, enable_dead_letters, settings};
+use ringmain_admin::queues::{
+    COMPACTED, PendingLetters, alter_settings, enable_dead_letters, is_compacted, settings,
+};
 use ringmain_client::{Client, ConfigEntry};
 use ringmain_metadata::group_settings::GroupSetting;
 use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
@@ -57,9 +59,14 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
         {
             note(format, "topic_created", &format!("created the topic {topic}"));
         }
+        if let Some(ConfigEntry { value: topic, .. }) = set.iter().find(|it| it.key == DEAD_LETTER_TOPIC)
+            && is_compacted(&client, topic).await
+        {
+            note(format, "warning", &format!("the dead-letter topic {topic:?} {COMPACTED}"));
+        }
         let is_cleared = set.iter().any(|it| it.key == DEAD_LETTER_TOPIC && it.value.is_empty());
         if (is_cleared || unset.iter().any(|key| key == DEAD_LETTER_TOPIC))
-            && let Some(message) = describe_dropped_letters(&client, group).await
+            && let Some(message) = PendingLetters::of(&client, group).await.describe_loss(group)
         {
             note(format, "dead_letters_discarded", &message);
         }

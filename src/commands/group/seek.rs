@@ -3,9 +3,9 @@
 use clap::Args;
 use ringmain_admin::consumers::{Move, SeekScope, seek};
 use ringmain_admin::documents::SeekDocument;
-use ringmain_client::{ClientError, GroupErrorCode, QueuePartition};
+use ringmain_admin::queues::PendingLetters;
+use ringmain_client::{ClientError, GroupErrorCode};
 use ringmain_metadata::controller::PARTITIONS_MAX;
-use ringmain_wire::plural::counted;
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -49,9 +49,8 @@ pub struct SeekArguments {
 pub(super) fn run(arguments: &SeekArguments, format: Format) -> Result<(), Failure> {
     let SeekArguments { group, to, topic, partitions, queue, dry_run, broker } = arguments;
     let scope = SeekScope { topic: topic.clone(), partitions: partitions.clone(), is_queue: *queue };
-    let moves = with_client(broker, async |client| {
-        // Whatever keeps the queue from being described is reported by the seek.
-        let before = client.describe_queue(group).await.map(|queue| queue.partitions).unwrap_or_default();
+    let (moves, letters) = with_client(broker, async |client| {
+        let letters = PendingLetters::of(&client, group).await;
         let moves =
             seek(&client, group, &scope, to.0, *dry_run).await.map_err(|error| refusal(group, error))?;
         if moves.is_empty() {
@@ -59,19 +58,12 @@ pub(super) fn run(arguments: &SeekArguments, format: Format) -> Result<(), Failu
             return Err(Failure::failed(GroupErrorCode::UnknownGroup.name(), what)
                 .hint("name a topic for it to begin with: --topic TOPIC"));
         }
-        let is_moved = |it: &&QueuePartition| {
-            moves.iter().any(|moved| moved.topic == it.topic && moved.partition == it.partition.index)
-        };
-        let letters: u32 = before.iter().filter(is_moved).map(|it| it.pending_dead_letters).sum();
-        if letters > 0 {
-            let message =
-                format!("this discards {} that could not be written yet", counted(letters, "dead letter"));
-            note(format, "dead_letters_discarded", &message);
-        }
-        Ok(moves)
+        let letters = letters.within(&moves);
+        letters.describe_loss(group).inspect(|message| note(format, "dead_letters_discarded", message));
+        Ok((moves, letters.count()))
     })?;
     match format {
-        Format::Json => write_document(&SeekDocument::new(group, *dry_run, &moves)),
+        Format::Json => write_document(&SeekDocument::new(group, *dry_run, &moves, letters)),
         Format::Text => write_text(&table(&moves).render()),
     }
 }

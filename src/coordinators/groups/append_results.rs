@@ -121,7 +121,8 @@ impl Coordinator {
         let (group, record) = match record {
             Record::Consumer { group, record } => (group, Some(record)),
             Record::Group { group, generation: None } => (group, None),
-            Record::Group { .. } | Record::Offset { .. } | Record::Share { .. } => return,
+            Record::Share { group, record } => return self.shares.handle_refused(&group, &record),
+            Record::Group { .. } | Record::Offset { .. } => return,
         };
         self.with_group(now, &group, |group, _| match (&mut group.consumers, &record) {
             (Some(consumers), Some(record)) => consumers.handle_refused(record),

@@ -76,7 +76,7 @@ function resetOffsets(name) {
   const target = h("div", { class: "contents" });
   to.addEventListener("change", () => update(target, inputs[to.value]));
   confirmByName(`Reset offsets of ${name}`, name,
-    "Stop the group's consumers first. Records between the old and new offsets are redelivered or skipped.", "Reset offsets", async (form) => {
+    "Stop the group's consumers first. Records between the old and new offsets are redelivered or skipped. A queue discards its pending dead letters.", "Reset offsets", async (form) => {
       const position = to.value === "time" ? { time_ms: utc(form.get("time")) } : { to: form.get("offset") ?? to.value };
       const moved = await ask(path`/v1/groups/${name}/seek`, "POST", { ...position, topic: form.get("topic") || null });
       notice(`Reset the offsets of ${counted(moved.partitions.length, "partition")}.`);
@@ -90,7 +90,7 @@ export async function group(content, signal, name) {
   const findings = h("div");
   const details = h("div");
   const remove = () => confirmByName(`Delete group ${name}?`, name,
-    "Its committed offsets are deleted too, so returning consumers start as a new group.", "Delete group", async () => {
+    "Its committed offsets are deleted too, so returning consumers start as a new group. A queue discards its pending dead letters.", "Delete group", async () => {
       await ask(address, "DELETE");
       notice(`Deleted ${name}.`);
       location.hash = "#/groups";

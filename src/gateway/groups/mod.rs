@@ -14,6 +14,7 @@ use ringmain_admin::consumers::{self, SeekScope, explain as findings, look};
 use ringmain_admin::documents::{
     DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, Schema, SeekDocument, requests,
 };
+use ringmain_admin::queues::PendingLetters;
 
 use super::App;
 use super::body::command;
@@ -116,8 +117,9 @@ pub(super) async fn seek(
         SeekScope { topic, partitions: partitions.unwrap_or_default(), is_queue: queue.unwrap_or(false) };
     let client = caller.broker.client().await?;
     let dry_run = dry_run.unwrap_or(false);
+    let letters = PendingLetters::of(client, &group).await;
     let moves = consumers::seek(client, &group, &scope, to, dry_run).await?;
-    Ok(json(&SeekDocument::new(&group, dry_run, &moves)))
+    Ok(json(&SeekDocument::new(&group, dry_run, &moves, letters.within(&moves).count())))
 }
 
 /// `DELETE /v1/groups/{group}`.
@@ -125,6 +127,8 @@ pub(super) async fn delete(
     RequestCaller(caller): RequestCaller,
     PathParameters(group): PathParameters<String>,
 ) -> Result<Response, Problem> {
-    caller.broker.client().await?.delete_group(&group).await?;
-    Ok(json(&DeletedGroupsDocument { groups: vec![group] }))
+    let client = caller.broker.client().await?;
+    let letters = PendingLetters::of(client, &group).await.count();
+    client.delete_group(&group).await?;
+    Ok(json(&DeletedGroupsDocument::new(vec![group], letters)))
 }

@@ -38,13 +38,22 @@ fn settings_that_cannot_work_get_a_warning() {
             "",
             "is 2, and its replication factor 1",
         ),
-        ("topics = [{ name = 'pay' }]".to_owned(), " --delete topics", "\"dead\" is deleted by this file"),
+        (
+            "topics = [{ name = 'pay' }]".to_owned(),
+            " --delete topics",
+            "\"dead\" of queue \"payers\" is deleted by this file",
+        ),
         (
             "topics = [{ name = 'dead' }]".to_owned(),
             " --reset-settings",
-            "\"dead\" needs errors.deadletterqueue",
+            "\"payers\" needs errors.deadletterqueue",
         ),
-        (to_topic("other"), "", "\"other\" does not exist"),
+        (
+            format!("topics = [{{ name = 'dead', config.cleanup.policy = 'compact', {TAKES_LETTERS} }}]"),
+            "",
+            "is compacted",
+        ),
+        (to_topic("other"), "", "\"other\" of queue \"payers\" does not exist"),
         (
             format!("topics = [{{ name = 'pay', {TAKES_LETTERS} }}]\n{}", to_topic("pay")),
             "",
@@ -65,9 +74,10 @@ fn dropping_pending_letters_gets_a_warning() {
     assert_eq!(apply(&node, "groups = [{ name = 'payers' }]", "").matches("note").count(), 0);
     node.produce("pay", "job");
     node.run("topic delete dead\ntopic consume pay --queue payers -n 1 --ack reject");
-    assert!(apply(&node, "groups = []", "--delete groups --dry-run").contains("drops 1 dead letter"));
+    assert!(apply(&node, "groups = []", "--delete groups --dry-run").contains("discards 1 dead letter"));
     assert!(
-        node.run("group configure payers --unset errors.deadletterqueue.topic.name")
-            .contains("drops 1 dead letter")
+        node.run("group seek payers --to end --dry-run --format json")
+            .contains(r#""discarded_dead_letters":1"#)
     );
+    assert!(node.run("group delete payers").contains("discards 1 dead letter"));
 }

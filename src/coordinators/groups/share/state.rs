@@ -227,11 +227,7 @@ impl ShareGroups {
     pub(in crate::groups) fn apply(&mut self, name: &Name, record: ShareRecord) {
         let partition = self.update(name, |group| {
             match record {
-                ShareRecord::Group(exists) => {
-                    (group.is_logged, group.begins_at_start) = (exists, false);
-                    // A reset that has failed must not keep a deleted group in memory.
-                    group.resetting.retain(|id, _| exists || group.partitions.contains_key(id));
-                }
+                ShareRecord::Group(exists) => (group.is_logged, group.begins_at_start) = (exists, false),
                 ShareRecord::BeginsAtStart => (group.is_logged, group.begins_at_start) = (true, true),
                 ShareRecord::Changes(_, None) => {}
                 ShareRecord::Changes(partition, Some(changes)) => {
@@ -251,6 +247,15 @@ impl ShareGroups {
             self.with_dead_letters.insert((name.clone(), partition));
         } else {
             self.with_dead_letters.remove(&(name.clone(), partition));
+        }
+    }
+
+    /// Handles a record whose append has failed. After a reset, the partition's leader goes on with the state that it has.
+    pub(in crate::groups) fn handle_refused(&mut self, name: &Name, record: &ShareRecord) {
+        if let ShareRecord::Partition(partition, Some(_)) = record
+            && self.by_name.get(name).is_some_and(|group| group.is_deferred(record))
+        {
+            self.update(name, |group| group.resetting.remove(partition));
         }
     }
 

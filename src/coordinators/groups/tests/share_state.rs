@@ -104,13 +104,18 @@ fn the_partitions_of_a_worker_that_will_begin_at_the_start_are_described_before_
 fn a_reset_takes_effect_only_if_it_is_stored() {
     for (result, next) in [(Ok(()), 7), (Err(GroupError::Unavailable), 2)] {
         let world = &mut World::quick();
-        load(world, 0, true);
+        let (token, ..) = load(world, 0, true);
         world.set_slow(true);
         let reset = || CoordinatorOperation::Client(QueueAction::AlterOffsets(vec![(id(0), Offset(7))]));
         send(world, reset());
         assert_eq!(send(world, reset()), QueueError::Loading.into());
         world.write(result);
         world.set_slow(false);
+        let save = SaveState { partition: id(0), token, sequence: 1, ..SaveState::default() };
+        assert_eq!(
+            send(world, CoordinatorOperation::SaveState(Box::new(save))) == ShareReply::Fenced,
+            next == 7
+        );
         assert_eq!(load(world, 0, true).1.next, Offset(next));
         world.restart();
         assert_eq!(load(world, 0, true).1.next, Offset(next));
