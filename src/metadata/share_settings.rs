@@ -16,6 +16,10 @@ pub use crate::share_values::{BackoffMode, OffsetReset, ShareSettings};
 const HOUR_MS: u32 = 3_600_000;
 /// The settings that need [`Level::COPIES`](crate::level::Level::COPIES), because older leaders would ignore them.
 pub(crate) const NEWER_SETTINGS: [&str; 2] = ["share.ordering", "share.delivery.max.records"];
+/// Follows the name of a dead-letter topic in that of the topic which lists its redriven letters.
+pub const JOURNAL_SUFFIX: &str = ".redriven";
+/// Begins the problem of a queue's partition whose letters have reached their topic in vain.
+pub const LETTERS_REFUSED: &str = "the dead-letter topic refuses them";
 const LOCKS: &str = "share.partition.max.record.locks";
 /// The highest value of that, and its default with key order, where records that wait for their key count too.
 const LOCKS_MAX: u32 = 10_000;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringmain_metadata::share_settings::LETTERS_REFUSED;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchBuilder, Codec, Record, RecordReader};
 use ringmain_wire::collections::SortedMap;
@@ -102,7 +103,7 @@ impl DeadLetters {
                 self.problem = None;
             }
             ShareReply::Refused(why) => {
-                self.retry_later(cx, format!("the dead-letter topic refuses them: {why}"));
+                self.retry_later(cx, format!("{LETTERS_REFUSED}: {why}"));
                 self.alone_until = self.alone_until.max(offsets.last().copied());
                 if deliveries.failed_from(self.cursor).next().is_some() {
                     self.retry_at = Some(cx.now.mono + SINGLE_RETRY_DELAY);

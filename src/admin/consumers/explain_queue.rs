@@ -1,6 +1,7 @@
 //! Diagnoses why a queue's jobs wait, and suggests remedies.
 
 use ringmain_client::{QueuePartition, TimestampMs};
+use ringmain_metadata::share_settings::LETTERS_REFUSED;
 use ringmain_wire::plural::counted;
 
 use ringmain_wire::native::queues::{BLOCKING_OFFSET, STATE_NOT_STORED};
@@ -41,7 +42,10 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
                     "; to see that key: ringmain topic consume {topic} -p {index} --from {offset} -n 1 -f %k"
                 )
             });
-            let advice = format!("let those finish, or raise the limit{}", key.unwrap_or_default());
+            let advice = format!(
+                "let those finish, or raise the limit if it is below its maximum{}",
+                key.unwrap_or_default()
+            );
             add(
                 "at_lock_limit",
                 true,
@@ -51,9 +55,12 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
         } else if let Some(problem) = &partition.problem {
             let letters = counted(partition.pending_dead_letters, "dead letter");
             let what = format!("{letters} of {topic}/{index} cannot be written: {problem}");
-            let advice = format!(
-                "they stay pending until then; to set the topic up: ringmain group configure {name} --dead-letter-topic TOPIC"
-            );
+            let remedy = if problem.contains(LETTERS_REFUSED) {
+                "change that topic's settings, such as max.message.bytes, or choose another".to_owned()
+            } else {
+                format!("to set the topic up: ringmain group configure {name} --dead-letter-topic TOPIC")
+            };
+            let advice = format!("they stay pending until then; {remedy}");
             add("dead_letters_stuck", true, what, advice);
         }
         if partition.expired > 0 {
@@ -95,8 +102,9 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     if waiting > 0 && locked + delayed == 0 && group.members.is_empty() && !has_problem {
         let what =
             format!("it has {}, and no worker is connected or holds one", counted(waiting, "waiting job"));
-        let advice =
-            format!("start its workers; if nobody needs the queue any more: ringmain group delete {name}");
+        let advice = format!(
+            "start its workers, unless they use HTTP and the lag falls; if nobody needs the queue any more: ringmain group delete {name}"
+        );
         add("no_members", true, what, advice);
     } else if let Some((ms, QueuePartition { topic, partition, start, .. })) = late {
         let what = format!(

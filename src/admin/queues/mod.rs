@@ -11,9 +11,6 @@ pub use self::settings::{
     topics_of_queue,
 };
 
-/// Follows the name of a dead-letter topic in that of the topic which lists its redriven letters.
-pub const JOURNAL_SUFFIX: &str = ".redriven";
-
 /// Returns the stable name of an error for JSON output.
 pub const fn error_name(error: QueueError) -> &'static str {
     match error {

@@ -11,6 +11,7 @@ use ringmain_client::{
     Provenance, Record, Records, Start, TransactionalProducer,
 };
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
+use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
 use ringmain_wire::native::queues::dead_letter;
 
 use super::settings::{create_topic, entry, topics_of_queue};
@@ -110,7 +111,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         sources.insert(name.to_owned(), topic);
     }
     let only_group = request.only_this_queue.then_some(request.group);
-    let journal = [request.dead_letter_topic, super::JOURNAL_SUFFIX].concat();
+    let journal = [request.dead_letter_topic, JOURNAL_SUFFIX].concat();
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
     if !request.dry_run {
@@ -135,7 +136,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     };
     // The letters may have been undeleted or restored under another name.
     for name in sources.keys().filter(|name| !targets.contains_key(*name)) {
-        match request.read_journal(client, &[name, super::JOURNAL_SUFFIX].concat()).await {
+        match request.read_journal(client, &[name, JOURNAL_SUFFIX].concat()).await {
             Err(error) if error.is_not_permitted() || error.code() == ErrorCode::InvalidTopicName => {}
             former => sent.extend(former?.into_iter().flatten()),
         }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
-use ringmain_admin::queues::JOURNAL_SUFFIX;
 use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
+use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
 use serde::Serialize;
 
 use super::scope::Scope;

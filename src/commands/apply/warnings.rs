@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_admin::queues::{COMPACTED, PendingLetters, topics_of_queue};
 use ringmain_client::Client;
 use ringmain_metadata::config::{DEAD_LETTERS, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
-use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
+use ringmain_metadata::share_settings::{DEAD_LETTER_TOPIC, JOURNAL_SUFFIX};
 
 use super::plan::{Change, Owner, Plan};
 use super::state::{Section, State, Topic};
@@ -34,7 +34,9 @@ pub(super) async fn find(
     }
     let deleted = after.apply(plan);
     let listed = after.topics.iter().filter(|(name, _)| desired.topics.contains_key(*name));
-    let mut warnings = Vec::from_iter(listed.filter_map(|(name, topic)| check_replicas(name, topic)));
+    let mut warnings = Vec::from_iter(
+        listed.filter_map(|(name, topic)| check_replicas(name, topic).or_else(|| check_journal(name, topic))),
+    );
     for group in actual.groups.keys().filter(|it| has_letters(actual, it) && !has_letters(&after, it)) {
         warnings.extend(PendingLetters::of(client, group).await.describe_loss(group));
     }
@@ -90,6 +92,11 @@ fn check_replicas(name: &str, topic: &Topic) -> Option<String> {
     (needed > replicas.into()).then(|| {
         format!("topic {name:?} would refuse writes with acks=all: {IN_SYNC_MIN} is {needed}, and its replication factor {replicas}")
     })
+}
+
+fn check_journal(name: &str, topic: &Topic) -> Option<String> {
+    (name.ends_with(JOURNAL_SUFFIX) && topic.config.get("retention.ms").is_none_or(|it| it != "-1"))
+        .then(|| format!("the redrive journal {name:?} needs retention.ms = -1, or letters are sent again once it expires"))
 }
 
 /// Says why a queue that reads `sources` cannot keep its letters in the topic `name`.

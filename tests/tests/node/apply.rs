@@ -53,6 +53,7 @@ fn settings_that_cannot_work_get_a_warning() {
             "",
             "is compacted",
         ),
+        ("topics = [{ name = 'dead.redriven' }]".to_owned(), "", "needs retention.ms = -1"),
         (to_topic("other"), "", "\"other\" of queue \"payers\" does not exist"),
         (
             format!("topics = [{{ name = 'pay', {TAKES_LETTERS} }}]\n{}", to_topic("pay")),
