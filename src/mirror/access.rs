@@ -2,12 +2,13 @@
 
 use std::rc::Rc;
 
-use ringmain_access::permissions::{self, Acl, Kind, USER};
+use ringmain_access::permissions::{self, Acl, Kind, USER, further_shared_grants};
 use ringmain_access::quotas::Quotas;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
+use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::ErrorCode;
@@ -90,7 +91,14 @@ impl Service<'_> {
                     Err(error) => notes.push(format!("the ACLs of new groups are not copied: {error}")),
                 }
             }
+            let is_journal = |name: &&String| {
+                let catalog = self.host.catalog();
+                name.strip_suffix(JOURNAL_SUFFIX)
+                    .and_then(|it| catalog.by_name(it))
+                    .is_some_and(Topic::accepts_dead_letters)
+            };
             Scope::Limited(Limits {
+                journals: topics.iter().filter(is_journal).cloned().collect(),
                 detached: plan.detached.difference(&planned).cloned().collect(),
                 topics,
                 groups,
@@ -111,6 +119,18 @@ impl Service<'_> {
         let users: DescribeUserScramCredentialsResponse<'_> = reply.decode()?;
 
         let catalog = self.host.catalog();
+        memory.opening.clear();
+        if let (Scope::Limited(limits), Some(source)) = (&scope, &acls)
+            && limits.is_reversed
+        {
+            let new = planned
+                .difference(&limits.journals)
+                .filter(|it| catalog.by_name(it).is_none())
+                .cloned()
+                .collect();
+            memory.opening =
+                further_shared_grants(source, &catalog.permissions().iter().cloned().collect(), &new);
+        }
         let is_for_one_user =
             |acl: &Acl| acl.principal.strip_prefix(USER).is_some_and(|name| name != permissions::ANY);
         let is_by_user = matches!(scope, Scope::Limited(_))

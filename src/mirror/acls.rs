@@ -35,6 +35,8 @@ pub(crate) struct AclMemory {
     pub(crate) unsupported_denial: Option<String>,
     /// See [`Service::find_uncompared`](crate::Service::find_uncompared).
     pub(crate) uncompared: SortedSet<String>,
+    /// This cluster's grants to roles and to everybody that would open a new topic of a reversed mirror, and that no deny ACL can make up for.
+    pub(crate) opening: SortedSet<Acl>,
     /// Since when the source has lacked each ACL that was removed here.
     absent_since: SortedMap<Acl, Mono>,
 }

@@ -277,12 +277,16 @@ impl Service<'_> {
                 session.access_copied_at.set(Some(began));
             }
             for (topic, command) in core::mem::take(&mut plan.commands) {
-                let result =
-                    match self.check_access(mirror, &local_name(mirror, &topic), &command, lacks_acls) {
-                        Ok(true) => self.submit_audited(mirror, command).await,
-                        Ok(false) => self.submit_for(mirror, command).await,
-                        Err(problem) => Err(problem),
-                    };
+                let result = match self.check_access(
+                    mirror,
+                    &local_name(mirror, &topic),
+                    &command,
+                    (lacks_acls, acls),
+                ) {
+                    Ok(true) => self.submit_audited(mirror, command).await,
+                    Ok(false) => self.submit_for(mirror, command).await,
+                    Err(problem) => Err(problem),
+                };
                 plan.problems.extend(result.err().map(|problem| (topic, problem)));
             }
             for (topic, command) in core::mem::take(&mut plan.renames) {
@@ -346,7 +350,7 @@ impl Service<'_> {
         mirror: &Mirror,
         topic: &str,
         command: &Command,
-        lacks_acls: bool,
+        (lacks_acls, acls): (bool, &AclMemory),
     ) -> Result<bool> {
         let catalog = self.host.catalog();
         let is_new = catalog.by_name(topic).is_none();
@@ -359,6 +363,10 @@ impl Service<'_> {
         }
         if is_new {
             gate::check_stale_grants(&catalog, mirror, topic)?;
+            if let Some(acl) = acls.opening.iter().find(|acl| acl.name == topic && mirror.spec.copies_access)
+            {
+                return Err(revocations::describe_opening(acl));
+            }
         }
         if is_new && mirror.spec.copies_access && !mirror.options.copies_all_acls {
             namesakes::check_new_topic(&catalog, mirror, topic)?;

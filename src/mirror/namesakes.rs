@@ -16,7 +16,12 @@ use crate::scope::for_each_of;
 use crate::service::{local_name, source_name};
 use crate::source::Metadata;
 
-/// Returns a topic's state, if it comes from the source of `mirror`.
+/// Returns whether the ACLs of two mirrors mean the same topics by the same names.
+fn share_names(one: &Mirror, other: &Mirror) -> bool {
+    one.cluster == other.cluster && one.options.prefix == other.options.prefix
+}
+
+/// Returns a topic's state, if it comes from the source of `mirror`, and with its prefix.
 pub(crate) fn of_source<'a>(
     catalog: &'a Catalog,
     mirror: &Mirror,
@@ -24,7 +29,7 @@ pub(crate) fn of_source<'a>(
 ) -> Option<&'a MirroredTopic> {
     let mirrors = catalog.mirrors();
     let is_of_source =
-        |it: &&MirroredTopic| mirrors.by_name.get(&it.mirror).is_some_and(|it| it.cluster == mirror.cluster);
+        |it: &&MirroredTopic| mirrors.by_name.get(&it.mirror).is_some_and(|it| share_names(it, mirror));
     mirrors.topics.get(&topic.id).filter(is_of_source)
 }
 
@@ -191,7 +196,7 @@ pub(crate) fn check_new_topic(catalog: &Catalog, mirror: &Mirror, topic: &str) -
     let applies = |acl: &&Acl| acl.is_for_reading() && acl.is_for_topic(topic);
     let mirrors = catalog.mirrors();
     let own = mirrors.by_name.get(&mirror.spec.name);
-    for other in mirrors.by_name.values().filter(|it| it.cluster != mirror.cluster && !it.is_promoted) {
+    for other in mirrors.by_name.values().filter(|it| !share_names(it, mirror) && !it.is_promoted) {
         let is_of_other = |acl: &Acl| {
             other.acls.contains_key(acl)
                 && mirrors.copied_acls.contains(acl)

@@ -97,6 +97,13 @@ fn plan(
     (commands, open)
 }
 
+/// Returns the problem of a topic that a grant here would open.
+pub(crate) fn describe_opening(Acl { principal, .. }: &Acl) -> String {
+    format!(
+        "{principal} may read it here, but not at the source; remove or deny that right here, or grant it there"
+    )
+}
+
 /// Returns the note on what a mirror has changed here.
 pub(crate) fn describe(catalog: &Catalog, mirror: &Mirror) -> Option<String> {
     let seen = catalog.mirrors().source_access.get(&mirror.spec.name).filter(|_| are_copied(mirror))?;
@@ -172,12 +179,7 @@ impl Service<'_> {
         for command in commands {
             self.submit_audited(mirror, command).await?;
         }
-        topics.problems.extend(open.iter().map(|Acl { principal, name, .. }| {
-            let problem = format!(
-                "{principal} may read it here, but not at the source; remove or deny that right here, or grant it there"
-            );
-            (name.as_str().into(), problem)
-        }));
+        topics.problems.extend(open.iter().map(|acl| (acl.name.as_str().into(), describe_opening(acl))));
         Ok(())
     }
 

@@ -33,6 +33,8 @@ pub(crate) struct Limits {
     pub(crate) originals: SortedSet<String>,
     /// The names that protect copies which no longer follow the source. They lose rights as at the source, and gain none.
     pub(crate) detached: SortedSet<String>,
+    /// Those of the `topics` that list redriven letters. They have no records of users, so nobody is denied them.
+    pub(crate) journals: SortedSet<String>,
     /// The source's ACLs were narrowed from this cluster's.
     pub(crate) is_reversed: bool,
 }
@@ -156,6 +158,7 @@ impl Limits {
             let is_dropped = |acl: &Acl| {
                 acl.principal.starts_with(USER)
                     && acl.principal != everybody
+                    && !self.journals.contains(&acl.name)
                     && [&acl.principal, &everybody]
                         .iter()
                         .all(|&principal| !allowed.contains(&(principal.clone(), acl.name.clone())))

@@ -274,3 +274,29 @@ fn a_limited_mirror_keeps_the_denials_of_a_topic_that_is_undeleted_here() {
     let acls = node.run("acl list");
     assert!(acls.lines().any(|acl| ["ann", " no ", "payroll"].iter().all(|it| acl.contains(it))), "{acls}");
 }
+
+#[test]
+fn a_mirror_of_all_topics_does_not_open_the_prefixed_copies_of_the_same_source() {
+    let (source, node) = (start(""), Served::start(""));
+    super::reused_names::create_users(&node);
+    source.run("acl allow --user bob --operation read --topic east. --prefix");
+    node.run(&format!("{} --prefix east.\n{}", mirror_as("root", &source), mirror_of(&source)));
+    assert_eq!([readers(&node, "east.payroll"), readers(&node, "payroll")], [["cy"]; 2]);
+}
+
+#[test]
+fn a_reversal_copies_no_new_topic_that_a_wildcard_would_open_and_denies_nobody_a_journal() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run(
+        "group configure billing --dead-letter-topic dead\nacl allow --role staff --operation read --topic *",
+    );
+    new.run(&format!("{} --exclude-topics tmp\nmirror promote m", mirror_of(&old)));
+    new.run("topic create private\ntopic create dead.redriven");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    let status = old.run_as("root", "mirror status").unwrap_or_else(|it| it);
+    assert!(status.contains(r#""private" is not copied: Role:staff may read it here"#), "{status}");
+    assert!(old.run_as("ann", "topic consume dead.redriven -e").is_ok());
+    new.run("acl allow --role staff --operation read --topic private");
+    wait(|| old.run("topic list"), |topics| topics.contains("private"));
+}
