@@ -118,6 +118,9 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
         ("delete", "/v1/groups/{group}", "", r#"group "g" deleted"#.to_owned()),
         ("post", "/v1/topics/{topic}/queues/{group}/receive", "", String::new()),
         ("post", "/v1/topics/{topic}/queues/{group}/acknowledge", r#"{"accept":[RECEIPT]}"#, String::new()),
+        ("patch", "/v1/groups/{group}/settings", r#"{"dead_letter_topic":"dead"}"#,
+            r#"topic "dead" created; settings of topic "__consumer_offsets": errors.deadletterqueue.topic.name:g="dead""#.to_owned()),
+        ("post", "/v1/groups/{group}/redrive", "{}", r#"transactional id "dead.redriven" taken over; topic "dead.redriven" created"#.to_owned()),
         ("delete", "/v1/topics/{topic}", "", r#"topic "t" deleted"#.to_owned()),
     ];
     let requests = [requests.to_vec(), administration(&undeleted, &purged)].concat();
@@ -134,7 +137,8 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
         }
         let log = String::from_utf8(std::mem::take(&mut *LOG.lock().unwrap())).unwrap();
         let own = log.lines().filter_map(|line| line.strip_suffix(r#" user="auditor" client=127.0.0.1"#));
-        let changes: String = own.filter_map(|line| Some(line.split_once("audit: changed: ")?.1)).collect();
+        let changes =
+            Vec::from_iter(own.filter_map(|line| Some(line.split_once("audit: changed: ")?.1))).join("; ");
         assert_eq!(changes, *expected, "{method} {route}");
     }
     let document = http.get("/openapi.json").json();
