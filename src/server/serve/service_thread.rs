@@ -119,10 +119,11 @@ impl ServiceThread {
 
     /// Waits until the node may serve. Returns an error if it must not.
     pub(super) async fn ready(&mut self) -> Result<(), ServeError> {
-        match (&mut self.ready).await {
-            Ok(()) => Ok(()),
-            Err(_) => Err(self.failed().await),
+        // An earlier call may have been cancelled while it waited for the error.
+        if !self.ready.is_terminated() && (&mut self.ready).await.is_ok() {
+            return Ok(());
         }
+        Err(self.failed().await)
     }
 
     /// Waits until the service says that the node must stop.
