@@ -329,7 +329,11 @@ fn a_group_is_set_back_to_the_end_of_a_partition_that_was_unavailable_for_its_ba
     cluster.stop_node(2);
     wait(
         || client.back_up(),
-        |report| report.as_ref().is_ok_and(|it| !it.warnings.concat().contains("__consumer_offsets")),
+        |report| {
+            report.as_ref().is_ok_and(|it| {
+                it.warnings.iter().chain(&it.problems).all(|it| !it.contains("__consumer_offsets"))
+            })
+        },
     )
     .unwrap();
     // A new topic avoids that node.
