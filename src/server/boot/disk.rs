@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ringmain_shard::store::RESERVE;
 use ringmain_wire::ids::NodeId;
@@ -34,10 +35,22 @@ pub struct DataDirectory {
     /// so that no error is lost in between.
     open: Option<OpenFile>,
     /// Released when the process exits for any reason. `None` if no broker has ever run here and nothing may be created.
-    _lock: Option<File>,
+    lock: Option<File>,
     /// The directory itself is locked too, because someone may delete the lock file while a broker runs. It stays locked until every
     /// [`descriptor`](Self::descriptor) of it is closed as well.
     directory_handle: File,
+    /// Whether there may be such a descriptor.
+    is_shared: AtomicBool,
+}
+
+impl Drop for DataDirectory {
+    /// Closing is not enough: a child that another thread is starting holds the locks until it executes its program.
+    fn drop(&mut self) {
+        for file in self.lock.iter().chain((!*self.is_shared.get_mut()).then_some(&self.directory_handle)) {
+            // If this fails, closing releases it.
+            let _ = file.unlock();
+        }
+    }
 }
 
 /// A read-only data directory that no broker can use while it is open.
@@ -107,7 +120,13 @@ impl DataDirectory {
         // Informational only, and skipped on a full disk.
         let holder = format!("process {}\n", std::process::id());
         let _ = lock.set_len(0).and_then(|()| lock.write_all_at(holder.as_bytes(), 0));
-        Ok(Self { root: root.to_owned(), open: None, _lock: Some(lock), directory_handle })
+        Ok(Self {
+            root: root.to_owned(),
+            open: None,
+            lock: Some(lock),
+            directory_handle,
+            is_shared: AtomicBool::new(false),
+        })
     }
 
     /// Returns the directory's path.
@@ -120,6 +139,7 @@ impl DataDirectory {
     /// # Errors
     /// Returns an error if no descriptors are left.
     pub fn descriptor(&self) -> io::Result<OwnedFd> {
+        self.is_shared.store(true, Ordering::Relaxed);
         Ok(self.directory_handle.try_clone()?.into())
     }
 
@@ -201,7 +221,13 @@ impl StoppedDirectory {
         if let Some(lock) = &lock {
             check_locked(root, lock.try_lock_shared())?;
         }
-        Ok(Self(DataDirectory { root: root.to_owned(), open: None, _lock: lock, directory_handle }))
+        Ok(Self(DataDirectory {
+            root: root.to_owned(),
+            open: None,
+            lock,
+            directory_handle,
+            is_shared: AtomicBool::new(false),
+        }))
     }
 }
 
@@ -210,7 +236,8 @@ pub fn stored_node(root: &Path) -> Option<NodeId> {
     let mut directory = DataDirectory {
         root: root.to_owned(),
         open: None,
-        _lock: None,
+        lock: None,
+        is_shared: AtomicBool::new(false),
         directory_handle: File::open(root).ok()?,
     };
     let slots = identity::read_slots(&mut directory).ok()?;
@@ -515,6 +542,14 @@ mod tests {
         drop(running);
         assert!(is_held(DataDirectory::lock(root.path()).map(drop)));
         drop(shard);
+        DataDirectory::lock(root.path()).unwrap();
+    }
+
+    #[test]
+    fn descriptors_that_a_child_has_inherited_keep_no_lock() {
+        let (root, directory) = directory();
+        let _inherited = [directory.lock.as_ref().unwrap(), &directory.directory_handle].map(File::try_clone);
+        drop(directory);
         DataDirectory::lock(root.path()).unwrap();
     }
 
