@@ -2,6 +2,8 @@
 
 use crate::report::Tally;
 
+const PANIC_CHARS_MAX: usize = 800;
+
 /// Parses a line such as `test result: ok. 12 passed; 0 failed; 1 ignored; …`. Returns `None` for any other line.
 ///
 /// An ignored test counts as skipped, because it exists but was not run.
@@ -26,6 +28,18 @@ pub(crate) fn is_passed_test(line: &str) -> bool {
     line.starts_with("test ") && line.ends_with(" ... ok")
 }
 
+/// Returns each failed test with the first lines of its panic.
+pub(crate) fn failures(output: &[String]) -> Vec<String> {
+    let names = output.iter().filter_map(|line| line.strip_prefix("---- ")?.strip_suffix(" stdout ----"));
+    let describe = |name: &str| {
+        let thread = format!("thread '{name}'");
+        let panic = output.iter().skip_while(|line| !line.starts_with(&thread)).take(2);
+        let panic: String = panic.flat_map(|line| line.chars().chain([' '])).take(PANIC_CHARS_MAX).collect();
+        if panic.is_empty() { format!("{name} has failed") } else { panic.trim_end().to_owned() }
+    };
+    names.map(describe).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -45,6 +59,16 @@ mod tests {
         assert_eq!(summary("running 3 tests"), None);
         assert_eq!(summary("the test result: ok. 1 passed"), None);
         assert_eq!(summary("test result: ok. many passed; 0 failed"), None);
+    }
+
+    #[test]
+    fn a_failed_test_is_named_with_its_panic() {
+        let output =
+            "---- a stdout ----\nthread 'a' (7) panicked at a.rs:1:2:\nit stays 3\nstack\n---- b stdout ----";
+        assert_eq!(
+            failures(&Vec::from_iter(output.lines().map(str::to_owned))),
+            ["thread 'a' (7) panicked at a.rs:1:2: it stays 3", "b has failed"]
+        );
     }
 
     #[test]

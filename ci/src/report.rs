@@ -2,7 +2,7 @@
 
 use core::ops::AddAssign;
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Stdout, Write};
 
 use crate::command;
@@ -68,7 +68,8 @@ pub(crate) struct Report<Out = Stdout> {
     progress_shown: bool,
     excuses: bool,
     total: Tally,
-    failed_steps: BTreeSet<&'static str>,
+    /// The complaints of each, which are repeated at the end because a log may be cut to its last lines.
+    failed_steps: BTreeMap<&'static str, Vec<String>>,
 }
 
 impl Report {
@@ -86,7 +87,7 @@ impl<Out: Write> Report<Out> {
             progress_shown: false,
             excuses,
             total: Tally::default(),
-            failed_steps: BTreeSet::new(),
+            failed_steps: BTreeMap::new(),
         }
     }
 
@@ -107,7 +108,7 @@ impl<Out: Write> Report<Out> {
 
     /// Returns whether `step` has finished and failed.
     pub(crate) fn has_failed(&self, step: &str) -> bool {
-        self.failed_steps.contains(step)
+        self.failed_steps.contains_key(step)
     }
 
     /// Reports the end of a step.
@@ -119,7 +120,7 @@ impl<Out: Write> Report<Out> {
             for text in &ended.output[leading..] {
                 self.line(text);
             }
-            self.failed_steps.insert(step);
+            self.failed_steps.insert(step, ended.complaints.clone());
         }
         for text in ended.remarks.iter().chain(&ended.complaints) {
             self.line(&format!("        {text}"));
@@ -140,7 +141,10 @@ impl<Out: Write> Report<Out> {
     pub(crate) fn finish(&mut self, took: Duration) -> Tally {
         self.line(&format!("all of it took {:.0} s", took.as_secs_f64()));
         if !self.failed_steps.is_empty() {
-            let names: Vec<&str> = self.failed_steps.iter().copied().collect();
+            for text in Vec::from_iter(self.failed_steps.values().flatten().cloned()) {
+                self.line(&format!("        {text}"));
+            }
+            let names: Vec<&str> = self.failed_steps.keys().copied().collect();
             self.line(&format!("failed: {}", names.join(", ")));
         }
         let Tally { passed, failed, skipped } = self.total;
@@ -184,7 +188,7 @@ mod tests {
         assert_eq!(report.finish(Duration::ZERO), Tally { passed: 3, failed: 1, skipped: 1 });
         let lines = lines(report);
         assert_eq!(lines.last().unwrap(), "3 passed, 1 failed, 1 skipped");
-        assert!(lines.contains(&"failed: two".to_owned()));
+        assert_eq!(lines[lines.len() - 3..][..2], ["        complaint", "failed: two"]);
     }
 
     #[test]

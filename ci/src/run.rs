@@ -139,6 +139,7 @@ fn run_command(
     if !outcome.ending.succeeded() {
         ended.complaints.push(format!("{command}: {}", outcome.ending));
     }
+    ended.complaints.extend(libtest::failures(&outcome.output));
     let whole = outcome.output.len();
     ended.output = outcome.output.into_iter().filter(|line| !libtest::is_passed_test(line)).collect();
     if ended.output.len() > TAIL_LINES_MAX {
