@@ -333,9 +333,9 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
     exposition.family("ringmain_node_info", Kind::Gauge, "Identity of the responding node; always 1.");
     exposition.sample("ringmain_node_info", &labels.join(","), 1);
     exposition.single("ringmain_shards", Kind::Gauge, "Shards of the node.", stats.shards.len());
-    // All shards report the same counters in the same order, followed by those from which `cluster health` names nodes.
+    // The first shard reports all counters, and the others lack those of the node's services.
     let names = stats.shards.first().into_iter().flat_map(|shard| &shard.counters);
-    for (index, counter) in names.enumerate().filter(|(_, counter)| !names_a_node(counter)) {
+    for counter in names.filter(|counter| !names_a_node(counter)) {
         let known = COUNTERS.iter().find(|(name, ..)| *name == counter.name);
         let (name, help) =
             known.map_or((counter.name.as_str(), "As reported by the broker."), |known| (known.1, known.2));
@@ -346,9 +346,7 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
             let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
             exposition.family(&name, kind, help);
             for shard in &stats.shards {
-                if let Some(reported) =
-                    shard.counters.get(index).filter(|reported| reported.name == counter.name)
-                {
+                if let Some(reported) = shard.counters.iter().find(|it| it.name == counter.name) {
                     let labels = label("shard", shard.shard);
                     if is_in_ms {
                         exposition.sample(&name, &labels, reported.value as f64 / 1e3);
@@ -475,7 +473,8 @@ mod tests {
                 .map(|name| Counter { name: name.to_owned(), value })
                 .into(),
         };
-        let stats = StatsResponse { shards: vec![shard(0, 7), shard(1, 8)], ..StatsResponse::default() };
+        let mut stats = StatsResponse { shards: vec![shard(0, 7), shard(1, 8)], ..StatsResponse::default() };
+        stats.shards[0].counters.insert(0, Counter { name: "of_a_service_total".to_owned(), value: 1 });
         let mut exposition = Exposition::default();
         write_stats(&mut exposition, &stats);
         let text = exposition.finish();

@@ -330,7 +330,6 @@ impl ShardHost {
             counters.into_iter().chain(services.into_iter().flat_map(|it| it.counters(&self.state.catalog)));
         let counters = counters.chain(self.data.queues.counters());
         let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
-        // These follow the counters that every shard has.
         counters
             .chain(heat_counters(self))
             .chain(self.access.connection_counters())
