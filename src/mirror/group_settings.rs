@@ -19,6 +19,7 @@ use crate::admin::some_of;
 use crate::connection::check;
 use crate::controller::Session;
 use crate::host::Committed;
+use crate::service::local_name;
 use crate::source::{Client, Metadata};
 use crate::{Result, Service};
 
@@ -39,11 +40,7 @@ impl Service<'_> {
         notes: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
         let version = client.connection(self.host, &metadata.origin).await?.version(Api::ListConfigResources);
-        // With a prefix, the same groups have topics of this cluster or of other sources too.
-        if mirror.scratch.is_some()
-            || !mirror.options.prefix.is_empty()
-            || !version.is_ok_and(|version| version >= LISTS_GROUPS)
-        {
+        if mirror.scratch.is_some() || !version.is_ok_and(|version| version >= LISTS_GROUPS) {
             return Ok(Vec::new());
         }
         let mut names: SortedSet<String> = session.report.borrow().queues.clone();
@@ -62,8 +59,13 @@ impl Service<'_> {
             // It has not read anything yet.
             None => configured.contains(name) && mirror.options.is_for_all_topics(&mirror.spec.topics),
         };
-        let names: Vec<String> =
-            names.into_iter().filter(|name| filter.matches(name) && is_copied(name)).collect();
+        // With a prefix, a consumer group of the same name is likely to run here.
+        let is_wanted =
+            |name: &String| mirror.options.prefix.is_empty() || session.report.borrow().queues.contains(name);
+        let names: Vec<String> = names
+            .into_iter()
+            .filter(|name| filter.matches(name) && is_copied(name) && is_wanted(name))
+            .collect();
         let (mut commands, mut left_out) = (Vec::new(), Vec::new());
         for page in names.chunks(GROUPS_PER_REQUEST) {
             let resources = page.iter().map(|name| DescribeConfigsResource {
@@ -127,11 +129,19 @@ impl Service<'_> {
             let described =
                 source.configs.iter().find(|it| it.name == setting.key && it.config_source == SET_ON_GROUP);
             let (key, value) = (stored_key(setting.key, group), described.and_then(|it| it.value.as_deref()));
-            match value.filter(|value| !value.is_empty()) {
-                value if value == catalog.group_setting(group, setting) => {}
+            let value = value.filter(|value| !value.is_empty()).map(|value| match setting.key {
+                DEAD_LETTER_TOPIC => local_name(mirror, value),
+                _ => value.to_owned(),
+            });
+            let local = catalog.group_setting(group, setting);
+            match value.as_deref() {
+                value if value == local => {}
+                // With a prefix, the group may be meant for topics of this cluster or of other sources too.
+                _ if local.is_some() && !mirror.options.prefix.is_empty() => {
+                    left_out.push(format!("{group:?} has another {} here", setting.key));
+                }
                 // The source lacks that topic, also if it has been promoted from a mirror of this cluster.
-                None if setting.key == DEAD_LETTER_TOPIC
-                    && catalog.group_setting(group, setting).is_some_and(|it| !is_mirrored(it)) => {}
+                None if setting.key == DEAD_LETTER_TOPIC && local.is_some_and(|it| !is_mirrored(it)) => {}
                 None => alter.unset.push(key),
                 Some(value) if setting.key == DEAD_LETTER_TOPIC && !is_mirrored(value) => {
                     left_out.push(format!("the dead-letter topic {value:?} of {group:?} is not mirrored"));

@@ -6,11 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ring::digest::{SHA256, digest};
 use ringmain_client::{
     Bytes, Client, ClientError, Codec, ConsumerConfig, ErrorCode, Fault, ProduceRecord, ProducerConfig,
     Provenance, Record, Records, Start, TransactionalProducer,
 };
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
+use ringmain_metadata::controller::NAME_BYTES_MAX;
 use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
 use ringmain_wire::native::queues::dead_letter;
 
@@ -111,7 +113,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         sources.insert(name.to_owned(), topic);
     }
     let only_group = request.only_this_queue.then_some(request.group);
-    let journal = [request.dead_letter_topic, JOURNAL_SUFFIX].concat();
+    let journal = journal_of(request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
     if !request.dry_run {
@@ -136,7 +138,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     };
     // The letters may have been undeleted or restored under another name.
     for name in sources.keys().filter(|name| !targets.contains_key(*name)) {
-        match request.read_journal(client, &[name, JOURNAL_SUFFIX].concat()).await {
+        match request.read_journal(client, &journal_of(name)).await {
             Err(error) if error.is_not_permitted() || error.code() == ErrorCode::InvalidTopicName => {}
             former => sent.extend(former?.into_iter().flatten()),
         }
@@ -160,14 +162,18 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         };
         // Its topic may have been undeleted under another name.
         let topic_id = header(&letter, dead_letter::TOPIC_ID);
+        let mut prefix = "";
         if let Some((name, _)) = targets.iter().find(|(_, topic)| Some(&topic.id) == topic_id.as_ref()) {
             origin.topic.clone_from(name);
+        } else {
+            prefix = mirror_prefix(&origin.topic, request.dead_letter_topic, &sources);
+            origin.topic.insert_str(0, prefix);
         }
         if sent.contains(&id(&letter)) {
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
-        } else if let Some(why) = obstacle(&letter, &origin, (&sources, &targets), request) {
+        } else if let Some(why) = obstacle(&letter, (&origin, prefix), (&sources, &targets), request) {
             report.skipped += 1;
             if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
                 let (partition, offset) = (origin.partition.get(), origin.offset.get());
@@ -270,6 +276,26 @@ fn may_lack_later_acls(
     })
 }
 
+/// Returns the name of a dead-letter topic's journal. If that would be too long, a hash replaces the end of the topic's name.
+fn journal_of(topic: &str) -> String {
+    let bytes_max = NAME_BYTES_MAX - JOURNAL_SUFFIX.len();
+    if topic.len() <= bytes_max {
+        return [topic, JOURNAL_SUFFIX].concat();
+    }
+    let hash = digest(&SHA256, topic.as_bytes());
+    let hash = hash.as_ref().iter().fold(0_u64, |last, &byte| last << 8 | u64::from(byte));
+    format!("{}{hash:016x}{JOURNAL_SUFFIX}", &topic[..topic.floor_char_boundary(bytes_max - 16)])
+}
+
+/// Returns the prefix that a mirror has given to a letter's topic and to the dead-letter topic, if it has.
+fn mirror_prefix<'a>(topic: &str, dead_letter_topic: &str, sources: &'a Sources) -> &'a str {
+    let prefixes = sources.keys().filter_map(|name| name.strip_suffix(topic));
+    prefixes
+        .filter(|prefix| dead_letter_topic.starts_with(prefix))
+        .min_by_key(|it| it.len())
+        .unwrap_or_default()
+}
+
 async fn read(client: &Client, topic: &str, from: Start) -> Result<Records, ClientError> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_range(topic, from..Start::End).await?;
@@ -294,7 +320,7 @@ fn header(letter: &Record, name: &str) -> Option<String> {
 /// Returns why a letter cannot be sent.
 fn obstacle(
     letter: &Record,
-    origin: &Provenance,
+    (origin, prefix): (&Provenance, &str),
     (sources, targets): (&Sources, &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
@@ -309,6 +335,7 @@ fn obstacle(
         return Some("the queue does not read that topic; name it with --topic".to_owned());
     };
     let (inherited, id) = (header(dead_letter::INHERITED), header(dead_letter::TOPIC_ID));
+    let inherited = inherited.map(|names| prefix.to_owned() + &names.replace(',', &format!(",{prefix}")));
     let is_inherited = |name: &str| name == origin.topic || target.originals().any(|it| it == name);
     if request.topic.is_none()
         && settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
@@ -320,7 +347,7 @@ fn obstacle(
         sources.keys().find(|it| it.ends_with(&origin.topic) && !sources.contains_key(&origin.topic))
     {
         Some(format!(
-            "a mirror has renamed its topic to {source}; --unprotected sends it to this cluster's {}",
+            "its topic may have been renamed to {source}; --unprotected sends it to this cluster's {}",
             origin.topic
         ))
     } else if header(dead_letter::ENCRYPTED).is_some() && settings.get(ENCRYPTION).is_none_or(|it| it != "on")
