@@ -224,9 +224,10 @@ pub fn describe_group<'a>(
     setting: &GroupSetting,
     set: Option<&'a str>,
     settings: &GroupSettings,
+    orders_by_key: bool,
 ) -> DescribedSetting<'a> {
-    let default_value = setting.default_value(settings);
-    let source = if default_value == setting.default_value(&GroupSettings::default()) {
+    let default_value = setting.default_value(settings, orders_by_key);
+    let source = if default_value == setting.default_value(&GroupSettings::default(), orders_by_key) {
         Source::Default
     } else {
         Source::Broker

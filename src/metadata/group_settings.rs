@@ -13,7 +13,7 @@ use super::controller::AlterTopic;
 use super::level::Level;
 use crate::config_descriptions::Kind;
 use crate::coordinator_settings::{GroupSettings, OwnTimes};
-use crate::share_settings::{SHARE_SETTINGS, ShareSettings};
+use crate::share_settings::{LOCKS, LOCKS_MAX, SHARE_SETTINGS, ShareSettings};
 
 /// The maximum number of characters of a value that is quoted in a message.
 const QUOTED_VALUE_CHARS_MAX: usize = 64;
@@ -71,9 +71,10 @@ impl GroupSetting {
         CONSUMER_SETTINGS.iter().chain(SHARE_SETTINGS)
     }
 
-    /// Returns the value for groups that do not override it.
-    pub fn default_value(&self, settings: &GroupSettings) -> String {
+    /// Returns the value for groups that do not override it, and have this value of `share.ordering`.
+    pub fn default_value(&self, settings: &GroupSettings, orders_by_key: bool) -> String {
         match self.values {
+            _ if orders_by_key && self.key == LOCKS => LOCKS_MAX.to_string(),
             Values::Consumer { default, .. } => default(settings).as_millis().to_string(),
             Values::Share { default, .. } => default.to_owned(),
         }

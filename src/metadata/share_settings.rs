@@ -20,9 +20,9 @@ pub(crate) const NEWER_SETTINGS: [&str; 2] = ["share.ordering", "share.delivery.
 pub const JOURNAL_SUFFIX: &str = ".redriven";
 /// Begins the problem of a queue's partition whose letters have reached their topic in vain.
 pub const LETTERS_REFUSED: &str = "the dead-letter topic refuses them";
-const LOCKS: &str = "share.partition.max.record.locks";
+pub(crate) const LOCKS: &str = "share.partition.max.record.locks";
 /// The highest value of that, and its default with key order, where records that wait for their key count too.
-const LOCKS_MAX: u32 = 10_000;
+pub(crate) const LOCKS_MAX: u32 = 10_000;
 
 const fn setting(
     key: &'static str,
@@ -201,7 +201,7 @@ mod tests {
     fn described_and_documented_defaults_are_those_in_force() {
         let mut catalog = Catalog::default();
         for setting in SHARE_SETTINGS {
-            let (key, default) = (setting.key, setting.default_value(&GroupSettings::default()));
+            let (key, default) = (setting.key, setting.default_value(&GroupSettings::default(), false));
             assert_eq!(
                 set(&mut catalog, Level::QUEUES, key, &default),
                 !NEWER_SETTINGS.contains(&key),

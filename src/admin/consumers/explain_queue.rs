@@ -62,6 +62,16 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
             };
             let advice = format!("they stay pending until then; {remedy}");
             add("dead_letters_stuck", true, what, advice);
+        } else if partition.pending_dead_letters > 0 {
+            let letters = counted(partition.pending_dead_letters, "dead letter");
+            let advice =
+                "that takes a moment, or a few seconds under a new leader; after that, this command says why";
+            add(
+                "dead_letters_pending",
+                false,
+                format!("{topic}/{index} has yet to write {letters}"),
+                advice.to_owned(),
+            );
         }
         if partition.expired > 0 {
             let what = format!(
@@ -182,6 +192,7 @@ mod tests {
         assert_eq!(codes(0, |_| ()), ["no_members"]);
         assert_eq!(codes(0, |it| it.locked = 1), ["well"]);
         assert_eq!(codes(0, |it| it.problem = Some(STATE_NOT_STORED.to_owned())), ["state_not_stored"]);
+        assert_eq!(codes(0, |it| it.pending_dead_letters = 2), ["dead_letters_pending"]);
         assert_eq!(codes(99_000, |it| it.locked = 1), ["too_slow"]);
         assert_eq!(codes(99_000, |it| it.delayed = 2), ["slow_job", "retrying"]);
         assert_eq!(

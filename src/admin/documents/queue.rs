@@ -29,6 +29,9 @@ responses! {
     struct GroupSettingsDocument {
         group: String,
         settings: Vec<GroupSettingDocument>,
+        /// Dead letters that could not be written yet, and that a change has discarded.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        discarded_dead_letters: Option<u32>,
     }
 
     /// One setting of a group.
@@ -75,18 +78,23 @@ impl QueuePartitionDocument {
 }
 
 impl GroupSettingsDocument {
-    /// Lists all settings, given those that the group overrides.
-    pub fn new(group: &str, overrides: &BTreeMap<String, String>) -> Self {
+    /// Lists all settings, given those that the group overrides, and the number of dead letters that their change has discarded.
+    pub fn new(group: &str, overrides: &BTreeMap<String, String>, letters: u32) -> Self {
+        let orders_by_key = overrides.get("share.ordering").is_some_and(|it| it == "key");
         let document = |setting: &GroupSetting| {
             let varies = setting.key.starts_with("consumer.") || setting.key == "share.auto.offset.reset";
             GroupSettingDocument {
                 key: setting.key.to_owned(),
                 value: overrides.get(setting.key).cloned(),
-                default: (!varies).then(|| setting.default_value(&GroupSettings::default())),
+                default: (!varies).then(|| setting.default_value(&GroupSettings::default(), orders_by_key)),
                 about: setting.about.to_owned(),
             }
         };
-        Self { group: group.to_owned(), settings: GroupSetting::all().map(document).collect() }
+        Self {
+            group: group.to_owned(),
+            settings: GroupSetting::all().map(document).collect(),
+            discarded_dead_letters: (letters > 0).then_some(letters),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use ringmain_client::{
     AlterTopicRequest, Client, ClientError, ConfigEntry, CreateTopicRequest, ErrorCode, QueuePartition,
     TopicDescription,
 };
-use ringmain_metadata::config::{DEAD_LETTERS, ENCRYPTION, SettingsInForce};
+use ringmain_metadata::config::{DEAD_LETTER_TOPIC, DEAD_LETTERS, ENCRYPTION, SettingsInForce};
 use ringmain_metadata::group_settings::stored_key;
 use ringmain_wire::plural::counted;
 
@@ -79,6 +79,16 @@ impl PendingLetters {
     /// Finds none if the queue cannot be described; the request that follows reports why.
     pub async fn of(client: &Client, group: &str) -> Self {
         Self(client.describe_queue(group).await.map(|queue| queue.partitions).unwrap_or_default())
+    }
+
+    /// Finds those that a change of settings discards.
+    pub async fn before_change(client: &Client, group: &str, set: &[ConfigEntry], unset: &[String]) -> Self {
+        let cleared = set.iter().filter(|it| it.value.is_empty()).map(|it| &it.key);
+        if cleared.chain(unset).any(|key| key == DEAD_LETTER_TOPIC) {
+            Self::of(client, group).await
+        } else {
+            Self(Vec::new())
+        }
     }
 
     /// Returns their number.

@@ -53,7 +53,7 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
     );
     let keys: Vec<&String> = set.iter().map(|entry| &entry.key).chain(unset).collect();
     check_keys(&keys)?;
-    let overrides = with_client(broker, async |client| {
+    let (overrides, letters) = with_client(broker, async |client| {
         if let Some(topic) = dead_letter_topic
             && enable_dead_letters(&client, group, topic).await?
         {
@@ -64,18 +64,14 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
         {
             note(format, "warning", &format!("the dead-letter topic {topic:?} {COMPACTED}"));
         }
-        let is_cleared = set.iter().any(|it| it.key == DEAD_LETTER_TOPIC && it.value.is_empty());
-        if (is_cleared || unset.iter().any(|key| key == DEAD_LETTER_TOPIC))
-            && let Some(message) = PendingLetters::of(&client, group).await.describe_loss(group)
-        {
-            note(format, "dead_letters_discarded", &message);
-        }
+        let letters = PendingLetters::before_change(&client, group, &set, unset).await;
+        letters.describe_loss(group).inspect(|message| note(format, "dead_letters_discarded", message));
         if !keys.is_empty() {
             alter_settings(&client, group, &set, unset).await?;
         }
-        read_settings(&client, group).await
+        Ok((read_settings(&client, group).await?, letters.count()))
     })?;
-    let document = GroupSettingsDocument::new(group, &overrides);
+    let document = GroupSettingsDocument::new(group, &overrides, letters);
     if format == Format::Json {
         return write_document(&document);
     }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing;
 use ringmain_admin::documents::{GroupSettingsDocument, RedriveDocument, Schema, requests};
-use ringmain_admin::queues::{self, Redrive};
+use ringmain_admin::queues::{self, PendingLetters, Redrive};
 use ringmain_client::{Client, ConfigEntry, Start};
 use ringmain_metadata::group_settings::GroupSetting;
 use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
@@ -90,15 +90,15 @@ requests! {
     }
 }
 
-async fn describe(client: &Client, group: &str) -> Result<Response, Problem> {
-    Ok(json(&GroupSettingsDocument::new(group, &queues::settings(client, group).await?)))
+async fn describe(client: &Client, group: &str, letters: u32) -> Result<Response, Problem> {
+    Ok(json(&GroupSettingsDocument::new(group, &queues::settings(client, group).await?, letters)))
 }
 
 async fn settings(
     RequestCaller(caller): RequestCaller,
     PathParameters(group): PathParameters<String>,
 ) -> Result<Response, Problem> {
-    describe(caller.broker.client().await?, &group).await
+    describe(caller.broker.client().await?, &group, 0).await
 }
 
 async fn configure(
@@ -122,10 +122,11 @@ async fn configure(
         queues::enable_dead_letters(client, &group, topic).await?;
     }
     let set = Vec::from_iter(set.into_iter().map(|(key, value)| ConfigEntry { key, value }));
+    let letters = PendingLetters::before_change(client, &group, &set, &unset).await;
     if !set.is_empty() || !unset.is_empty() {
         queues::alter_settings(client, &group, &set, &unset).await?;
     }
-    describe(client, &group).await
+    describe(client, &group, letters.count()).await
 }
 
 async fn redrive(

@@ -64,8 +64,9 @@ export async function queueDetails(body, signal, name) {
   ], "Save", async (form) => {
     const wanted = { ...settings(form.get("settings")), ...(form.get("topic") && { [DEAD_LETTER_TOPIC]: form.get("topic") }) };
     const set = Object.fromEntries(Object.entries(wanted).filter(([key, value]) => own[key] !== value));
-    await ask(address, "PATCH", { set, unset: Object.keys(own).filter((key) => !(key in wanted)), dead_letter_topic: set[DEAD_LETTER_TOPIC] });
-    notice("Configuration saved.");
+    const saved = await ask(address, "PATCH", { set, unset: Object.keys(own).filter((key) => !(key in wanted)), dead_letter_topic: set[DEAD_LETTER_TOPIC] });
+    const lost = saved.discarded_dead_letters;
+    notice(lost ? `Configuration saved. Dead letters that could not be written yet, and are discarded: ${lost}.` : "Configuration saved.", Boolean(lost));
     reload();
   });
   update(body,

@@ -244,15 +244,18 @@ pub(super) fn handle_group_reply(host: &mut ShardHost, ticket: u64, index: usize
 /// Handles a leader's part of a description. If it has failed, the coordinator's figures remain, without a lag.
 pub(super) fn handle_progress(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
     let mut pending = take_pending(host, ticket);
-    if let (ShareReply::Progress(progress), QueueGroupResponse::Described(description)) =
-        (reply, &mut pending.responses[index].1)
+    let has_timers = matches!(reply, ShareReply::Progress(_));
+    if let (
+        ShareReply::Progress(progress) | ShareReply::Truncated(progress),
+        QueueGroupResponse::Described(description),
+    ) = (reply, &mut pending.responses[index].1)
         && let Ok(position) =
             description.partitions.binary_search_by_key(&progress.partition, |it| it.partition)
     {
         // A leader that has not loaded the state knows no locks and delays.
         let stored = &mut description.partitions[position];
         let (locked, delayed) = (progress.locked.max(stored.locked), progress.delayed.max(stored.delayed));
-        *stored = QueuePartition { locked, delayed, ..progress };
+        *stored = if has_timers { QueuePartition { locked, delayed, ..progress } } else { progress };
     }
     respond_if_complete(host, ticket, pending);
 }

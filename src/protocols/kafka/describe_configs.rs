@@ -196,9 +196,10 @@ fn visible_settings<'a>(
             Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
         }
         GROUP => {
+            let orders_by_key = host.state.catalog.share_settings(name).orders_by_key;
             let reported = GroupSetting::all().map(|setting| {
                 let set = host.state.catalog.group_setting(name, setting);
-                config_descriptions::describe_group(setting, set, host.groups.settings())
+                config_descriptions::describe_group(setting, set, host.groups.settings(), orders_by_key)
             });
             Ok(reported.collect())
         }

@@ -111,6 +111,9 @@ fn the_lag_is_known_after_a_reset() {
     let mut world = with_records(5);
     let ticket = world.send(LeaderOperation::Describe(2, ShareSnapshot::starting_at(Offset(2))));
     assert!(matches!(&world.replies[&ticket], ShareReply::Progress(progress) if progress.lag == Some(3)));
+    world.log.keeps_timers = true;
+    let ticket = world.send(LeaderOperation::Describe(2, ShareSnapshot::starting_at(Offset(9))));
+    assert!(matches!(&world.replies[&ticket], ShareReply::Truncated(_)));
 }
 
 #[test]

@@ -81,4 +81,7 @@ fn dropping_pending_letters_gets_a_warning() {
             .contains(r#""discarded_dead_letters":1"#)
     );
     assert!(node.run("group delete payers").contains("discards 1 dead letter"));
+    node.run("topic consume pay --queue payers -n 1 --ack reject");
+    let unset = node.run("group configure payers --unset errors.deadletterqueue.topic.name --format json");
+    assert!(unset.contains(r#""discarded_dead_letters":1"#), "{unset}");
 }

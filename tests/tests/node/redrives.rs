@@ -61,3 +61,29 @@ fn the_jobs_of_a_topic_that_is_created_again_count_before_a_worker_comes() {
     node.produce("jobs", "second");
     assert!(node.run_as("root", "group explain workers").unwrap_or_else(|it| it).contains("1 waiting job"));
 }
+
+#[test]
+fn the_longest_name_of_a_dead_letter_topic_has_a_journal() {
+    let (node, name) = (with_letters(&["job".to_owned()]), "d".repeat(249));
+    node.run(&format!("topic delete dead\ntopic undelete dead --as {name}"));
+    let redrive = format!("group redrive workers --dead-letter-topic {name}");
+    node.run(&redrive);
+    assert!(node.run(&redrive).contains("already sent: 1"));
+}
+
+#[test]
+fn a_queue_that_is_promoted_with_a_prefix_keeps_its_settings_and_redrives_its_letters() {
+    let (east, west) = (with_letters(&["first".to_owned()]), Served::start(""));
+    east.run("group configure workers --set share.ordering=key --set share.delivery.count.limit=9");
+    west.run("group configure workers --set share.delivery.count.limit=7");
+    west.run(&format!("{} --prefix east.", super::failovers::mirror_as("root", &east)));
+    let settings = wait(|| west.run("group configure workers"), |it| it.contains("east.dead"));
+    let has = |key, value| settings.lines().any(|line| line.split_whitespace().take(2).eq([key, value]));
+    assert!(
+        has("share.delivery.count.limit", "7") && has("share.partition.max.record.locks", "10000"),
+        "{settings}"
+    );
+    west.run("mirror promote dr\ngroup redrive workers");
+    assert!(west.run("topic consume east.jobs --queue workers -e --ack reject").starts_with("first"));
+    wait(|| west.run("topic consume east.dead -e"), |letters| letters.matches("first").count() == 2);
+}

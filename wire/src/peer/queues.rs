@@ -254,6 +254,8 @@ pub enum ShareReply {
     Refused(String),
     /// Like `Stored`, for a state with timers.
     Loaded(Box<LoadedState>),
+    /// Like `Progress`, if the stored state is ahead of a log that has lost records, so that its locks and delays are for other records.
+    Truncated(QueuePartition),
 }
 
 impl From<QueueError> for ShareReply {
