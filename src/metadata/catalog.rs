@@ -57,6 +57,8 @@ pub struct Topic {
     pub(super) has_group_changes: bool,
     /// It has gained originals after records were copied from it.
     pub(super) has_later_originals: bool,
+    /// Its name had a deny ACL when it also came to protect the records of another topic.
+    pub(super) has_reused_name: bool,
     /// Topics in the trash whose names it inherits from only because later topics have them.
     pub(super) unrelated: SortedSet<TopicId>,
     /// In the offsets topic, the share groups whose settings differ from the defaults.
@@ -302,6 +304,7 @@ impl Catalog {
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
                     has_later_originals: false,
+                    has_reused_name: self.denies_stored_records(name),
                     unrelated: SortedSet::new(),
                     share_groups: SortedMap::new(),
                     wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT

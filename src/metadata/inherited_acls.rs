@@ -91,9 +91,28 @@ impl Catalog {
         found
     }
 
-    /// Returns the names that no topic has, and whose ACLs protect records in the trash or in copies.
-    pub fn unused_acl_names(&self) -> SortedSet<&str> {
-        self.stored_topics().flat_map(Topic::acl_names).filter(|name| self.by_name(name).is_none()).collect()
+    /// Returns the names whose ACLs protect records in the trash or in copies, and that those records' topic no longer has.
+    pub fn former_acl_names(&self) -> SortedSet<&str> {
+        let is_former = |name: &&str| self.by_name(name).is_none_or(|topic| topic.has_reused_name);
+        let names = self.stored_topics().flat_map(Topic::originals).filter(is_former);
+        names.chain(self.trashed().map(|(_, topic)| &*topic.name)).collect()
+    }
+
+    /// Returns whether a deny ACL for a name protects records that are stored here.
+    pub(crate) fn denies_stored_records(&self, name: &str) -> bool {
+        self.permissions().iter().any(|acl| !acl.is_allowed && acl.is_for_topic(name))
+            && self.stored_topics().flat_map(Topic::acl_names).any(|it| it == name)
+    }
+
+    /// Returns the topics whose names also protect the records of other topics that had them.
+    pub fn topics_with_reused_names(&self) -> impl Iterator<Item = TopicId> {
+        self.topics().filter(|topic| topic.has_reused_name).map(|topic| topic.id)
+    }
+
+    pub(crate) fn set_reused_names(&mut self, topics: &[TopicId]) {
+        for &id in topics {
+            self.topics.entry(id).and_modify(|topic| topic.has_reused_name = true);
+        }
     }
 
     /// Handles the `configs` that a topic is about to get.

@@ -1,12 +1,13 @@
 //! Which ACLs come from mirrors. It follows from the order of the records: a mirror tracks an ACL, and then adds it.
 
-use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
+use ringmain_access::permissions::{ANY, Acl, AlterAcls, Permissions, USER};
 use ringmain_access::quotas::Quotas;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{MirrorOptions, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 
+use crate::catalog::{Catalog, Topic};
 use crate::mirror::{Mirror, Mirrors, PurgedTopic};
 use crate::mirror_updates::SourceAccessChange;
 
@@ -32,6 +33,8 @@ pub struct SourceAccess {
     pub topics: SortedSet<String>,
     /// The users with passwords that the source had at its promotion.
     pub users: SortedSet<String>,
+    /// Those of them that were copies of this cluster's.
+    pub copied_users: SortedSet<String>,
     /// The denials that the mirror has added here, and the grants that it has removed.
     pub copied: SortedSet<Acl>,
 }
@@ -45,6 +48,7 @@ impl SourceAccess {
             SourceAccessChange::RemoveAcls(acls) => parse(acls).for_each(|acl| drop(self.acls.take(&acl))),
             SourceAccessChange::AddTopics(topics) => self.topics.extend(topics),
             SourceAccessChange::AddUsers(users) => self.users.extend(users),
+            SourceAccessChange::AddCopiedUsers(users) => self.copied_users.extend(users),
             SourceAccessChange::AddCopied(acls) => self.copied.extend(parse(acls)),
         }
     }
@@ -86,6 +90,12 @@ impl Mirrors {
     pub fn is_shared(&self, name: &str, acl: &Acl) -> bool {
         let mut others = self.by_name.iter().filter(|(other, mirror)| *other != name && !mirror.is_promoted);
         others.any(|(_, mirror)| mirror.acls.get(acl) == Some(&AclState::Present))
+    }
+
+    /// Returns the fingerprints that mirrors had copied for a user when they were promoted, unless it still has one of them.
+    pub fn superseded_fingerprints(&self, user: &str, current: &String) -> Vec<&str> {
+        let copied = self.before_promotion.values().filter_map(|it| it.users.get(user));
+        copied.filter(|it| !it.contains(current)).flatten().map(String::as_str).collect()
     }
 
     pub(crate) fn track_acls(
@@ -184,13 +194,69 @@ impl Mirrors {
     }
 }
 
+impl Catalog {
+    /// Returns the mirrors whose ACLs must not open a purged topic of `backup`, because it neither came from their source nor was created
+    /// under those ACLs.
+    pub fn unrelated_mirrors<'a>(
+        &'a self,
+        backup: &'a Self,
+        topic: &'a Topic,
+    ) -> impl Iterator<Item = &'a Mirror> {
+        let Mirrors { by_name, topics, detached, .. } = backup.mirrors();
+        let origin = topics.get(&topic.id).map(|it| &it.mirror).or(detached.get(&topic.id).map(|it| &it.0));
+        let is_related = move |mirror: &Mirror| {
+            by_name.iter().any(|(name, then)| {
+                (*name == mirror.spec.name || then.cluster == mirror.cluster)
+                    && then.options.prefix == mirror.options.prefix
+                    && (origin == Some(name) || then.later_topics.contains(&topic.id))
+            })
+        };
+        self.mirrors().by_name.values().filter(move |it| {
+            self.by_id(topic.id).is_none()
+                && !it.is_promoted
+                && !it.options.copies_all_acls
+                && !is_related(it)
+        })
+    }
+
+    /// Fails if somebody could read such a topic only by a grant that one of those mirrors has copied.
+    ///
+    /// # Errors
+    /// Returns the grant, and the remedy.
+    pub fn check_restorable(&self, backup: &Self, topic: &Topic) -> Result<(), String> {
+        let name = &self.former_names(topic)[0];
+        let is_copied = |acl: &Acl| acl.is_allowed && self.mirrors().copied_acls.contains(acl);
+        let own = self.permissions().iter().filter(|acl| !is_copied(acl)).map(|acl| (acl, name));
+        let earlier = backup.permissions().iter().filter(|acl| acl.is_allowed).map(|acl| (acl, &topic.name));
+        let decided = own.chain(earlier).filter(|(acl, name)| acl.is_for_reading() && acl.is_for_topic(name));
+        let decided: SortedSet<&str> = decided.map(|(acl, _)| &*acl.principal).collect();
+        for mirror in
+            self.unrelated_mirrors(backup, topic).filter(|_| !decided.contains(&*format!("{USER}{ANY}")))
+        {
+            let login = mirror.spec.source.login.as_ref().map(|login| format!("{USER}{}", login.user));
+            let mut grants = mirror
+                .acls
+                .keys()
+                .filter(|acl| is_copied(acl) && acl.is_for_reading() && acl.is_for_topic(name));
+            if let Some(acl) = grants
+                .find(|acl| !decided.contains(&*acl.principal) && login.as_ref() != Some(&acl.principal))
+            {
+                return Err(format!(
+                    "mirror {:?} has copied an ACL that would open these records ({acl}); remove that, or add one that allows or denies reading {name:?} to {}",
+                    mirror.spec.name, acl.principal
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use ringmain_wire::ids::{ProducerId, TimestampMs};
     use ringmain_wire::native::mirror::{MirrorSpec, Scratch};
 
     use super::*;
-    use crate::catalog::Catalog;
     use crate::mirror::{MirrorChange, NewTopic};
 
     #[test]

@@ -36,6 +36,8 @@ pub enum MirrorUpdate {
     Detach { mirror: String, topics: Vec<(TopicId, TopicId)> },
     /// Adds to a restored mirror's [`deleted`](Mirror::deleted) topics.
     AddDeletedTopics { mirror: String, topics: Vec<(TopicId, TopicId)> },
+    /// Takes a restored topic out of a mirror's [`later_topics`](Mirror::later_topics).
+    RemoveLaterTopic { mirror: String, topic: TopicId },
 }
 
 /// A change to a [`SourceAccess`](crate::mirror_acls::SourceAccess).
@@ -47,6 +49,7 @@ pub enum SourceAccessChange {
     AddTopics(Vec<String>),
     AddCopied(Vec<AclEntry>),
     AddUsers(Vec<String>),
+    AddCopiedUsers(Vec<String>),
 }
 
 /// A topic's local name, and its id at the source.
@@ -91,6 +94,7 @@ impl MirrorUpdate {
             self,
             Self::Fence(..)
                 | Self::AddLaterTopics { .. }
+                | Self::RemoveLaterTopic { .. }
                 | Self::LeaveOut { .. }
                 | Self::Detach { .. }
                 | Self::AddDeletedTopics { .. }
@@ -147,6 +151,9 @@ impl Catalog {
             }
             MirrorUpdate::AddLaterTopics { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.later_topics.extend(topics));
+            }
+            MirrorUpdate::RemoveLaterTopic { mirror, topic } => {
+                mirrors.by_name.entry(mirror).and_modify(|mirror| _ = mirror.later_topics.remove(&topic));
             }
             MirrorUpdate::AddDeletedTopics { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.deleted.extend(topics));

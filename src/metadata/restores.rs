@@ -5,10 +5,11 @@
 
 use core::ops::Range;
 
+use ringmain_shard::partition::epochs::next_generation;
 use ringmain_shard::reason::Reason;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, TopicId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Record, Topic};
@@ -42,6 +43,10 @@ pub enum RestoreChange {
     SetUncompared(Vec<(PartitionId, Option<Offset>)>),
     /// Repeats an encoded change of the [later history](crate::adoption). Only a request: it is logged as that change.
     Adopt(Vec<u8>),
+    /// Records, before a node's new `disk` becomes a member, that its partitions with one replica begin again at offset 0.
+    ReplaceDisk { node: NodeId, disk: u64, at: TimestampMs },
+    /// Records topics whose names also protected the records of earlier topics in the cluster of a backup.
+    RememberReusedNames(Vec<TopicId>),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -87,6 +92,8 @@ pub struct Restores {
     last_resumed_at: Option<TimestampMs>,
     /// The disks on which partitions with one replica have resumed.
     disks: SortedMap<PartitionId, ReplicaId>,
+    /// See [`RestoreChange::ReplaceDisk`].
+    empty_disks: SortedSet<ReplicaId>,
 }
 
 impl Restores {
@@ -177,7 +184,12 @@ impl Restores {
             RestoreChange::ReserveOffsets { partition, end } => {
                 self.reserved_ends.insert(partition, end);
             }
-            RestoreChange::RememberEncrypted(_) | RestoreChange::Adopt(_) => {}
+            RestoreChange::ReplaceDisk { node, disk, .. } => {
+                self.empty_disks.insert(ReplicaId { node, copy: disk });
+            }
+            RestoreChange::RememberEncrypted(_)
+            | RestoreChange::RememberReusedNames(_)
+            | RestoreChange::Adopt(_) => {}
             RestoreChange::SetUncompared(ref ends) => {
                 for &(id, end) in ends {
                     self.uncompared.remove(&id);
@@ -199,12 +211,46 @@ impl Catalog {
         self.replaced_first_disk(id).is_some_and(|disk| self.restores.disks.get(&id) != Some(&disk))
     }
 
+    /// Returns the partitions whose only replica was on the disk that `disk` replaces, if it replaces one.
+    pub fn lost_with(&self, disk: ReplicaId) -> Vec<PartitionId> {
+        let is_replaced = self.members().iter().any(|known| known.node == disk.node && *known != disk);
+        let partitions = is_replaced.then(|| self.stored_topics().flat_map(Topic::partition_ids));
+        let is_lost = |&id: &PartitionId| !self.is_replicated(id) && self.has_replica(disk.node, id);
+        partitions.into_iter().flatten().filter(is_lost).collect()
+    }
+
+    /// Returns the change that has to precede a new disk's membership, or groups and queues would skip the records that reuse offsets.
+    /// With a bucket, each partition resumes by itself.
+    pub fn prepare_disk(&self, disk: ReplicaId, at: TimestampMs) -> Option<Record> {
+        let is_needed = self.storage.claim.is_none()
+            && !self.restores.empty_disks.contains(&disk)
+            && !self.lost_with(disk).is_empty();
+        is_needed.then_some(Record::Restore(RestoreChange::ReplaceDisk {
+            node: disk.node,
+            disk: disk.copy,
+            at,
+        }))
+    }
+
     pub(crate) fn apply_restore(&mut self, change: &RestoreChange) {
-        if let &RestoreChange::EndResume { partition, .. } = change {
-            self.restores.disks.extend(self.replaced_first_disk(partition).map(|disk| (partition, disk)));
-        }
-        if let RestoreChange::RememberEncrypted(names) = change {
-            self.remember_encrypted(names.iter().cloned());
+        match *change {
+            RestoreChange::EndResume { partition, .. } => {
+                self.restores.disks.extend(self.replaced_first_disk(partition).map(|disk| (partition, disk)));
+            }
+            RestoreChange::RememberEncrypted(ref names) => self.remember_encrypted(names.iter().cloned()),
+            RestoreChange::RememberReusedNames(ref topics) => self.set_reused_names(topics),
+            RestoreChange::ReplaceDisk { node, disk, at } => {
+                for id in self.lost_with(ReplicaId { node, copy: disk }) {
+                    let epoch = next_generation(self.restores.epoch_base(id));
+                    self.restores.resumed.entry(id).or_default().push(Resumed {
+                        at,
+                        end: Offset::ZERO,
+                        epoch,
+                    });
+                }
+                self.restores.last_resumed_at = self.restores.last_resumed_at.max(Some(at));
+            }
+            _ => {}
         }
         self.restores.apply(change);
     }
@@ -257,6 +303,8 @@ pub(crate) fn decide(
         }
         RestoreChange::AcceptGaps(_)
         | RestoreChange::RememberEncrypted(_)
+        | RestoreChange::RememberReusedNames(_)
+        | RestoreChange::ReplaceDisk { .. }
         | RestoreChange::SetUncompared(_) => true,
         RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {
             catalog.topic_of(*partition).is_some()

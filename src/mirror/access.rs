@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use ringmain_access::permissions::{self, Acl, Kind, USER, further_shared_grants};
 use ringmain_access::quotas::Quotas;
-use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
@@ -49,6 +49,13 @@ pub(crate) fn all_acls() -> DescribeAclsRequest<'static> {
     }
 }
 
+/// Returns whether a topic lists the redriven letters of one that exists.
+pub(crate) fn is_journal(catalog: &Catalog, name: &str) -> bool {
+    name.strip_suffix(JOURNAL_SUFFIX)
+        .and_then(|it| catalog.by_name(it))
+        .is_some_and(Topic::accepts_dead_letters)
+}
+
 /// The ACLs of a source.
 #[derive(Default)]
 pub(crate) struct SourceAcls {
@@ -58,6 +65,11 @@ pub(crate) struct SourceAcls {
 }
 
 impl Service<'_> {
+    /// Returns whether the source's ACLs were derived from this cluster's.
+    pub(crate) fn is_reversed(&self, mirror: &Mirror) -> bool {
+        mirror.options.adopts_acls && !self.mirror(&mirror.spec.name).is_ok_and(|it| it.has_only_drills)
+    }
+
     /// Returns the commands that bring ACLs and quotas up to date, and adds `notes` on what is left out.
     pub(crate) async fn plan_access(
         &self,
@@ -91,20 +103,17 @@ impl Service<'_> {
                     Err(error) => notes.push(format!("the ACLs of new groups are not copied: {error}")),
                 }
             }
-            let is_journal = |name: &&String| {
-                let catalog = self.host.catalog();
-                name.strip_suffix(JOURNAL_SUFFIX)
-                    .and_then(|it| catalog.by_name(it))
-                    .is_some_and(Topic::accepts_dead_letters)
-            };
             Scope::Limited(Limits {
-                journals: topics.iter().filter(is_journal).cloned().collect(),
+                journals: topics
+                    .iter()
+                    .filter(|name| is_journal(&self.host.catalog(), name))
+                    .cloned()
+                    .collect(),
                 detached: plan.detached.difference(&planned).cloned().collect(),
                 topics,
                 groups,
                 originals: plan.originals.keys().cloned().collect(),
-                is_reversed: mirror.options.adopts_acls
-                    && !self.mirror(name).is_ok_and(|it| it.has_only_drills),
+                is_reversed: self.is_reversed(mirror),
             })
         };
         // With a prefix, this cluster has clients of its own.

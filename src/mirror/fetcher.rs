@@ -20,6 +20,7 @@ use ringmain_wire::native::mirror::TopicState;
 
 use crate::connection::{Reply, check};
 use crate::follower::{Compaction, Cursor, FETCH_WAIT, Failure, Follower};
+use crate::gate::AccessCheck;
 use crate::host::Log;
 use crate::source::{Client, Position, by_topic};
 use crate::{Result, Service, revocations};
@@ -122,7 +123,7 @@ impl Service<'_> {
     pub(crate) async fn fetch_from(&self, mirror: &Mirror, address: &Rc<str>) {
         let mut client = Client::new(mirror);
         let mut appending: Vec<(Shared, Bytes, Mono)> = Vec::new();
-        let mut access_checked_at = None;
+        let mut access = AccessCheck::default();
         for round in 0.. {
             let mut followers = self.followers_at(&mirror.spec.name, Some(address));
             if followers.is_empty() || !self.is_current(mirror) {
@@ -159,13 +160,12 @@ impl Service<'_> {
             unprotected.extend(self.check_revocations(&mut client, (mirror, address), of_drill).await);
             let mut outdated = None;
             if results.iter().any(|(_, result)| result.is_ok()) {
-                outdated = self
-                    .check_access_current(&mut client, (mirror, address), &mut access_checked_at)
-                    .await
-                    .err();
+                outdated = self.check_access_current(&mut client, (mirror, address), &mut access).await.err();
             }
             for (follower, result) in results {
-                let problem = outdated.as_ref().or(unprotected.get(&follower.borrow().name.0)).cloned();
+                let topic = Rc::clone(&follower.borrow().name.0);
+                let problem =
+                    outdated.as_ref().or(unprotected.get(&topic)).or(access.open.get(&topic)).cloned();
                 let result =
                     result.and_then(|batches| problem.map_or(Ok(batches), |problem| Err(problem.into())));
                 match result {

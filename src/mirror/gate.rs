@@ -4,19 +4,21 @@
 use core::time::Duration;
 use std::rc::Rc;
 
-use ringmain_access::permissions::Acl;
-use ringmain_metadata::catalog::Catalog;
+use ringmain_access::permissions::{ANY, Acl, further_shared_grants};
+use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 
-use crate::access::all_acls;
+use crate::access::{all_acls, is_journal};
 use crate::admin::some_of;
 use crate::controller::SURVEY_INTERVAL;
+use crate::revocations::describe_opening;
 use crate::source::Client;
 use crate::{Result, Service};
 
@@ -29,6 +31,14 @@ const INTERRUPTION_MAX: Duration = Duration::from_secs(10);
 const HIDDEN: &str = "its records wait, because the source's revocations cannot be read; allow the mirror's user `describe` on that cluster, or create the mirror with --no-access";
 const STALE: &str = "a mirror has copied these ACLs, and none follows their revocation any more";
 const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
+
+/// The result of a fetcher's last check.
+#[derive(Default)]
+pub(crate) struct AccessCheck {
+    at: Option<Mono>,
+    /// The topics that have more readers here than at the source, and who those are.
+    pub(crate) open: SortedMap<Rc<str>, String>,
+}
 
 /// Returns whether a mirror follows grants that are in force here.
 pub(crate) fn has_grants(catalog: &Catalog, mirror: &Mirror) -> bool {
@@ -70,14 +80,15 @@ pub(crate) fn describe_stale_grants(catalog: &Catalog, mirror: &Mirror) -> Optio
 
 impl Service<'_> {
     /// Checks, unless that was done a moment ago, that the ACLs here are current enough for the records that have just been fetched.
+    /// Also finds the topics whose records have to wait although they are.
     pub(crate) async fn check_access_current(
         &self,
         client: &mut Client,
         (mirror, address): (&Mirror, &Rc<str>),
-        checked_at: &mut Option<Mono>,
+        checked: &mut AccessCheck,
     ) -> Result<()> {
         let (now, name) = (self.host.now().mono, &mirror.spec.name);
-        if checked_at.is_some_and(|at| now < at + SURVEY_INTERVAL) {
+        if checked.at.is_some_and(|at| now < at + SURVEY_INTERVAL) {
             return Ok(());
         }
         self.check_acls_visible(client, mirror, address).await?;
@@ -89,9 +100,41 @@ impl Service<'_> {
                 .await
                 .map_err(|error| format!("its records wait until the source's ACLs are copied: {error}"))?;
         }
-        *checked_at = Some(self.host.now().mono);
+        checked.open = self.find_open_topics(client, mirror, address).await?;
+        checked.at = Some(self.host.now().mono);
         self.state.access_checked_at.borrow_mut().insert(name.clone(), self.host.now().mono);
         Ok(())
+    }
+
+    /// A reversed mirror of some topics leaves this cluster's prefixes and wildcards in place. A user who loses a topic at the source is
+    /// denied it, but denying a role or everybody would lock out others too. Returns the topics that such a grant opens.
+    async fn find_open_topics(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        address: &Rc<str>,
+    ) -> Result<SortedMap<Rc<str>, String>> {
+        let Mirror { spec, options, .. } = mirror;
+        let applies = spec.copies_access && options.limits_acls(&spec.topics) && self.is_reversed(mirror);
+        if !applies || !self.host.node.role().await.enforces_acls {
+            return Ok(SortedMap::new());
+        }
+        let Some(source) = self.describe_acls(client, address).await? else { return Ok(SortedMap::new()) };
+        let catalog = self.host.catalog();
+        let topics = || catalog.topics_of_mirror(&spec.name).map(|(topic, _)| topic);
+        let names = topics().filter(|it| !is_journal(&catalog, &it.name)).map(|it| it.name.clone()).collect();
+        let is_wide = |acl: &&Acl| !acl.is_allowed || acl.is_prefix || acl.name == ANY;
+        let local = catalog.permissions().iter().filter(is_wide).cloned().collect();
+        let grants = further_shared_grants(&source.supported, &local, &names);
+        let grants: SortedMap<&str, &Acl> = grants.iter().map(|acl| (&*acl.name, acl)).collect();
+        let describe = |topic: &Topic| {
+            let original = topic.originals().find_map(|name| grants.get(name));
+            let original = original
+                .map(|acl| format!("it has records of {:?}, and {}", acl.name, describe_opening(acl)));
+            let problem = grants.get(&*topic.name).map(|acl| describe_opening(acl)).or(original)?;
+            Some((topic.name.as_str().into(), format!("its records wait: {problem}")))
+        };
+        Ok(topics().filter_map(describe).collect())
     }
 
     /// Fails if the source no longer shows its ACLs to a mirror whose earlier grants are in force here. Revocations would not arrive.

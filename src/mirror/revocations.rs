@@ -6,6 +6,7 @@ use std::rc::Rc;
 use ringmain_access::permissions::{
     ANY, Acl, AlterAcls, Kind, Operation, USER, denials_to_keep, further_shared_grants,
 };
+use ringmain_access::user_export::{SUPERSEDED, fingerprint};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
@@ -23,7 +24,7 @@ use crate::admin::some_of;
 use crate::connection::check;
 use crate::namesakes::login;
 use crate::source::Client;
-use crate::topics::Plan;
+use crate::topics::{Plan, value_of};
 use crate::{Result, Service};
 
 const NOT_COPIED: &str = "its records wait until the source's revocations are copied";
@@ -52,6 +53,11 @@ fn track(mirror: &str, before: &SourceAccess, after: &SourceAccess) -> Vec<Comma
         .chain(acls(&before.acls, &after.acls).map(SourceAccessChange::RemoveAcls))
         .chain(pages(&after.topics, &before.topics).into_iter().map(SourceAccessChange::AddTopics))
         .chain(pages(&after.users, &before.users).into_iter().map(SourceAccessChange::AddUsers))
+        .chain(
+            pages(&after.copied_users, &before.copied_users)
+                .into_iter()
+                .map(SourceAccessChange::AddCopiedUsers),
+        )
         .map(|change| MirrorUpdate::TrackSource { mirror: mirror.to_owned(), change }.into_command())
         .collect()
 }
@@ -92,7 +98,7 @@ fn plan(
     commands.extend(track(
         &mirror.spec.name,
         seen,
-        &SourceAccess { acls, topics, copied: changes, users: SortedSet::new() },
+        &SourceAccess { acls, topics, copied: changes, ..SourceAccess::default() },
     ));
     (commands, open)
 }
@@ -113,8 +119,8 @@ pub(crate) fn describe(catalog: &Catalog, mirror: &Mirror) -> Option<String> {
 }
 
 impl Service<'_> {
-    /// Returns the source's ACLs that decide who reads topics, if it has an authorizer. A user that it has deleted, and that can still log
-    /// in here, is denied all topics.
+    /// Returns the source's ACLs that decide who reads topics, if it has an authorizer. A user that it has deleted or given another
+    /// password, and that can still log in here as before, is denied all topics.
     async fn describe_readers(
         &self,
         client: &mut Client,
@@ -125,12 +131,13 @@ impl Service<'_> {
             client.send(self.host, address, &DescribeUserScramCredentialsRequest { users: None }).await?;
         let response: DescribeUserScramCredentialsResponse<'_> = reply.decode()?;
         check(response.error_code, "its users")?;
+        let changed = self.find_changed_users(client, (mirror, address)).await?;
         let (users, catalog) =
             (SortedSet::from_iter(response.results.iter().map(|it| &*it.user)), self.host.catalog());
         let former =
             catalog.mirrors().source_access.get(&mirror.spec.name).into_iter().flat_map(|it| &it.users);
         let deleted = former.filter(|it| !users.contains(it.as_str()) && catalog.users().get(it).is_some());
-        let denials = deleted.map(|user| Acl {
+        let denials = deleted.chain(&changed).map(|user| Acl {
             principal: format!("{USER}{user}"),
             kind: Kind::Topic,
             name: ANY.to_owned(),
@@ -142,12 +149,42 @@ impl Service<'_> {
         Ok(Some(acls.supported.into_iter().filter(Acl::affects_readers).chain(denials).collect()))
     }
 
+    /// Returns the users that the source had copied from here and has changed since its promotion, and that are unchanged here.
+    async fn find_changed_users(
+        &self,
+        client: &mut Client,
+        (mirror, address): (&Mirror, &Rc<str>),
+    ) -> Result<Vec<String>> {
+        let copied = self
+            .host
+            .catalog()
+            .mirrors()
+            .source_access
+            .get(&mirror.spec.name)
+            .map(|it| it.copied_users.clone());
+        let names = Vec::from_iter(copied.iter().flatten().map(String::as_str));
+        let superseded = self
+            .describe_users((client, address), &names, &[SUPERSEDED], |it| {
+                value_of(it, SUPERSEDED).map(str::to_owned)
+            })
+            .await?;
+        let catalog = self.host.catalog();
+        let is_valid_here = |(name, former): &(String, String)| {
+            catalog
+                .users()
+                .get(name)
+                .is_some_and(|user| former.split(',').any(|it| it == fingerprint(Some(user))))
+        };
+        Ok(superseded.into_iter().filter(is_valid_here).map(|(name, _)| name).collect())
+    }
+
     /// Records the state of the source from which a mirror that does not exist yet is to copy revocations.
     pub(crate) async fn start_revocations(&self, mirror: &str, access: PromotedAccess) -> Result<()> {
         let first = SourceAccess {
             acls: access.acls.into_iter().flat_map(Acl::parse).collect(),
             topics: access.topics.into_iter().collect(),
             users: access.users.into_iter().collect(),
+            copied_users: access.copied_users.into_iter().collect(),
             copied: SortedSet::new(),
         };
         let clear =

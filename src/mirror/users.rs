@@ -3,6 +3,8 @@
 //! A user is the mirror's for as long as it has a fingerprint that the mirror has recorded. Each change is recorded before it is made, so an
 //! interruption leaves the user the mirror's, and any change by somebody else makes it this cluster's own.
 
+use std::rc::Rc;
+
 use ringmain_access::permissions::USER;
 use ringmain_access::user_export::{
     self, CREDENTIALS, FINGERPRINT, IS_SUPER, NAMES, PASSWORDLESS, fingerprint,
@@ -109,9 +111,9 @@ fn revived(catalog: &Catalog, mirror: &Mirror, wanted: &SortedMap<String, String
 
 impl Service<'_> {
     /// Asks the source for some settings of users, and returns what `read` makes of each that exists.
-    async fn describe_users<T>(
+    pub(crate) async fn describe_users<T>(
         &self,
-        (client, metadata): (&mut Client, &Metadata),
+        (client, address): (&mut Client, &Rc<str>),
         names: &[&str],
         keys: &[&str],
         read: impl Fn(&[DescribeConfigsResourceResult<'_>]) -> Option<T>,
@@ -127,7 +129,7 @@ impl Service<'_> {
                 resources: page.iter().map(resource).collect(),
                 ..Default::default()
             };
-            let reply = client.send(self.host, &metadata.origin, &request).await?;
+            let reply = client.send(self.host, address, &request).await?;
             for result in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
                 if result.error_code != ErrorCode::ResourceNotFound && page.contains(&&*result.resource_name)
                 {
@@ -162,7 +164,7 @@ impl Service<'_> {
         let names_of =
             |settings: &[DescribeConfigsResourceResult<'_>]| value_of(settings, NAMES).map(str::to_owned);
         let passwordless =
-            self.describe_users((client, metadata), &[PASSWORDLESS], &[NAMES], names_of).await?;
+            self.describe_users((client, &metadata.origin), &[PASSWORDLESS], &[NAMES], names_of).await?;
         let names =
             listed.results.iter().map(|it| &*it.user).chain(passwordless.values().flat_map(|it| it.lines()));
         let names: SortedSet<&str> = names.filter(|name| filter.matches(name)).collect();
@@ -177,7 +179,12 @@ impl Service<'_> {
         };
         let (mut wanted, mut unnamed) = (SortedMap::new(), Vec::new());
         for (name, (fingerprint, is_super, is_from_here)) in self
-            .describe_users((client, metadata), &names, &[FINGERPRINT, IS_SUPER, SOURCE_CLUSTER], summary)
+            .describe_users(
+                (client, &metadata.origin),
+                &names,
+                &[FINGERPRINT, IS_SUPER, SOURCE_CLUSTER],
+                summary,
+            )
             .await?
         {
             if is_super && !filter.spells_out(&name) {
@@ -229,7 +236,7 @@ impl Service<'_> {
             user_export::import(value_of(settings, CREDENTIALS)?)
         };
         let mut users = self
-            .describe_users((client, metadata), &names, &[CREDENTIALS], import)
+            .describe_users((client, &metadata.origin), &names, &[CREDENTIALS], import)
             .await
             .map_err(|error| problem(&error))?;
         // It may have become one since the plan.

@@ -131,7 +131,7 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
             BackupResponse::Done
         }
         BackupRequest::ListFormerNames => BackupResponse::Names(
-            service.node.catalog().unused_acl_names().into_iter().map(str::to_owned).collect(),
+            service.node.catalog().former_acl_names().into_iter().map(str::to_owned).collect(),
         ),
         BackupRequest::FindRecords(partitions) => {
             BackupResponse::Found(resume::find_records(service, &partitions).await?)

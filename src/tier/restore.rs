@@ -13,7 +13,7 @@ use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, To
 use ringmain_metadata::config::originals;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::level::Level;
-use ringmain_metadata::mirror::MirrorChange;
+use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
@@ -250,6 +250,9 @@ async fn drive_cluster_restore(
     }
     for names in Vec::from_iter(catalog.former_encrypted_names().map(str::to_owned)).chunks(NAMES_MAX) {
         service.submit_restore(RestoreChange::RememberEncrypted(names.to_vec())).await?;
+    }
+    for topics in Vec::from_iter(catalog.topics_with_reused_names()).chunks(TOPICS_MAX) {
+        service.submit_restore(RestoreChange::RememberReusedNames(topics.to_vec())).await?;
     }
     for name in replaced {
         let state = if catalog.users().get(&name).is_some() {
@@ -522,10 +525,23 @@ pub(crate) async fn restore_topic(
         check_present(&cut, &backup.catalog, source.partition_ids())?;
     }
     if running.is_none() {
+        service.node.catalog().check_restorable(&backup.catalog, source).map_err(Error::Invalid)?;
         let change = restored_topic(service, &backup.catalog, source, id, name, &key);
         let description = Command::Storage(change.clone()).describe(&service.node.catalog());
         service.submit(change).await?;
         description.into_iter().for_each(|it| it.log_as("(restore)", "changed"));
+    }
+    let namesake = service.node.catalog().by_name(topic).map(|it| it.id).filter(|&it| it != source.id);
+    let remove = |it: &Mirror| MirrorUpdate::RemoveLaterTopic { mirror: it.spec.name.clone(), topic: id };
+    let updates =
+        Vec::from_iter(service.node.catalog().unrelated_mirrors(&backup.catalog, source).map(remove));
+    if service.node.role().await.level >= Level::COPIES {
+        if let Some(namesake) = namesake {
+            service.submit_restore(RestoreChange::RememberReusedNames(vec![namesake])).await?;
+        }
+        for update in updates {
+            service.submit_command(update.into_command()).await?;
+        }
     }
     inherit_gaps(service, &backup, source.id, id).await?;
     while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {

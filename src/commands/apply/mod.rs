@@ -90,7 +90,7 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let actual = State::read(&client, &sections).await?;
         actual.check_complete(&client, &desired, format).await?;
         let mut plan = Plan::new(&desired, &actual, &removals);
-        let mut has_kept_pattern = false;
+        let mut has_drift = false;
         if plan.removes_denials() {
             let acls = State::read(&client, &[Section::Acls]).await?.acls;
             // The broker names them, because the caller may not see all topics. Release 0.3.0 does not, and has no copies that inherit.
@@ -109,7 +109,8 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
                 );
                 note(format, "acl_kept", &message);
                 // It may also apply to the file's topics.
-                has_kept_pattern |= acl.is_prefix || acl.name != name;
+                let is_reused = former.contains(&name) && client.describe_topic(&name).await.is_ok();
+                has_drift |= acl.is_prefix || acl.name != name || is_reused;
             }
         }
         execute::validate(&client, &mut plan, *dry_run).await?;
@@ -125,7 +126,7 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         // A closed stdout must not hide a failure or a difference from the exit code.
         let printed = report::print(&plan, (!dry_run).then_some(applied), format);
         outcome?;
-        if has_kept_pattern
+        if has_drift
             || applied < plan.changes.len()
             || !plan.conflicts.is_empty()
             || !plan.extra_settings.is_empty()

@@ -62,10 +62,15 @@ impl AccessChanges {
             .filter(|it| !it.logins.is_empty())
             .map(|it| it.name)
             .collect();
+        let details = standby.mirror_details(&mirror.name).await?;
+        let mut copied_users = details.users;
+        // A promotion forgets those that were changed before.
+        copied_users.retain(|user| mirror.is_promoted || !details.changed_users.contains(user));
         let first = (listed.force != Force::Open.number()).then_some(PromotedAccess {
             acls: of_readers,
             topics,
             users,
+            copied_users,
         });
         Ok(Self { first, first_entries: entries(standby, &acls).await?, changes: Vec::new() })
     }

@@ -474,7 +474,11 @@ impl Reversal {
                 return Err(failure.hint("the reverse mirror runs; repeat the command"));
             }
             if started.elapsed() > REPORT_AFTER && !std::mem::replace(&mut has_reported, true) {
-                note(format, "reverse_waits", "waiting for compacted topics to catch up");
+                note(
+                    format,
+                    "reverse_waits",
+                    "waiting for compacted topics to catch up; `mirror status` on the old primary shows what delays them",
+                );
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

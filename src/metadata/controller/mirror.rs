@@ -59,6 +59,7 @@ pub(super) fn decide_update(
         MirrorUpdate::TrackUser { .. }
         | MirrorUpdate::Fence(..)
         | MirrorUpdate::AddLaterTopics { .. }
+        | MirrorUpdate::RemoveLaterTopic { .. }
         | MirrorUpdate::LeaveOut { .. }
         | MirrorUpdate::Inherit { .. }
         | MirrorUpdate::TrackSource { .. }

@@ -5,10 +5,11 @@
 //! vote once they have caught up. A node whose disk was replaced learns that its peers are in a cluster, and joins that one.
 
 use ringmain_metadata::catalog::Record;
+use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::MembershipStatus;
 use ringmain_wire::plural::agreeing;
@@ -243,7 +244,7 @@ impl ShardState {
     }
 
     /// Founds a cluster if this node is the founder. As the controller, also records replaced disks.
-    pub(super) fn poll_founding(&mut self) {
+    pub(super) fn poll_founding(&mut self, wall: TimestampMs) {
         let is_ready = self.store.is_ready();
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| is_ready && !cluster.is_given_up) else {
             return;
@@ -280,6 +281,11 @@ impl ShardState {
             return;
         }
         let Some(members) = founding.members(self.catalog.members()) else { return };
+        if self.metadata_level() >= Level::RESTORES
+            && let Some(change) = members.iter().find_map(|&disk| self.catalog.prepare_disk(disk, wall))
+        {
+            return self.log_automatic_change(&change);
+        }
         let cluster = self.catalog.cluster().unwrap_or(self.identity.cluster_id);
         self.log_automatic_change(&Record::Members { cluster, founder: me.node, members: members.clone() });
         if self.cluster.as_ref().is_some_and(|cluster| cluster.is_changing) {

@@ -80,7 +80,7 @@ pub(super) fn is_revocation(change: &Record) -> bool {
             | Record::AlterAcls(_)
             | Record::Auth(_)
             | Record::Storage(StorageChange::Trash { .. })
-            | Record::Restore(RestoreChange::BeginResume { .. })
+            | Record::Restore(RestoreChange::BeginResume { .. } | RestoreChange::ReplaceDisk { .. })
     ) || change.alters_groups()
         || change.may_add_originals()
         || matches!(change, Record::Settings(updates) if updates.iter().any(Update::changes_rights))

@@ -328,11 +328,11 @@ impl ShardHost {
     }
 
     /// Runs the cluster work that must precede the store's end of iteration, because votes are written to its log.
-    pub(crate) fn poll_cluster(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn poll_cluster(&mut self, Now { mono: now, wall }: Now, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.now = now;
         self.init_replicas(now);
-        self.state.poll_founding();
+        self.state.poll_founding(wall);
         self.poll_loss();
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.replicas.handle_store(now, &mut self.state.store, effects);

@@ -60,7 +60,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
         host.resume_connection(now, id, effects);
     }
     (host.clients.protocols.finish_iteration)(host, now.mono);
-    host.poll_cluster(now.mono, effects);
+    host.poll_cluster(now, effects);
     host.poll_growth(now, effects);
     trash::poll(host, now, effects);
     first_user::poll(host, now.mono, effects);

@@ -84,6 +84,7 @@ pub(crate) fn handle_change(state: &mut ShardState, change: &Record) {
             }
             _ => {}
         },
+        Record::Restore(RestoreChange::ReplaceDisk { .. }) => reset_limits(state),
         &Record::Restore(RestoreChange::EndResume { partition, .. }) => {
             state.set_limits_of(partition.topic, &[partition]);
         }

@@ -264,6 +264,8 @@ fn describe_user<'a>(
     let user = catalog.users().get(name).ok_or((KafkaError::ResourceNotFound, String::new()))?;
     let fingerprint = user_export::fingerprint(Some(user));
     let mut settings = Vec::from_iter(source_cluster(catalog.mirrors().source_of_user(name, &fingerprint)));
+    let superseded = catalog.mirrors().superseded_fingerprints(name, &fingerprint).join(",");
+    settings.push(DescribedSetting::fixed(user_export::SUPERSEDED, Kind::Text, superseded.into()));
     settings.push(DescribedSetting::fixed(user_export::FINGERPRINT, Kind::Text, fingerprint.into()));
     settings.push(DescribedSetting::fixed(
         user_export::IS_SUPER,

@@ -111,7 +111,7 @@ fn revocations_on_the_standby_during_a_drill_are_reported_and_close_topics_on_th
     let (has_passed, report) = drill(&east, &west, || drop(west.run(revoke)));
     let changes = ["removed user \"ann\"", "changed user \"bob\"", "added ACL"];
     assert!(!has_passed && changes.iter().all(|change| report.contains(change)), "{report}");
-    assert_eq!([&east, &west].map(readers), [[false, true, false], [false; 3]]);
+    assert_eq!([&east, &west].map(readers), [[false; 3]; 2]);
 }
 
 #[test]

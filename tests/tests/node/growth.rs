@@ -451,3 +451,39 @@ fn runtime_settings_reach_a_joining_node_and_can_be_changed_through_it() {
         });
     }
 }
+
+#[test]
+fn groups_and_queues_skip_no_record_after_the_disk_of_a_sole_replica_is_replaced() {
+    let mut nodes = Nodes::new();
+    (0..3).for_each(|node_index| _ = nodes.start(node_index, Some(node_index as u32 + 1)));
+    nodes.at_rest(0, 3);
+    nodes.wait_until_fault_tolerant(3);
+    wait(|| nodes.run(0, "topic create jobs --replica-assignment 3"), Result::is_ok).unwrap();
+    let client = nodes.client(0);
+    let produce = |count| {
+        let producer = client.producer(ProducerConfig::default());
+        (0..count)
+            .for_each(|_| _ = producer.send("jobs", &ProduceRecord::new("job")).unwrap().wait().unwrap());
+    };
+    produce(2);
+    for seek in
+        ["group seek readers --topic jobs --to end", "group seek workers --queue --topic jobs --to end"]
+    {
+        wait(|| nodes.run(0, seek), Result::is_ok).unwrap();
+    }
+    nodes.wait_until_fault_tolerant(3);
+    for lag in [3, 5] {
+        nodes.stop(2);
+        nodes.directories[2] = directory();
+        let join = vec![("127.0.0.1".to_owned(), nodes.rpc(0).port())];
+        nodes.running[2] = Some(nodes.setup(2, Some(3)).with_join(join).start().unwrap());
+        produce(lag);
+        nodes.wait_until_fault_tolerant(3);
+        for (group, kind) in [("readers", ""), ("workers", " --queue")] {
+            let describe = || nodes.run(0, &format!("group describe {group}"));
+            wait(describe, |it| it.as_ref().is_ok_and(|it| it["lag"] == lag)).unwrap();
+            wait(|| nodes.run(0, &format!("group seek {group}{kind} --topic jobs --to end")), Result::is_ok)
+                .unwrap();
+        }
+    }
+}

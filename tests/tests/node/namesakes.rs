@@ -300,3 +300,35 @@ fn a_reversal_copies_no_new_topic_that_a_wildcard_would_open_and_denies_nobody_a
     new.run("acl allow --role staff --operation read --topic private");
     wait(|| old.run("topic list"), |topics| topics.contains("private"));
 }
+
+#[test]
+fn a_reversal_copies_no_records_to_a_role_that_has_lost_their_topic() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run("topic create logs\nacl allow --role staff --operation read --topic *");
+    new.run(&format!("{} --exclude-topics tmp\nmirror promote m", mirror_of(&old)));
+    new.run("acl remove --role staff --operation read --topic payroll");
+    ["payroll", "logs"].iter().for_each(|topic| new.produce(topic, "later"));
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    let has_later = |topic| old.run(&format!("topic consume {topic} -e")).contains("later");
+    super::failovers::wait_for_status(&old, "its records wait: Role:staff may read it here");
+    wait(|| has_later("logs"), |has| *has);
+    assert!(!has_later("payroll"));
+    old.run("acl deny --role staff --operation read --topic payroll");
+    wait(|| has_later("payroll"), |has| *has);
+}
+
+#[test]
+fn a_purged_topic_of_this_cluster_is_not_restored_under_a_mirrors_wildcard() {
+    let (source, bucket) = (Served::start(""), super::directory());
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    source.run("acl allow --role staff --operation read --topic *");
+    node.run(&format!("topic delete payroll --now\n{}", mirror_of(&source)));
+    let error = node.run_as("root", "backup restore payroll --as payroll").unwrap_err();
+    assert!(error.contains("would open these records") && error.contains("Role:staff"), "{error}");
+    node.run("acl deny --role staff --operation read --topic payroll\nbackup restore payroll --as payroll");
+    source.run("acl allow --user bob --operation read --topic *");
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+}

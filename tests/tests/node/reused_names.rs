@@ -173,8 +173,26 @@ fn apply_keeps_the_denials_of_the_trash_and_of_copies() {
     assert!(is_kept());
     node.run("topic delete dead --now\ntopic create payroll\ntopic delete payroll");
     assert!(is_kept());
-    node.run("topic create payroll\napply file.toml --delete acls");
+    node.run("topic undelete payroll\napply file.toml --delete acls");
     assert!(!node.run("acl list").contains("ann"));
+}
+
+#[test]
+fn apply_keeps_a_denial_for_the_copies_of_an_earlier_topic_with_the_same_name() {
+    let bucket = directory();
+    let url = format!("file://{}", bucket.path().display());
+    let node = start(&format!("--tier {url}"));
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("topic delete payroll --now\ntopic create payroll");
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    for node in [node, Served::start(&format!("--restore {url}"))] {
+        std::fs::write(node.files.path().join("file.toml"), "acls = []").unwrap();
+        let output = node.run_as("root", "apply file.toml --delete acls").unwrap_err();
+        assert!(output.contains("is kept") && node.run("acl list").contains("ann"), "{output}");
+        node.run("topic delete dead --now\napply file.toml --delete acls");
+        assert!(!node.run("acl list").contains("ann"));
+    }
 }
 
 #[test]

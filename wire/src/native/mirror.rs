@@ -297,6 +297,8 @@ bodies! {
         pub topics: Vec<String>,
         /// Its users with passwords.
         pub users: Vec<String>,
+        /// Those of them that were copies of the primary's.
+        pub copied_users: Vec<String>,
     }
 
     /// The Kafka listeners of a source cluster.

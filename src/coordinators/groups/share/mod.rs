@@ -11,6 +11,7 @@ mod state;
 use std::time::Duration;
 
 use ringmain_metadata::catalog::Catalog;
+use ringmain_shard::partition::epochs::next_generation;
 use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
@@ -226,7 +227,11 @@ impl Coordinator {
             if offset < Offset::ZERO {
                 return Err(QueueError::InvalidRequest);
             }
-            let (state, token) = (ShareSnapshot::starting_at(offset), self.ids.next_random());
+            let (mut state, token) = (ShareSnapshot::starting_at(offset), self.ids.next_random());
+            // If the only replica is lost before a leader has stored its epoch, later records must not count as finished.
+            if !catalog.is_replicated(partition) {
+                state.leader_epoch.0 = next_generation(catalog.restores().epoch_base(partition)).get() - 1;
+            }
             let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
             let none = ShareGroup::default();
             records.extend(self.shares.by_name.get(name).unwrap_or(&none).replace(partition, Some(stored)));

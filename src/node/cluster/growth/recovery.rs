@@ -2,6 +2,7 @@
 //! once.
 
 use ringmain_metadata::layout::deciding;
+use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, encode};
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::ReplicaId;
@@ -102,15 +103,12 @@ impl ShardState {
     /// On the controller, before the metadata records these disks: logs the partitions whose only replica was on a replaced disk. Their
     /// loss needs no confirmation.
     pub(in crate::cluster) fn log_lost_sole_replicas(&self, members: &[ReplicaId]) {
-        let is_replaced = |member: &&ReplicaId| {
-            self.catalog.members().iter().any(|known| known.node == member.node && known != *member)
-        };
-        for &ReplicaId { node, .. } in members.iter().filter(is_replaced) {
-            let is_lost =
-                |&id: &PartitionId| !self.catalog.is_replicated(id) && self.catalog.has_replica(node, id);
-            let lost: Vec<PartitionId> = self.catalog.partitions().filter(is_lost).collect();
+        for &disk @ ReplicaId { node, .. } in members {
+            let lost = self.catalog.lost_with(disk);
             let outcome = if self.catalog.storage().claim.is_some() {
                 "continue after what the bucket has of them"
+            } else if self.metadata_level() >= Level::RESTORES {
+                "begin empty at offset 0, and so do their groups and queues"
             } else {
                 "begin empty at offset 0; set consumer groups back there with `ringmain group seek`, or they pass over new records"
             };
