@@ -20,6 +20,8 @@ pub(crate) const SMALL_READ_BYTES: usize = 32 << 10;
 const CHUNKS_MAX: usize = 3;
 /// The delay after a read that should have returned records but did not.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// A read that has not succeeded for this long is reported.
+const REPORT_AFTER: Duration = Duration::from_secs(10);
 
 /// What the log has at consecutive offsets.
 #[derive(Debug)]
@@ -103,6 +105,8 @@ pub(crate) struct Cache {
     /// The offsets of the reads in flight.
     reading: SortedSet<Offset>,
     retry_at: Option<Mono>,
+    /// The last offset of the log that was requested and has not been read since, and from when on that is reported.
+    unread: Option<(Offset, Mono)>,
 }
 
 impl Cache {
@@ -117,6 +121,9 @@ impl Cache {
     /// Starts a read, unless it is in flight or has to wait for the deadline.
     pub(crate) fn read(&mut self, cx: &mut Context<'_>, handle: &Handle, from: Offset, bytes_max: usize) {
         if self.retry_at.is_none_or(|due| due <= cx.now.mono) && self.reading.insert(from) {
+            if from < cx.log.readable_end && self.unread.is_none_or(|(offset, _)| offset != from) {
+                self.unread = Some((from, cx.now.mono + REPORT_AFTER));
+            }
             let read_committed = cx.settings.read_committed;
             cx.effects.push_back(Effect::Read { handle: handle.clone(), from, bytes_max, read_committed });
         }
@@ -134,14 +141,21 @@ impl Cache {
                 }
             }
             ReadResult::RemovedBelow(start) => chunk.push(start, Content::Expired),
-            ReadResult::Unavailable | ReadResult::Unreadable => {}
+            ReadResult::Unreadable => self.unread = Some((from, cx.now.mono)),
+            ReadResult::Unavailable => {}
         }
         if !chunk.ranges.is_empty() {
+            self.unread.take_if(|(offset, _)| *offset <= from);
             self.chunks.push_front(chunk);
             self.chunks.truncate(CHUNKS_MAX);
         } else if !is_timeout {
             self.retry_at = Some(cx.now.mono + RETRY_DELAY);
         }
+    }
+
+    /// Returns the offset whose read has met damage, or has not succeeded for some time.
+    pub(crate) fn unreadable(&self, now: Mono) -> Option<Offset> {
+        self.unread.filter(|&(_, from)| from <= now).map(|(offset, _)| offset)
     }
 
     pub(crate) const fn deadline(&self) -> Option<Mono> {

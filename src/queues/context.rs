@@ -56,6 +56,8 @@ pub struct LogState<'a> {
     pub is_metadata_current: bool,
     /// Whether all coordinators know [`CoordinatorOperation::LoadState`] and [`CoordinatorOperation::SaveState`].
     pub keeps_timers: bool,
+    /// Whether records after the end may have been lost to damage.
+    pub is_damaged: bool,
 }
 
 /// What share partitions read from their shard.

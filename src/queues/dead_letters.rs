@@ -198,7 +198,11 @@ impl LetterBatch<'_> {
         // The topic may be another by the time the letter is sent back.
         let id = source.partition.topic.to_string();
         let optional = [
-            (dead_letter::WORKER_ERROR, self.errors.get(&offset).map(|error| &**error)),
+            // It may quote the record, and a topic of letters without records inherits no ACLs.
+            (
+                dead_letter::WORKER_ERROR,
+                self.errors.get(&offset).filter(|_| cx.settings.copies_record).map(|error| &**error),
+            ),
             (dead_letter::TOPIC_ID, Some(&*id)),
             (dead_letter::INHERITED, cx.log.originals),
             (dead_letter::ENCRYPTED, cx.log.is_encrypted.then_some("on")),

@@ -17,6 +17,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::queues::{
     AcknowledgeType, Acknowledgement, AcquiredRange, BLOCKING_OFFSET, JobFailure, QueueError, QueuePartition,
+    UNREADABLE_OFFSET,
 };
 use ringmain_wire::peer::queues::{Acquire, DeadLetterCause, ShareSnapshot, UnfinishedRange};
 
@@ -121,12 +122,15 @@ pub(crate) struct Deliveries {
 }
 
 impl Deliveries {
-    /// Restores a snapshot. If the log has lost its tail since then, those offsets belong to new records and do not count as finished.
-    pub(crate) fn restore(snapshot: &ShareSnapshot, log: &LogState<'_>) -> Self {
-        let has_epoch = snapshot.leader_epoch >= LeaderEpoch(0);
+    /// Returns up to where a snapshot is valid. If the log has lost its tail since then, those offsets belong to new records.
+    pub(crate) fn valid_end(snapshot: &ShareSnapshot, log: &LogState<'_>) -> Offset {
         let later_epoch =
-            log.epoch_starts.iter().find(|&&(epoch, _)| has_epoch && epoch > snapshot.leader_epoch);
-        let next = snapshot.next.min(later_epoch.map_or(log.end, |&(_, start)| start));
+            snapshot.last_epoch().and_then(|last| log.epoch_starts.iter().find(|&&(epoch, _)| epoch > last));
+        snapshot.next.min(later_epoch.map_or(log.end, |&(_, start)| start))
+    }
+
+    pub(crate) fn restore(snapshot: &ShareSnapshot, log: &LogState<'_>) -> Self {
+        let next = Self::valid_end(snapshot, log);
         let is_dirty = next != snapshot.next;
         let mut restored =
             Self { next, end_at_load: log.end, expired: snapshot.expired, is_dirty, ..Self::default() };
@@ -211,7 +215,7 @@ impl Deliveries {
             expired: self.expired
                 + next.0.abs_diff(self.next.0)
                 + self.available.range(..log.start).count() as u64,
-            problem: None,
+            problem: log.is_damaged.then(|| format!("{UNREADABLE_OFFSET}{}", log.high_watermark)),
         }
     }
 
@@ -532,7 +536,7 @@ impl Deliveries {
 /// from half the limit on, and the last attempt is alone, so that a record which crashes its worker does not take others with it.
 fn records_max_after(attempts: u16, requested: u32, settings: &ShareSettings) -> u32 {
     let limit = settings.delivery_limit;
-    match attempts.checked_sub(limit.div_ceil(2)).filter(|_| limit > 2) {
+    match attempts.checked_sub(limit.div_ceil(2)) {
         None => u32::MAX,
         Some(_) if attempts + 1 >= limit => 1,
         Some(beyond_half) => (requested >> (beyond_half + 1)).max(1),

@@ -111,10 +111,9 @@ impl Leader {
                 // A partition that the group has not begun has no token, and has lost nothing.
                 let next = if token == 0 { state.next.max(cx.log.start) } else { state.next };
                 let state = ShareSnapshot { next, ..state };
-                let restored = Deliveries::restore(&state, &cx.log);
-                let stored = || restored.progress(key.partition, &cx.log);
+                let stored = || Deliveries::restore(&state, &cx.log).progress(key.partition, &cx.log);
                 let progress = slot.as_ref().map_or_else(stored, |it| it.progress(cx, token, stored));
-                let is_truncated = restored.is_dirty && cx.log.keeps_timers;
+                let is_truncated = Deliveries::valid_end(&state, &cx.log) < next && cx.log.keeps_timers;
                 Some(if is_truncated {
                     ShareReply::Truncated(progress)
                 } else {

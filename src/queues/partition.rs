@@ -7,7 +7,7 @@ use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 use ringmain_wire::native::queues::{
-    AcknowledgeType, Acknowledgement, JobFailure, QueueError, QueuePartition,
+    AcknowledgeType, Acknowledgement, JobFailure, QueueError, QueuePartition, UNREADABLE_OFFSET,
 };
 use ringmain_wire::peer::queues::{
     Acquire, CoordinatorOperation, LoadState, ShareReply, ShareSnapshot, ShareTimer,
@@ -132,7 +132,8 @@ impl SharePartition {
     ) -> QueuePartition {
         let unstored = self.writer.problem(cx.now.mono);
         if self.writer.token != Some(token) {
-            return QueuePartition { problem: unstored, ..stored() };
+            let stored = stored();
+            return QueuePartition { problem: unstored.or(stored.problem), ..stored };
         }
         let progress = self.deliveries.progress(self.handle.key.partition, &cx.log);
         if unstored.is_some() {
@@ -140,8 +141,12 @@ impl SharePartition {
             let (start, lag) = self.deliveries.durable_progress(&cx.log);
             return QueuePartition { start, lag: Some(lag), problem: unstored, ..progress };
         }
-        let problem = self.dead_letters.problem.clone().or_else(|| self.deliveries.describe_limit(cx));
-        QueuePartition { problem, ..progress }
+        let unreadable = self.cache.unreadable(cx.now.mono).filter(|&offset| offset >= progress.start);
+        let problem = unreadable.map(|offset| format!("{UNREADABLE_OFFSET}{offset}"));
+        let problem = problem
+            .or_else(|| self.dead_letters.problem.clone())
+            .or_else(|| self.deliveries.describe_limit(cx));
+        QueuePartition { problem: problem.or(progress.problem), ..progress }
     }
 
     pub(crate) fn acquire(&mut self, now: Mono, ticket: u64, request: Acquire) {

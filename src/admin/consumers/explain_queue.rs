@@ -4,7 +4,7 @@ use ringmain_client::{QueuePartition, TimestampMs};
 use ringmain_metadata::share_settings::LETTERS_REFUSED;
 use ringmain_wire::plural::counted;
 
-use ringmain_wire::native::queues::{BLOCKING_OFFSET, STATE_NOT_STORED};
+use ringmain_wire::native::queues::{BLOCKING_OFFSET, STATE_NOT_STORED, UNREADABLE_OFFSET};
 
 use super::{Finding, GroupStatus, age};
 
@@ -34,6 +34,13 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
             let advice =
                 "its coordinator's disk may be full, or lack a majority; see: ringmain cluster health";
             add("state_not_stored", true, what, advice.to_owned());
+        } else if let Some(problem) =
+            partition.problem.as_ref().filter(|it| it.starts_with(UNREADABLE_OFFSET))
+        {
+            let advice = format!(
+                "see: ringmain cluster health; to give those jobs up: ringmain group seek {name} --topic {topic} -p {index} --to OFFSET"
+            );
+            add("unreadable", true, format!("{topic}/{index} delivers no further jobs: {problem}"), advice);
         } else if let Some(problem) =
             partition.problem.as_ref().filter(|_| partition.pending_dead_letters == 0)
         {
@@ -107,8 +114,8 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     let late =
         oldest.filter(|(ms, it)| *ms > LATE_AFTER_MS && it.problem.is_none()).max_by_key(|(ms, _)| *ms);
     // HTTP workers are not members, so only their locks show that they exist. Jobs may also wait for the key of a delayed one.
-    let has_problem =
-        partitions().any(|it| it.problem.as_ref().is_some_and(|it| it.starts_with(STATE_NOT_STORED)));
+    let stops_workers = |it: &String| it.starts_with(STATE_NOT_STORED) || it.starts_with(UNREADABLE_OFFSET);
+    let has_problem = partitions().any(|it| it.problem.as_ref().is_some_and(stops_workers));
     if waiting > 0 && locked + delayed == 0 && group.members.is_empty() && !has_problem {
         let what =
             format!("it has {}, and no worker is connected or holds one", counted(waiting, "waiting job"));
@@ -136,9 +143,14 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     }
     if shares.is_empty() && group.members.is_empty() {
         let what =
-            "it has no worker, and no progress in any topic that exists, so its jobs cannot be counted"
+            "it has no worker, and no progress in any topic that exists and that this user may describe, so its jobs cannot be counted"
                 .to_owned();
-        add("no_members", true, what, format!("start its workers, or: ringmain group delete {name}"));
+        add(
+            "no_members",
+            true,
+            what,
+            "start its workers, or ask as a user with rights on its topics".to_owned(),
+        );
     }
     if delayed > 0 {
         let what = format!("{} will be retried after a backoff", counted(delayed, "failed job"));
@@ -192,6 +204,7 @@ mod tests {
         assert_eq!(codes(0, |_| ()), ["no_members"]);
         assert_eq!(codes(0, |it| it.locked = 1), ["well"]);
         assert_eq!(codes(0, |it| it.problem = Some(STATE_NOT_STORED.to_owned())), ["state_not_stored"]);
+        assert_eq!(codes(0, |it| it.problem = Some(UNREADABLE_OFFSET.to_owned())), ["unreadable"]);
         assert_eq!(codes(0, |it| it.pending_dead_letters = 2), ["dead_letters_pending"]);
         assert_eq!(codes(99_000, |it| it.locked = 1), ["too_slow"]);
         assert_eq!(codes(99_000, |it| it.delayed = 2), ["slow_job", "retrying"]);

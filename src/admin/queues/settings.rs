@@ -71,6 +71,19 @@ pub async fn is_compacted(client: &Client, topic: &str) -> bool {
     SettingsInForce::of(&configs.into_iter().map(|it| (it.key, it.value)).collect()).is_compacted()
 }
 
+/// Returns whether a topic is known to be unencrypted, although one of the queue's topics is encrypted.
+pub async fn lacks_encryption(client: &Client, group: &str, topic: &str) -> bool {
+    let is_encrypted = async |topic: &str| {
+        client.describe_topic(topic).await.ok().map(|it| it.configs.contains(&entry(ENCRYPTION, "on")))
+    };
+    for source in topics_of_queue(client, group).await.unwrap_or_default() {
+        if is_encrypted(&source).await == Some(true) {
+            return is_encrypted(topic).await == Some(false);
+        }
+    }
+    false
+}
+
 /// The dead letters of a queue that are not written yet. They are lost with its progress, or with its dead-letter topic's setting.
 #[derive(Debug)]
 pub struct PendingLetters(Vec<QueuePartition>);

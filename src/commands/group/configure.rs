@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ringmain_admin::documents::GroupSettingsDocument;
 use ringmain_admin::queues::{
-    COMPACTED, PendingLetters, alter_settings, enable_dead_letters, is_compacted, settings,
+    COMPACTED, PendingLetters, alter_settings, enable_dead_letters, is_compacted, lacks_encryption, settings,
 };
 use ringmain_client::{Client, ConfigEntry};
 use ringmain_metadata::group_settings::GroupSetting;
@@ -59,10 +59,15 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
         {
             note(format, "topic_created", &format!("created the topic {topic}"));
         }
-        if let Some(ConfigEntry { value: topic, .. }) = set.iter().find(|it| it.key == DEAD_LETTER_TOPIC)
-            && is_compacted(&client, topic).await
-        {
-            note(format, "warning", &format!("the dead-letter topic {topic:?} {COMPACTED}"));
+        if let Some(ConfigEntry { value: topic, .. }) = set.iter().find(|it| it.key == DEAD_LETTER_TOPIC) {
+            let warn =
+                |problem| note(format, "warning", &format!("the dead-letter topic {topic:?} {problem}"));
+            if is_compacted(&client, topic).await {
+                warn(COMPACTED);
+            }
+            if lacks_encryption(&client, group, topic).await {
+                warn("is not encrypted, so the letters of an encrypted topic stay pending");
+            }
         }
         let letters = PendingLetters::before_change(&client, group, &set, unset).await;
         letters.describe_loss(group).inspect(|message| note(format, "dead_letters_discarded", message));

@@ -35,7 +35,7 @@ pub struct RedriveArguments {
     /// Only letters whose value contains this.
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
-    /// Only letters whose reason contains this, such as "rejected" or "delivery limit".
+    /// Only letters whose reason or worker's error contains this, such as "rejected" or "delivery limit".
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// Where to begin in each partition of the dead-letter topic.

@@ -79,7 +79,7 @@ requests! {
         key: Option<String>,
         /// Only letters whose value contains this.
         value: Option<String>,
-        /// Only letters whose reason contains this.
+        /// Only letters whose reason or worker's error contains this.
         reason: Option<String>,
         /// The most letters to send; 10000 by default and at most.
         limit: Option<u64>,

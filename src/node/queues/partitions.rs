@@ -71,6 +71,7 @@ impl Environment for Partitions<'_> {
             end: partition.end(),
             keeps_timers: state.metadata_level() >= Level::COPIES,
             is_metadata_current,
+            is_damaged: partition.is_damaged(),
         })
     }
 

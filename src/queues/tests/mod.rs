@@ -30,6 +30,7 @@ struct Log {
     is_follower: bool,
     has_stale_metadata: bool,
     keeps_timers: bool,
+    is_damaged: bool,
 }
 
 impl Environment for Log {
@@ -52,6 +53,7 @@ impl Environment for Log {
             readable_end: end,
             high_watermark: end,
             keeps_timers: self.keeps_timers,
+            is_damaged: self.is_damaged,
             end,
             is_metadata_current,
         };
@@ -72,6 +74,7 @@ struct World {
     timers: Vec<ShareTimer>,
     delivered_bytes: usize,
     is_coordinator_down: bool,
+    read_failure: Option<fn() -> ReadResult>,
     letters: Vec<Bytes>,
     /// Whether the dead-letter topic refuses batches with a record that has no key, as a compacted one does.
     needs_keys: bool,
@@ -122,6 +125,9 @@ impl World {
             Effect::Read { from, .. } if from >= self.log.end => return self.waiting_reads.push(effect),
             Effect::Read { handle, from, .. } if from < self.log.start => {
                 (handle, Event::Read(from, ReadResult::RemovedBelow(self.log.start)))
+            }
+            Effect::Read { handle, from, .. } if let Some(failure) = self.read_failure => {
+                (handle, Event::Read(from, failure()))
             }
             Effect::Read { handle, from, .. } => {
                 let first = self
@@ -177,7 +183,9 @@ impl World {
                 }
                 stored(None)
             }
-            CoordinatorOperation::Client(_) => unreachable!("leaders send no such request"),
+            CoordinatorOperation::Client(_) | CoordinatorOperation::BeginAtStart => {
+                unreachable!("leaders send no such request")
+            }
         }
     }
 

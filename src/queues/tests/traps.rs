@@ -333,3 +333,41 @@ fn nothing_remains_of_finished_fetches_and_sessions() {
     member.disconnect(1);
     assert_eq!(format!("{:?}", member.fetches), format!("{:?}", Fetches::default()));
 }
+
+#[test]
+fn a_damaged_batch_is_the_partitions_problem_until_it_can_be_read() {
+    let problem = |world: &mut World| {
+        let ticket = world.send(LeaderOperation::Describe(1, ShareSnapshot::starting_at(Offset::ZERO)));
+        let ShareReply::Progress(it) = &world.replies[&ticket] else { panic!("no progress") };
+        it.problem.clone()
+    };
+    let mut world = with_records(2);
+    assert_eq!(world.fetch("a", 1), [(0, 1)]);
+    world.read_failure = Some(|| ReadResult::Unreadable);
+    world.pass(Duration::from_secs(6));
+    let ticket = world.start_fetch("a", 1, 0);
+    assert_eq!(world.replies[&ticket], QueueError::Unreadable.into());
+    assert_eq!(problem(&mut world).unwrap(), "the log cannot be read at offset 1");
+    world.read_failure = None;
+    world.pass(Duration::from_secs(1));
+    assert_eq!((world.fetch("a", 1), problem(&mut world)), (vec![(1, 1)], None));
+    world.read_failure = Some(|| ReadResult::Unavailable);
+    world.produce(1);
+    world.start_fetch("a", 1, 20_000);
+    assert_eq!(problem(&mut world), None);
+    world.pass(Duration::from_secs(11));
+    assert_eq!(problem(&mut world).unwrap(), "the log cannot be read at offset 2");
+
+    let mut world = with_records(2);
+    world.log.is_damaged = true;
+    assert_eq!(problem(&mut world).unwrap(), "the log cannot be read at offset 2");
+}
+
+#[test]
+fn the_second_of_two_attempts_is_alone() {
+    let mut world = with_records(3);
+    world.log.settings.delivery_limit = 2;
+    world.fetch("a", 9);
+    world.pass(world.log.settings.lock_duration);
+    assert_eq!(world.fetch("b", 9), [(0, 2)]);
+}

@@ -379,3 +379,15 @@ fn changes_over_http_are_audited_with_their_client_while_logins_are_bypassed() {
     assert_eq!(node.http().send("DELETE", "/v1/topics/payroll", &[], b"").status / 100, 2);
     node.wait_for_line(&["changed: topic \"payroll\"", "client=127.0.0.1"]);
 }
+
+#[test]
+fn an_unencrypted_dead_letter_topic_for_encrypted_jobs_gets_a_warning() {
+    let keys = directory();
+    std::fs::write(keys.path().join("key"), KEY).unwrap();
+    let node = start(&format!("--master-key-file {}", keys.path().join("key").display()));
+    node.run(
+        "topic create cards --config encryption=on\ngroup seek billing --queue --topic cards --to start",
+    );
+    assert!(node.run("group configure billing --dead-letter-topic payroll").contains("is not encrypted"));
+    assert!(!node.run("group configure billing --dead-letter-topic dead").contains("is not encrypted"));
+}

@@ -130,10 +130,13 @@ fn a_workers_delay_and_error_apply_and_a_redrive_can_be_for_one_queue() {
     post("acknowledge", &json!({ "retry": [receipt()], "delay_ms": 600_000 }));
     post("acknowledge", &json!({ "reject": [receipt()], "error": "no such account" }));
     assert!(node.run("topic consume dead -n 1 -f %h").contains("no such account"));
-    node.run("group redrive workers --only-this-queue");
+    node.run("group redrive workers --only-this-queue --reason account");
     let jobs = post("receive?wait_ms=20000&limit=9", &Value::Null)["jobs"].clone();
     assert_eq!((jobs.as_array().unwrap().len(), &jobs[0]["offset"]), (1, &json!(2)));
     assert_eq!(node.run("topic consume jobs --queue others -e").matches("broken").count(), 1);
+    node.run("group configure workers --set errors.deadletterqueue.copy.record.enable=false");
+    post("acknowledge", &json!({ "reject": [jobs[0]["receipt"]], "error": "quotes the record" }));
+    assert!(!node.run("topic consume dead -n 2 -f %h").contains("quotes the record"));
 }
 
 #[test]

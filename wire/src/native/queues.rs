@@ -159,6 +159,9 @@ pub const BLOCKING_OFFSET: &str = " have the key of offset ";
 /// Begins a [`QueuePartition::problem`] that means that the coordinator does not store the partition's state.
 pub const STATE_NOT_STORED: &str = "the queue's state has not been stored";
 
+/// Begins one that means that the log is damaged, or its tier unavailable, at the offset that follows.
+pub const UNREADABLE_OFFSET: &str = "the log cannot be read at offset ";
+
 /// What a worker says about the records that it releases or rejects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -71,6 +71,8 @@ pub enum CoordinatorOperation {
     LoadState(Box<LoadState>),
     /// Replaces `Write` from that level on.
     SaveState(Box<SaveState>),
+    /// Has the group begin further partitions at their start, and creates it. From that level on.
+    BeginAtStart,
 }
 
 /// Like [`CoordinatorOperation::Load`].
@@ -187,6 +189,20 @@ impl ShareSnapshot {
     /// Returns the state of a group that begins at `next`.
     pub const fn starting_at(next: Offset) -> Self {
         Self { next, leader_epoch: LeaderEpoch(-1), expired: 0, unfinished: Vec::new() }
+    }
+
+    /// Returns the state after a seek in a recovery generation. No leader has delivered from it, so its epoch is negative.
+    pub const fn after_seek(next: Offset, generation: i32) -> Self {
+        Self { next, leader_epoch: LeaderEpoch(-2 - generation), expired: 0, unfinished: Vec::new() }
+    }
+
+    /// Returns the last epoch whose records the state can refer to, if that is known.
+    pub const fn last_epoch(&self) -> Option<LeaderEpoch> {
+        match self.leader_epoch.0 {
+            -1 => None,
+            0.. => Some(self.leader_epoch),
+            seek => Some(LeaderEpoch((-1 - seek).saturating_mul(LeaderEpoch::PER_RECOVERY) - 1)),
+        }
     }
 
     /// Returns the number of records whose dead letters are pending.

@@ -11,7 +11,6 @@ mod state;
 use std::time::Duration;
 
 use ringmain_metadata::catalog::Catalog;
-use ringmain_shard::partition::epochs::next_generation;
 use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
@@ -102,6 +101,11 @@ impl Coordinator {
             CoordinatorOperation::SaveState(save) => {
                 return Ok(self.save_share_partition(now, name, *save, true));
             }
+            CoordinatorOperation::BeginAtStart => {
+                self.check_share_capacity(name, 1)?;
+                let is_new = group.is_none_or(|group| !group.begins_at_start);
+                return Ok((DONE, Vec::from_iter(is_new.then_some(ShareRecord::BeginsAtStart))));
+            }
             CoordinatorOperation::Client(action) => action,
         };
         match action {
@@ -165,11 +169,17 @@ impl Coordinator {
             None => {
                 self.check_share_capacity(name, 1)?;
                 let mut initial = initial.ok_or(QueueError::UnknownGroup)?;
-                // A topic in the trash keeps its state.
-                let is_deleted = |id: &PartitionId| catalog.trashed_at(id.topic).is_some();
+                // A topic in the trash keeps its state, and a restore brings that back without the topic.
+                let is_deleted = |id: &PartitionId| {
+                    catalog.trashed_at(id.topic).is_some()
+                        || catalog.by_id(id.topic).is_none() && !self.may_lack_topics
+                };
                 begins_at_start |= group.is_some_and(|group| group.partitions.keys().any(is_deleted));
                 // Its jobs must not be skipped because a Kafka client is the first to ask for them.
-                if begins_at_start && prefers_earliest.is_some() {
+                let is_awaited = group
+                    .zip(catalog.topic_of(partition))
+                    .is_some_and(|(group, topic)| group.members.awaited.contains(&topic.name));
+                if (begins_at_start || is_awaited) && prefers_earliest.is_some() {
                     initial.next = log_start;
                 }
                 begins_at_start |= prefers_earliest == Some(true);
@@ -227,11 +237,16 @@ impl Coordinator {
             if offset < Offset::ZERO {
                 return Err(QueueError::InvalidRequest);
             }
-            let (mut state, token) = (ShareSnapshot::starting_at(offset), self.ids.next_random());
-            // If the only replica is lost before a leader has stored its epoch, later records must not count as finished.
-            if !catalog.is_replicated(partition) {
-                state.leader_epoch.0 = next_generation(catalog.restores().epoch_base(partition)).get() - 1;
-            }
+            // The metadata knows when a sole replica was lost, but not the recoveries of the others.
+            let state = if catalog.is_replicated(partition) {
+                ShareSnapshot::starting_at(offset)
+            } else {
+                ShareSnapshot::after_seek(
+                    offset,
+                    catalog.restores().epoch_base(partition).recovery_generation(),
+                )
+            };
+            let token = self.ids.next_random();
             let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
             let none = ShareGroup::default();
             records.extend(self.shares.by_name.get(name).unwrap_or(&none).replace(partition, Some(stored)));

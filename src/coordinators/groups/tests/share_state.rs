@@ -190,3 +190,15 @@ fn the_locks_of_a_member_end_with_its_session() {
         LeaderOperation::Acknowledge { member: "ann".to_owned(), ranges: Vec::new(), is_last: true };
     assert_eq!(world.coordinator.poll_reminder(), Some(("workers".into(), id(0), release)));
 }
+
+#[test]
+fn a_mirrored_queue_and_one_whose_topic_is_gone_begin_at_the_start() {
+    let mut world = World::quick();
+    send(&mut world, CoordinatorOperation::BeginAtStart);
+    assert_eq!(load(&mut world, 0, false).1.next, Offset(2));
+
+    let (mut world, partition) = (World::quick(), PartitionId { topic: TopicId([9; 16]), ..id(0) });
+    let initial = Some(ShareSnapshot::starting_at(Offset(5)));
+    send(&mut world, CoordinatorOperation::Load { partition, initial, topic_partitions: 1 });
+    assert_eq!(load(&mut world, 0, false).1.next, Offset(2));
+}

@@ -36,6 +36,20 @@ fn an_added_partition_begins_at_its_first_record() {
 }
 
 #[test]
+fn a_topic_that_is_created_after_the_subscription_begins_at_its_first_record() {
+    let mut queue = Queue { client: Client::new(2), topic: TopicId::default() };
+    // This creates the coordinator's topic.
+    queue.set("share.delivery.count.limit", "5");
+    let (epoch, _) = queue.heartbeat("ann", 0).unwrap();
+    queue.client.create(TOPIC, 1);
+    queue.client.produce(TOPIC, 0, &batch(PRODUCED_AT, &["job"]));
+    queue.topic = queue.client.node.shard(0).catalog().by_name(TOPIC).unwrap().id;
+    assert_eq!(queue.heartbeat("ann", epoch).unwrap().1, Some(1));
+    let mut ann = queue.worker("ann", 0);
+    assert_eq!(queue.fetch(&mut ann, 9, &[]), Ok(vec![(0, 0, 1)]));
+}
+
+#[test]
 fn by_duration_skips_older_records() {
     let mut queue = Queue::new();
     queue.set("share.auto.offset.reset", "by_duration:PT1H");
