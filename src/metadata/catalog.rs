@@ -166,6 +166,8 @@ pub struct Catalog {
     deleted: VecDeque<TopicId>,
     /// The names of encrypted topics that were deleted for good and have had no successor, oldest first.
     pub(super) purged_encrypted: VecDeque<String>,
+    /// The topics that have or had originals.
+    pub(super) copies: SortedSet<TopicId>,
     /// Oldest first.
     pub(super) later_names: VecDeque<LaterName>,
     producer_next: i64,
@@ -304,7 +306,8 @@ impl Catalog {
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
                     has_later_originals: false,
-                    has_reused_name: self.denies_stored_records(name),
+                    // A mirror keeps the copies of an earlier topic closed under a qualified name.
+                    has_reused_name: !self.mirrors().topics.contains_key(id) && self.denies_copies(name),
                     unrelated: SortedSet::new(),
                     share_groups: SortedMap::new(),
                     wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT
@@ -317,6 +320,7 @@ impl Catalog {
                 self.purged_encrypted.retain(|purged| purged != name);
                 self.storage.mirrors.handle_created_topic(*id);
                 self.names.insert(name.clone(), *id);
+                self.copies.extend(topic.originals().next().map(|_| *id));
                 self.topics.insert(*id, topic);
                 self.assign(*id, 0, assignment.clone());
             }
@@ -368,6 +372,7 @@ impl Catalog {
             Record::AddPartitions { id, partitions } => changes = self.add_partitions(*id, *partitions, None),
             Record::DeleteTopic { id } => {
                 self.pass_on_originals(*id);
+                self.copies.remove(id);
                 if let Some(topic) = self.topics.remove(id) {
                     // The name of a hidden topic may belong to another by now.
                     if self.storage.hidden.remove(id).is_none() {

@@ -98,10 +98,10 @@ impl Catalog {
         names.chain(self.trashed().map(|(_, topic)| &*topic.name)).collect()
     }
 
-    /// Returns whether a deny ACL for a name protects records that are stored here.
-    pub(crate) fn denies_stored_records(&self, name: &str) -> bool {
-        self.permissions().iter().any(|acl| !acl.is_allowed && acl.is_for_topic(name))
-            && self.stored_topics().flat_map(Topic::acl_names).any(|it| it == name)
+    /// Returns whether a deny ACL for a name protects copies.
+    pub(crate) fn denies_copies(&self, name: &str) -> bool {
+        self.copies.iter().filter_map(|&id| self.by_id(id)).flat_map(Topic::originals).any(|it| it == name)
+            && self.permissions().iter().any(|acl| !acl.is_allowed && acl.is_for_topic(name))
     }
 
     /// Returns the topics whose names also protect the records of other topics that had them.
@@ -131,6 +131,7 @@ impl Catalog {
             new.contains(&&*it.name) && self.trashed_at(it.id).is_some() && self.by_name(&it.name).is_some()
         };
         let unrelated = Vec::from_iter(self.stored_topics().filter(is_replaced).map(|it| it.id));
+        self.copies.insert(id);
         self.topics.entry(id).and_modify(|topic| {
             topic.has_later_originals |= has_copies;
             topic.unrelated.extend(unrelated);
@@ -199,6 +200,10 @@ impl Catalog {
 
         let (former, copies) =
             (topic.name.clone(), Vec::from_iter(self.copies_of_renamed(topic, name).map(|copy| copy.id)));
+        let reused =
+            self.denies_copies(name).then_some(id).into_iter().chain(self.by_name(&former).map(|it| it.id));
+        self.set_reused_names(&Vec::from_iter(reused));
+        self.copies.insert(id);
         for copy in copies {
             self.topics.entry(copy).and_modify(|copy| inherit(&mut copy.configs, name));
         }

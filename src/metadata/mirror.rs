@@ -85,6 +85,8 @@ pub struct Mirrors {
     pub copied_acls: SortedSet<Acl>,
     /// The topics in the trash whose names a mirror has taken, and whose ACLs it may so have changed.
     pub(crate) displaced: SortedSet<TopicId>,
+    /// The denials that promoted mirrors had added for copies of records, and for this cluster's own topics.
+    pub(crate) promoted_denials: SortedSet<Acl>,
     /// The topics that have records of a source's topic without following it, each with its mirror and that topic's id. They went to the
     /// trash while they were being copied, or a reversal has not continued them.
     pub detached: SortedMap<TopicId, (String, TopicId)>,
@@ -366,7 +368,7 @@ impl Catalog {
                     promoted.users.retain(|user, known| {
                         self.users.get(user).is_some_and(|user| known.contains(&fingerprint(Some(user))))
                     });
-                    self.storage.mirrors.release_acls(&mirror);
+                    self.release_acls(&mirror);
                 }
             }
             MirrorChange::Promote(id, partitions) => {

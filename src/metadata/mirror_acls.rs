@@ -1,6 +1,6 @@
 //! Which ACLs come from mirrors. It follows from the order of the records: a mirror tracks an ACL, and then adds it.
 
-use ringmain_access::permissions::{ANY, Acl, AlterAcls, Permissions, USER};
+use ringmain_access::permissions::{ANY, Acl, AlterAcls, Kind, Permissions, USER};
 use ringmain_access::quotas::Quotas;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
@@ -119,6 +119,7 @@ impl Mirrors {
     pub(crate) fn handle_altered_acls(&mut self, alter: &AlterAcls) {
         for acl in &alter.remove {
             self.copied_acls.remove(acl);
+            self.promoted_denials.remove(acl);
         }
         for mirror in
             self.by_name.values_mut().filter(|mirror| mirror.spec.copies_access && !mirror.is_promoted)
@@ -183,18 +184,42 @@ impl Mirrors {
         self.copied_acls.extend(adopted.map(|(acl, _)| acl.clone()));
     }
 
-    /// Makes the ACLs of a promoted mirror the cluster's own.
-    pub(crate) fn release_acls(&mut self, name: &str) {
-        let tracked = self.by_name.get_mut(name).map(|mirror| core::mem::take(&mut mirror.acls));
-        for acl in tracked.unwrap_or_default().keys() {
-            if !self.is_shared(name, acl) {
-                self.copied_acls.remove(acl);
-            }
-        }
+    /// Returns the ACLs that a mirror follows, or did until its promotion.
+    pub fn acls_of<'a>(&'a self, mirror: &'a Mirror) -> &'a SortedMap<Acl, AclState> {
+        let before = self.before_promotion.get(&mirror.spec.name).filter(|_| mirror.is_promoted);
+        before.map_or(&mirror.acls, |it| &it.acls)
     }
 }
 
 impl Catalog {
+    /// Returns the denials that mirrors have added, and the memberships in roles that have some. Without one, the grants that they have
+    /// copied would open records.
+    pub fn mirror_denials(&self) -> Vec<&Acl> {
+        let denied: SortedSet<&String> =
+            self.permissions().iter().filter(|acl| !acl.is_allowed).map(|acl| &acl.principal).collect();
+        let denies =
+            |acl: &&Acl| !acl.is_allowed || acl.membership().is_some() && denied.contains(&acl.principal);
+        self.mirrors().copied_acls.iter().filter(denies).chain(&self.mirrors().promoted_denials).collect()
+    }
+
+    /// Makes the ACLs of a promoted mirror the cluster's own.
+    pub(crate) fn release_acls(&mut self, name: &str) {
+        let tracked = self.storage.mirrors.by_name.get_mut(name).map(|it| core::mem::take(&mut it.acls));
+        for acl in tracked.unwrap_or_default().into_keys() {
+            let is_own_or_copy = |topic: &Topic| {
+                topic.originals().next().is_some() || !self.mirrors().topics.contains_key(&topic.id)
+            };
+            // A restore repeats the promotion while the topics are hidden.
+            let protects = !acl.is_allowed
+                && acl.kind == Kind::Topic
+                && self.stored_topics().filter(|it| it.name == acl.name).any(is_own_or_copy);
+            let mirrors = &mut self.storage.mirrors;
+            if !mirrors.is_shared(name, &acl) && mirrors.copied_acls.remove(&acl) && protects {
+                mirrors.promoted_denials.insert(acl);
+            }
+        }
+    }
+
     /// Returns the mirrors whose ACLs must not open a purged topic of `backup`, because it neither came from their source nor was created
     /// under those ACLs.
     pub fn unrelated_mirrors<'a>(

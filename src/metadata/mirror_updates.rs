@@ -162,6 +162,7 @@ impl Catalog {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.left_out.extend(topics));
             }
             MirrorUpdate::Inherit { topic, name } => {
+                self.copies.extend(self.topics.contains_key(&topic).then_some(topic));
                 if let Some(purged) = mirrors.purged.iter_mut().find(|it| it.id == topic) {
                     let former = purged.names.last().cloned();
                     purged.names.push(name.clone());

@@ -9,7 +9,7 @@ use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use crate::catalog::Catalog;
 pub use crate::config::DEAD_LETTER_TOPIC;
 use crate::config_descriptions::Kind;
-use crate::controller::check_name;
+use crate::controller::{NAME_BYTES_MAX, check_name};
 use crate::group_settings::{GroupSetting, Parse, Values, stored_key};
 pub use crate::share_values::{BackoffMode, OffsetReset, ShareSettings};
 
@@ -95,6 +95,16 @@ impl ShareSettings {
 }
 
 impl Catalog {
+    /// Returns whether a topic lists the redriven letters of one that exists.
+    pub fn is_journal(&self, name: &str) -> bool {
+        let Some(stem) = name.strip_suffix(JOURNAL_SUFFIX) else { return false };
+        let longer = (name.len() == NAME_BYTES_MAX).then(|| self.topics()).into_iter().flatten();
+        self.by_name(stem)
+            .into_iter()
+            .chain(longer)
+            .any(|it| it.accepts_dead_letters() && journal_of(&it.name) == name)
+    }
+
     /// Returns the settings of a share group, which need not exist.
     pub fn share_settings(&self, group: &str) -> ShareSettings {
         self.by_name(OFFSETS_TOPIC)
@@ -102,6 +112,17 @@ impl Catalog {
             .cloned()
             .unwrap_or_default()
     }
+}
+
+/// Returns the name of a dead-letter topic's journal. If that would be too long, a hash (FNV-1a) replaces the end of the topic's name.
+pub fn journal_of(topic: &str) -> String {
+    let bytes_max = NAME_BYTES_MAX - JOURNAL_SUFFIX.len();
+    if topic.len() <= bytes_max {
+        return [topic, JOURNAL_SUFFIX].concat();
+    }
+    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    let hash = topic.bytes().fold(0xcbf2_9ce4_8422_2325, step);
+    format!("{}{hash:016x}{JOURNAL_SUFFIX}", &topic[..topic.floor_char_boundary(bytes_max - 16)])
 }
 
 fn number(value: &str, range: RangeInclusive<u32>) -> Result<u32, String> {

@@ -1,5 +1,6 @@
 //! The controller's decisions on user changes.
 
+use ringmain_access::permissions::Acl;
 use ringmain_access::permissions::{ANONYMOUS, ANY};
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name};
@@ -78,7 +79,9 @@ pub(super) fn alter(
 fn warn_of_side_effects(catalog: &Catalog, request: &AlterUser, after: &User) {
     let user = request.name.as_str();
     let before = catalog.users().get(user);
-    let acls = catalog.permissions().of_user(user).count();
+    let is_member = |acl: &&Acl| acl.membership().is_some_and(|(_, member)| member == user);
+    let acls =
+        catalog.permissions().of_user(user).chain(catalog.permissions().iter().filter(is_member)).count();
     if acls > 0 && before.is_none() {
         tracing::warn!(target: "ringmain::audit", user, acls, "a new user inherits the ACLs of its name");
     } else if acls > 0 && after.is_gone() {

@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use ringmain_access::permissions::{self, Acl, Kind, USER, further_shared_grants};
 use ringmain_access::quotas::Quotas;
-use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_acls::AclState;
 use ringmain_metadata::mirror_pattern::Filter;
-use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::ErrorCode;
@@ -35,7 +35,7 @@ const PREFIXED: i8 = 4;
 const ALLOW: i8 = 3;
 
 const NOT_GRANTED: &str = "no ACL of the source allows applications these topics; those that rely on allow.everyone.if.no.acl.found need ACLs here";
-const COPIES_DENIED: &str = "these ACLs keep users who have lost a promoted topic at the source from its copies, and stay after their promotion";
+const COPIES_DENIED: &str = "these ACLs keep users who have lost a topic only at the source from its copies, and stay after their promotion";
 const UNCOMPARED: &str = "these topics have failing or stopped partitions, and may have records that the source has lost, so its ACLs open them to no further readers";
 const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
 
@@ -47,13 +47,6 @@ pub(crate) fn all_acls() -> DescribeAclsRequest<'static> {
         permission_type: ANY,
         ..Default::default()
     }
-}
-
-/// Returns whether a topic lists the redriven letters of one that exists.
-pub(crate) fn is_journal(catalog: &Catalog, name: &str) -> bool {
-    name.strip_suffix(JOURNAL_SUFFIX)
-        .and_then(|it| catalog.by_name(it))
-        .is_some_and(Topic::accepts_dead_letters)
 }
 
 /// The ACLs of a source.
@@ -106,7 +99,7 @@ impl Service<'_> {
             Scope::Limited(Limits {
                 journals: topics
                     .iter()
-                    .filter(|name| is_journal(&self.host.catalog(), name))
+                    .filter(|name| self.host.catalog().is_journal(name))
                     .cloned()
                     .collect(),
                 detached: plan.detached.difference(&planned).cloned().collect(),
@@ -190,10 +183,12 @@ impl Service<'_> {
                 })
                 .map(str::to_owned),
         );
+        let tracked = catalog.mirrors().by_name.get(name).map(|it| &it.acls);
+        let is_removed = |acl: &Acl| tracked.and_then(|it| it.get(acl)) == Some(&AclState::Removed);
         let plan = |mut source: SortedSet<Acl>| {
             let moved = Moved::of(&catalog, name, &followed);
             let denials = moved.deny_copies(&source, (&catalog, name), &followed, &plan.originals);
-            let added = Vec::from_iter(denials.difference(&source));
+            let added = Vec::from_iter(denials.difference(&source).filter(|acl| !is_removed(acl)));
             notes.extend((!added.is_empty()).then(|| format!("{COPIES_DENIED}: {}", some_of(&added))));
             source.extend(denials);
             memory.plan(&catalog, name, &source, (&scope, &followed, &detached), self.host.now().mono, notes)

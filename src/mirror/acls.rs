@@ -218,14 +218,17 @@ impl AclMemory {
         };
         let lists = [
             (
-                wanted.iter().chain(retained).filter(is_own_denial).collect(),
+                wanted.iter().chain(retained).filter(|acl| is_own_denial(acl) && !is_removed(acl)).collect(),
                 "these ACLs keep users from topics that the source does not grant them, and stay after a promotion",
             ),
             (
                 too_wide.iter().collect(),
                 "these ACLs of the source are narrowed, because they would grant topics that are not, or no longer, copied from there",
             ),
-            (removed, "these ACLs of the source were removed here, and are not copied again"),
+            (
+                removed,
+                "these ACLs of the source, or denials that the mirror had added, were removed here, and are not copied again",
+            ),
             (
                 outside,
                 "these copied ACLs reach beyond the mirror's topics; remove those that are not needed with `ringmain acl remove`",

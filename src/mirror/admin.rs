@@ -175,6 +175,10 @@ impl Service<'_> {
         }
         mirror.returning = with_copies(&self.host.catalog(), &mirror, &metadata, returning);
         if is_dry_run {
+            // A drill has to know whether passwords change.
+            if !promoted_access.copied_users.is_empty() {
+                self.check_users_visible(&mut client, &metadata.origin).await?;
+            }
             return self.dry_run(&mut client, &mirror, &metadata).await;
         }
         let follow = |&id: &TopicId| {

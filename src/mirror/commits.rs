@@ -177,6 +177,12 @@ impl Service<'_> {
             (QueueGroupResponse::Failed(error), _) => return Some((queue.group, failed(error)?)),
             _ => return None,
         };
+        // The source does not say where the queue would begin further topics, and their jobs must not be skipped.
+        if !self.has_own_topics(&partitions)
+            && let Err(error) = self.host.begin_queue_at_start(&queue.group).await
+        {
+            return Some((queue.group, failed(error)?));
+        }
         let local: SortedMap<_, _> = partitions.iter().map(|it| (it.partition, it.start)).collect();
         // A state has no epoch until a leader has delivered from it.
         let read = partitions.iter().zip(states).filter(|(_, state)| state.leader_epoch >= LeaderEpoch(0));

@@ -47,6 +47,8 @@ pub(crate) struct Session {
     pub(crate) report: RefCell<Report>,
     /// When the last survey began that has copied the source's revocations, or had none to copy.
     pub(crate) access_copied_at: Cell<Option<Mono>>,
+    /// Whether the last survey that reached the source has failed to copy them.
+    pub(crate) lacks_revocations: Cell<bool>,
 }
 
 pub(crate) struct Copier {
@@ -176,6 +178,7 @@ impl Service<'_> {
                 copier: Mutex::new(copier),
                 report: RefCell::new(report),
                 access_copied_at: Cell::new(None),
+                lacks_revocations: Cell::new(false),
             })
         };
         Rc::clone(self.state.sessions.borrow_mut().entry(mirror.spec.name.clone()).or_insert_with(new))
@@ -273,6 +276,7 @@ impl Service<'_> {
                 problems.extend(self.copy_users(client, mirror, &metadata, &mut notes).await.err());
                 has_revocations &= problems.is_empty() || !gate::has_users(&self.host.catalog(), mirror);
             }
+            session.lacks_revocations.set(!has_revocations);
             if has_revocations && self.is_current(mirror) {
                 session.access_copied_at.set(Some(began));
             }

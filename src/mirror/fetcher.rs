@@ -55,7 +55,7 @@ impl Service<'_> {
     }
 
     /// Returns the partitions of a mirror that are copied from `address`, or with `None` from nowhere.
-    fn followers_at(&self, mirror: &str, address: Option<&Rc<str>>) -> Vec<Shared> {
+    pub(crate) fn followers_at(&self, mirror: &str, address: Option<&Rc<str>>) -> Vec<Shared> {
         let is_there = |follower: &&Shared| {
             let follower = follower.borrow();
             follower.mirror == mirror

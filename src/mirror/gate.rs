@@ -15,11 +15,12 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 
-use crate::access::{all_acls, is_journal};
+use crate::access::all_acls;
 use crate::admin::some_of;
 use crate::controller::SURVEY_INTERVAL;
 use crate::revocations::describe_opening;
 use crate::source::Client;
+use crate::topics::TOPICS_PER_REQUEST;
 use crate::{Result, Service};
 
 /// Kafka's code for the resource type of the cluster.
@@ -36,7 +37,7 @@ const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
 #[derive(Default)]
 pub(crate) struct AccessCheck {
     at: Option<Mono>,
-    /// The topics that have more readers here than at the source, and who those are.
+    /// The topics that may have more readers here than at the source, and why.
     pub(crate) open: SortedMap<Rc<str>, String>,
 }
 
@@ -95,18 +96,33 @@ impl Service<'_> {
         // A backlog must not overtake the revocations that were made before its records were written. A source's broker that takes over
         // from another is no interruption.
         let last = self.state.access_checked_at.borrow().get(name).copied();
-        if last.is_none_or(|at| now > at + INTERRUPTION_MAX) {
-            self.refresh_access(mirror)
-                .await
-                .map_err(|error| format!("its records wait until the source's ACLs are copied: {error}"))?;
+        let is_interrupted = last.is_none_or(|at| now > at + INTERRUPTION_MAX);
+        if is_interrupted
+            || has_grants(&self.host.catalog(), mirror)
+            || has_users(&self.host.catalog(), mirror)
+        {
+            self.refresh_access(mirror, is_interrupted).await.map_err(|error| {
+                format!("its records wait until the source's ACLs and users are copied: {error}")
+            })?;
         }
         checked.open = self.find_open_topics(client, mirror, address).await?;
+        if has_grants(&self.host.catalog(), mirror) {
+            // A partition that waits has no leader most of the time.
+            let followers = [Some(address), None].into_iter().flat_map(|at| self.followers_at(name, at));
+            let topics =
+                followers.map(|it| (Rc::clone(&it.borrow().name.0), it.borrow().log.partition.topic));
+            for page in Vec::from_iter(topics.collect::<SortedMap<_, _>>()).chunks(TOPICS_PER_REQUEST) {
+                checked.open.extend(
+                    self.check_originals(client, (mirror, address), page.iter().cloned().collect()).await,
+                );
+            }
+        }
         checked.at = Some(self.host.now().mono);
         self.state.access_checked_at.borrow_mut().insert(name.clone(), self.host.now().mono);
         Ok(())
     }
 
-    /// A reversed mirror of some topics leaves this cluster's prefixes and wildcards in place. A user who loses a topic at the source is
+    /// A reversed mirror of some topics leaves the old primary's prefixes and wildcards in place. A user who loses a topic at the source is
     /// denied it, but denying a role or everybody would lock out others too. Returns the topics that such a grant opens.
     async fn find_open_topics(
         &self,
@@ -115,14 +131,17 @@ impl Service<'_> {
         address: &Rc<str>,
     ) -> Result<SortedMap<Rc<str>, String>> {
         let Mirror { spec, options, .. } = mirror;
-        let applies = spec.copies_access && options.limits_acls(&spec.topics) && self.is_reversed(mirror);
+        let applies = spec.copies_access
+            && options.limits_acls(&spec.topics)
+            && options.is_on_origin
+            && self.is_reversed(mirror);
         if !applies || !self.host.node.role().await.enforces_acls {
             return Ok(SortedMap::new());
         }
         let Some(source) = self.describe_acls(client, address).await? else { return Ok(SortedMap::new()) };
         let catalog = self.host.catalog();
         let topics = || catalog.topics_of_mirror(&spec.name).map(|(topic, _)| topic);
-        let names = topics().filter(|it| !is_journal(&catalog, &it.name)).map(|it| it.name.clone()).collect();
+        let names = topics().filter(|it| !catalog.is_journal(&it.name)).map(|it| it.name.clone()).collect();
         let is_wide = |acl: &&Acl| !acl.is_allowed || acl.is_prefix || acl.name == ANY;
         let local = catalog.permissions().iter().filter(is_wide).cloned().collect();
         let grants = further_shared_grants(&source.supported, &local, &names);
@@ -156,26 +175,28 @@ impl Service<'_> {
         Ok(())
     }
 
-    async fn refresh_access(&self, mirror: &Mirror) -> Result<()> {
+    async fn refresh_access(&self, mirror: &Mirror, is_interrupted: bool) -> Result<()> {
         let (role, name) = (self.host.node.role().await, mirror.spec.name.as_str());
         let copies_access = mirror.spec.copies_access || mirror.options.users.is_some();
         // An older controller does not know the request.
         if !copies_access || !role.enforces_acls || role.level < Level::COPIES {
             return Ok(());
         }
-        match rpc::forward_to_controller(&self.host.node, &Rpc::RefreshAccess(name.into())).await {
+        match rpc::forward_to_controller(&self.host.node, &Rpc::RefreshAccess(name.into(), is_interrupted))
+            .await
+        {
             Some(result) => result.map_err(|refusal| refusal.message),
-            None => self.refresh_access_here(name).await,
+            None => self.refresh_access_here(name, is_interrupted).await,
         }
     }
 
-    /// Surveys the source, unless the controller has just done so.
-    pub(crate) async fn refresh_access_here(&self, name: &str) -> Result<()> {
+    /// Surveys the source after an interruption or after a survey that has missed revocations, unless the controller has just done so.
+    pub(crate) async fn refresh_access_here(&self, name: &str, is_interrupted: bool) -> Result<()> {
         let (mirror, requested_at) = (self.mirror(name)?, self.host.now().mono);
         let session = self.session(&mirror);
         let is_current =
             || session.access_copied_at.get().is_some_and(|at| at + SURVEY_INTERVAL > requested_at);
-        if is_current() {
+        if is_current() || !is_interrupted && !session.lacks_revocations.get() {
             return Ok(());
         }
         let mut copier = session.copier.lock().await;

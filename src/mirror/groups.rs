@@ -44,6 +44,14 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    /// A queue without offsets may wait for a topic that was created again.
+    fn is_copied(&self, mirror: &Mirror) -> bool {
+        !self.offsets.offsets.is_empty()
+            || self.is_queue
+                && mirror.scratch.is_none()
+                && mirror.options.is_for_all_topics(&mirror.spec.topics)
+    }
+
     /// Moves a queue to the `ends` of the partitions in which it has no lag. Kafka's start offsets trail the finished jobs. The ends must not
     /// have changed since before the group was read.
     pub(crate) fn skip_finished_jobs(&mut self, ends: &SortedMap<PartitionId, Offset>) {
@@ -188,10 +196,7 @@ impl Service<'_> {
             }
         }
         groups.values_mut().for_each(|group| group.offsets.offsets.sort_unstable());
-        Ok(groups
-            .into_values()
-            .filter(|group| group.problem.is_some() || !group.offsets.offsets.is_empty())
-            .collect())
+        Ok(groups.into_values().filter(|group| group.problem.is_some() || group.is_copied(mirror)).collect())
     }
 
     /// Returns notes on the groups and topics that the mirror's user may not describe. The source leaves those out of its lists without a word.

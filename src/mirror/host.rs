@@ -20,7 +20,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{PartitionStatus, Secret, SourceLogin, SourceTls, TokenEndpoint};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse};
-use ringmain_wire::peer::queues::{ShareReply, ShareSnapshot};
+use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply, ShareSnapshot};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::{Result, Tokens};
@@ -165,11 +165,31 @@ impl Host {
         group: &str,
         action: QueueAction,
     ) -> (QueueGroupResponse, Vec<ShareSnapshot>) {
+        self.call_coordinator(group, CoordinatorOperation::Client(action)).await
+    }
+
+    /// Has a queue begin further partitions at their start.
+    pub(crate) async fn begin_queue_at_start(&self, group: &str) -> core::result::Result<(), QueueError> {
+        // An older coordinator does not know the operation.
+        if self.node.role().await.level < Level::COPIES {
+            return Ok(());
+        }
+        match self.call_coordinator(group, CoordinatorOperation::BeginAtStart).await.0 {
+            QueueGroupResponse::Failed(error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn call_coordinator(
+        &self,
+        group: &str,
+        operation: CoordinatorOperation,
+    ) -> (QueueGroupResponse, Vec<ShareSnapshot>) {
         let failed = |error| (QueueGroupResponse::Failed(error), Vec::new());
         if self.node.role().await.level < Level::QUEUES {
             return failed(QueueError::UpgradeIncomplete);
         }
-        match self.node.call(ShardId(0), |reply| Request::Queue(group.to_owned(), action, reply)).await {
+        match self.node.call(ShardId(0), |reply| Request::Queue(group.to_owned(), operation, reply)).await {
             ShareReply::Client(mut response, mut states) => {
                 // A partition without a token has no state yet, and must be given one.
                 if let QueueGroupResponse::Described(description) = &mut response {

@@ -9,6 +9,7 @@ use ringmain_metadata::mirror_acls::AclState;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::native::mirror::TopicState;
 
+use crate::namesakes::{of_source, share_names};
 use crate::scope::for_each_of;
 
 /// A mirror's promoted topics, and the principals that may use them.
@@ -63,8 +64,9 @@ impl<'a> Moved<'a> {
         denials
     }
 
-    /// Returns deny ACLs on the `attached` copies of these topics, for those who have lost the original only at the source. The `planned`
-    /// copies of each original may not inherit from it yet.
+    /// Returns deny ACLs on the `attached` copies of these topics, for those who have lost the original only at the source. The same goes
+    /// for originals that another mirror has brought, which may be promoted or failing. The `planned` copies of each original may not
+    /// inherit from it yet.
     pub(crate) fn deny_copies(
         &self,
         source: &SortedSet<Acl>,
@@ -77,19 +79,31 @@ impl<'a> Moved<'a> {
             .flat_map(|(topic, _)| topic.originals().map(move |it| (it, &topic.name)));
         let planned =
             planned.iter().flat_map(|(original, copies)| copies.iter().map(move |it| (&**original, it)));
+        let Some(mirror) = catalog.mirrors().by_name.get(mirror) else { return SortedSet::new() };
+        let is_of_other = |name: &str| {
+            let mirrored = catalog.by_name(name).and_then(|topic| of_source(catalog, mirror, topic));
+            mirrored.is_some_and(|it| it.mirror != mirror.spec.name)
+        };
         let mut copies = SortedMap::<String, Vec<&String>>::new();
         for (original, copy) in existing.chain(planned) {
-            if self.topics.contains(original) && attached.contains(copy) {
+            if (self.topics.contains(original) || is_of_other(original)) && attached.contains(copy) {
                 copies.entry(original.to_owned()).or_default().push(copy);
             }
         }
-        let Some(mirror) = catalog.mirrors().by_name.get(mirror).filter(|_| !copies.is_empty()) else {
+        if copies.is_empty() {
             return SortedSet::new();
-        };
+        }
+        let mirrors = catalog.mirrors();
+        let related = mirrors.by_name.values().filter(|it| share_names(it, mirror));
         // A denial that an operator has removed here must not come back on the copies.
-        let copied =
-            mirror.acls.iter().filter(|&(acl, state)| *state == AclState::Present || !acl.is_allowed);
-        let copied = copied.map(|(acl, _)| acl.clone()).collect();
+        let is_copied = |&(acl, state): &(&Acl, &AclState)| {
+            !acl.is_allowed || *state == AclState::Present && catalog.permissions().has(acl)
+        };
+        let copied = related
+            .flat_map(|it| mirrors.acls_of(it))
+            .filter(is_copied)
+            .map(|(acl, _)| acl.clone())
+            .collect();
         let originals = copies.keys().cloned().collect();
         let mut lost = denials_to_keep(source, &copied, &originals);
         lost.extend(further_shared_grants(source, &copied, &originals));

@@ -17,7 +17,7 @@ use crate::service::{local_name, source_name};
 use crate::source::Metadata;
 
 /// Returns whether the ACLs of two mirrors mean the same topics by the same names.
-fn share_names(one: &Mirror, other: &Mirror) -> bool {
+pub(crate) fn share_names(one: &Mirror, other: &Mirror) -> bool {
     one.cluster == other.cluster && one.options.prefix == other.options.prefix
 }
 

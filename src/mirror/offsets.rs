@@ -179,8 +179,12 @@ impl Service<'_> {
     ) -> Result<()> {
         let now = self.host.now().mono;
         copier.committed.retain(|_, (_, at)| now < *at + RECOMMIT_INTERVAL);
+        let is_copied = |id: &PartitionId| self.is_copied(*id) && ends.contains_key(id);
+        groups.retain(|Group { offsets: it, .. }| {
+            it.offsets.is_empty() || it.offsets.iter().any(|(id, ..)| is_copied(id))
+        });
         for Group { offsets: group, .. } in &mut groups {
-            group.offsets.retain(|(id, ..)| self.is_copied(*id) && ends.contains_key(id));
+            group.offsets.retain(|(id, ..)| is_copied(id));
             // Before the start, a consumer would find its offset out of range, and might skip to the end.
             let start = |id| self.host.catalog().mirrors().start(id);
             let before_start = &mut session.report.borrow_mut().before_start;
@@ -194,8 +198,9 @@ impl Service<'_> {
                 .iter_mut()
                 .for_each(|(id, offset, _)| *offset = ends[id].min(start(*id).max(*offset)));
         }
-        groups.retain(|Group { offsets: it, .. }| {
-            !it.offsets.is_empty() && copier.committed.get(&it.group).is_none_or(|(last, _)| last != it)
+        groups.retain(|Group { offsets: it, is_queue, .. }| {
+            (*is_queue || !it.offsets.is_empty())
+                && copier.committed.get(&it.group).is_none_or(|(last, _)| last != it)
         });
         let is_complete = |topic: &TopicId| {
             let catalog = self.host.catalog();

@@ -113,7 +113,9 @@ impl<'s> Service<'s> {
                 ),
                 Rpc::MirrorProgress => rpc::encode(&self.progress().await),
                 Rpc::ComparedPartitions(cluster) => rpc::encode(&self.compared_here(&cluster).await),
-                Rpc::RefreshAccess(name) => rpc::encode(&self.refresh_access_here(&name).await),
+                Rpc::RefreshAccess(name, is_interrupted) => {
+                    rpc::encode(&self.refresh_access_here(&name, is_interrupted).await)
+                }
                 Rpc::Commit(groups) => rpc::encode(&self.commit_here(groups, Vec::new()).await),
                 Rpc::ReplaceOffsets(request) => rpc::encode(&self.commit_here(request.0, request.1).await),
                 other => return Err(other),

@@ -402,7 +402,8 @@ impl Service<'_> {
                 }
             };
             let qualified = inherited.iter().filter(is_uncopied).map(|name| originals::qualified(name));
-            let names = inherited.iter().cloned().chain(qualified).collect::<SortedSet<_>>();
+            let earlier = local.into_iter().flat_map(Topic::originals).map(str::to_owned);
+            let names = inherited.iter().cloned().chain(qualified).chain(earlier).collect::<SortedSet<_>>();
             let names = Vec::from_iter(names).join(",");
             notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
             settings.insert(ACL_INHERIT_FROM.to_owned(), names);

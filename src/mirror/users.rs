@@ -144,6 +144,12 @@ impl Service<'_> {
         Ok(users)
     }
 
+    /// Fails if the source does not show its users' credentials, so that a changed password or a deletion would not arrive.
+    pub(crate) async fn check_users_visible(&self, client: &mut Client, address: &Rc<str>) -> Result<()> {
+        let described = self.describe_users((client, address), &[PASSWORDLESS], &[NAMES], |_| Some(())).await;
+        described.map(drop).map_err(|error| problem(&error))
+    }
+
     /// Plans the changes, and adds `notes` on the users that are left out.
     pub(crate) async fn plan_users(
         &self,

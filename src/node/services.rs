@@ -15,7 +15,6 @@ use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame::{self, NativeHeader};
-use ringmain_wire::peer::queues::CoordinatorOperation;
 
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
@@ -181,8 +180,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
         Request::Group(request, reply) => {
             crate::groups::submit_for_mirror(host, now, *request, reply, effects);
         }
-        Request::Queue(group, action, reply) => {
-            let operation = CoordinatorOperation::Client(action);
+        Request::Queue(group, operation, reply) => {
             queues::send_to_coordinator(
                 host,
                 queues::Origin::Service(core::panic::AssertUnwindSafe(reply)),

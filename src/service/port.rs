@@ -15,9 +15,8 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::backups::{BackupRequest, BackupResponse};
 use ringmain_wire::native::mirror::CreateMirrorRequest;
-use ringmain_wire::native::queues::QueueAction;
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
-use ringmain_wire::peer::queues::ShareReply;
+use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply};
 
 use crate::rpc::Rpc;
 
@@ -50,7 +49,7 @@ pub enum Request {
     /// To shard 0: a request to a consumer group's coordinator, if that is on this node.
     Group(Box<groups::Request>, Sender<GroupReply>),
     /// To shard 0: a request to a share group's coordinator, on whichever node that is.
-    Queue(String, QueueAction, Sender<ShareReply>),
+    Queue(String, CoordinatorOperation, Sender<ShareReply>),
     /// The response to the [`Event::Admin`] with this number.
     Respond(u64, Result<AdminResponse, Refusal>),
 }

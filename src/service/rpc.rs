@@ -71,8 +71,9 @@ pub enum Rpc {
     ReplaceOffsets(Box<(Vec<GroupOffsets>, Vec<TopicId>)>),
     /// `Vec<PartitionId>`: the mirrored partitions that the node leads, and knows to be a prefix of those of the cluster with this id.
     ComparedPartitions(Box<str>),
-    /// `Result<(), String>`, from the controller, once the ACLs and users of this mirror are as current as they usually are.
-    RefreshAccess(Box<str>),
+    /// `Result<(), String>`, from the controller, once the ACLs and users of this mirror are as current as they usually are. With `false`,
+    /// it only looks at the source if its last attempt has failed.
+    RefreshAccess(Box<str>, bool),
 }
 
 /// A controller's request to upload a partition up to an offset.

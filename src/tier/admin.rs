@@ -133,6 +133,9 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
         BackupRequest::ListFormerNames => BackupResponse::Names(
             service.node.catalog().former_acl_names().into_iter().map(str::to_owned).collect(),
         ),
+        BackupRequest::ListMirrorDenials => BackupResponse::Acls(
+            service.node.catalog().mirror_denials().iter().map(|acl| acl.entry()).collect(),
+        ),
         BackupRequest::FindRecords(partitions) => {
             BackupResponse::Found(resume::find_records(service, &partitions).await?)
         }

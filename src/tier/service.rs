@@ -298,7 +298,7 @@ impl Service {
                 | Rpc::Commit(_)
                 | Rpc::ReplaceOffsets(_)
                 | Rpc::ComparedPartitions(_)
-                | Rpc::RefreshAccess(_)
+                | Rpc::RefreshAccess(..)
                 | Rpc::CreateMirror(_)
                 | Rpc::IsRunning(_) => {
                     return None;

@@ -80,6 +80,7 @@ impl AdminRequest {
                     | BackupRequest::ListBackups
                     | BackupRequest::DescribeMirror(_)
                     | BackupRequest::ListFormerNames
+                    | BackupRequest::ListMirrorDenials
             ),
         );
         let api = if changes { Api::AlterBackups } else { Api::DescribeBackups };

@@ -314,6 +314,20 @@ impl Client {
         }
     }
 
+    /// Returns the deny ACLs on which the grants of mirrors rely, for the command line. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn list_mirror_denials(
+        &self,
+    ) -> Result<Vec<ringmain_wire::native::permissions::AclEntry>, ClientError> {
+        match self.send_admin(AdminRequest::backup(BackupRequest::ListMirrorDenials)).await? {
+            BackupResponse::Acls(acls) => Ok(acls),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
     /// Sends a request about mirrors, for the command line. May change with any release.
     ///
     /// # Errors

@@ -6,14 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ring::digest::{SHA256, digest};
 use ringmain_client::{
     Bytes, Client, ClientError, Codec, ConsumerConfig, ErrorCode, Fault, ProduceRecord, ProducerConfig,
     Provenance, Record, Records, Start, TransactionalProducer,
 };
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
-use ringmain_metadata::controller::NAME_BYTES_MAX;
-use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
+use ringmain_metadata::share_settings::journal_of;
 use ringmain_wire::native::queues::dead_letter;
 
 use super::settings::{create_topic, entry, topics_of_queue};
@@ -70,7 +68,7 @@ pub struct Redrive<'a> {
     pub key: Option<&'a str>,
     /// Only letters whose value contains this.
     pub value: Option<&'a str>,
-    /// Only letters whose reason contains this.
+    /// Only letters whose reason or worker's error contains this.
     pub reason: Option<&'a str>,
     /// The most letters to send.
     pub count: u64,
@@ -162,18 +160,18 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         };
         // Its topic may have been undeleted under another name.
         let topic_id = header(&letter, dead_letter::TOPIC_ID);
-        let mut prefix = "";
+        let mut prefixes = Vec::new();
         if let Some((name, _)) = targets.iter().find(|(_, topic)| Some(&topic.id) == topic_id.as_ref()) {
             origin.topic.clone_from(name);
         } else {
-            prefix = mirror_prefix(&origin.topic, request.dead_letter_topic, &sources);
-            origin.topic.insert_str(0, prefix);
+            prefixes = request.mirror_prefixes(&origin.topic, &sources);
+            origin.topic.insert_str(0, prefixes.first().unwrap_or(&""));
         }
         if sent.contains(&id(&letter)) {
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
-        } else if let Some(why) = obstacle(&letter, (&origin, prefix), (&sources, &targets), request) {
+        } else if let Some(why) = obstacle(&letter, (&origin, &prefixes), (&sources, &targets), request) {
             report.skipped += 1;
             if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
                 let (partition, offset) = (origin.partition.get(), origin.offset.get());
@@ -223,9 +221,21 @@ impl Redrive<'_> {
             String::from_utf8_lossy(field.as_deref().unwrap_or_default()).contains(text)
         };
         self.topic.is_none_or(|topic| topic == origin.topic)
-            && self.reason.is_none_or(|text| origin.reason.contains(text))
+            && self.reason.is_none_or(|text| {
+                origin.reason.contains(text)
+                    || header(letter, dead_letter::WORKER_ERROR).is_some_and(|it| it.contains(text))
+            })
             && self.key.is_none_or(|text| contains(&letter.key, text))
             && self.value.is_none_or(|text| contains(&letter.value, text))
+    }
+
+    /// Returns the prefixes that a mirror may have given to a letter's `topic` and to the dead-letter topic. One may be empty.
+    fn mirror_prefixes<'a>(&self, topic: &str, sources: &'a Sources) -> Vec<&'a str> {
+        let names = sources.keys().filter(|name| self.topic.is_none_or(|wanted| wanted == *name));
+        names
+            .filter_map(|name| name.strip_suffix(topic))
+            .filter(|it| self.dead_letter_topic.starts_with(it))
+            .collect()
     }
 
     /// Returns the letters that were sent before, if the journal exists.
@@ -239,12 +249,19 @@ impl Redrive<'_> {
             Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => return Ok(None),
             entries => entries?,
         };
-        while let Some(Record { offset, value, .. }) = self.next(&mut entries).await? {
-            let ids: Vec<LetterId> = serde_json::from_slice(&value.unwrap_or_default()).map_err(|_| {
-                let message = format!("offset {offset} of {journal:?} is not a list of sent letters; only `group redrive` may write to that topic");
-                ClientError::Refused { code: ErrorCode::InvalidRequest, message }
-            })?;
-            sent.extend(ids);
+        let mut has_others = false;
+        while let Some(Record { value, .. }) = self.next(&mut entries).await? {
+            match serde_json::from_slice::<Vec<LetterId>>(&value.unwrap_or_default()) {
+                Ok(ids) => sent.extend(ids),
+                Err(_) => has_others = true,
+            }
+        }
+        // A stray record in a journal does no harm, but this may be an application's topic.
+        if has_others && sent.is_empty() {
+            let message = format!(
+                "{journal:?} is needed to list the sent letters, but has only other records; delete it, or give it another name with `topic undelete --as`"
+            );
+            return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
         }
         Ok(Some(sent))
     }
@@ -276,26 +293,6 @@ fn may_lack_later_acls(
     })
 }
 
-/// Returns the name of a dead-letter topic's journal. If that would be too long, a hash replaces the end of the topic's name.
-fn journal_of(topic: &str) -> String {
-    let bytes_max = NAME_BYTES_MAX - JOURNAL_SUFFIX.len();
-    if topic.len() <= bytes_max {
-        return [topic, JOURNAL_SUFFIX].concat();
-    }
-    let hash = digest(&SHA256, topic.as_bytes());
-    let hash = hash.as_ref().iter().fold(0_u64, |last, &byte| last << 8 | u64::from(byte));
-    format!("{}{hash:016x}{JOURNAL_SUFFIX}", &topic[..topic.floor_char_boundary(bytes_max - 16)])
-}
-
-/// Returns the prefix that a mirror has given to a letter's topic and to the dead-letter topic, if it has.
-fn mirror_prefix<'a>(topic: &str, dead_letter_topic: &str, sources: &'a Sources) -> &'a str {
-    let prefixes = sources.keys().filter_map(|name| name.strip_suffix(topic));
-    prefixes
-        .filter(|prefix| dead_letter_topic.starts_with(prefix))
-        .min_by_key(|it| it.len())
-        .unwrap_or_default()
-}
-
 async fn read(client: &Client, topic: &str, from: Start) -> Result<Records, ClientError> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_range(topic, from..Start::End).await?;
@@ -320,7 +317,7 @@ fn header(letter: &Record, name: &str) -> Option<String> {
 /// Returns why a letter cannot be sent.
 fn obstacle(
     letter: &Record,
-    (origin, prefix): (&Provenance, &str),
+    (origin, prefixes): (&Provenance, &[&str]),
     (sources, targets): (&Sources, &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
@@ -331,6 +328,13 @@ fn obstacle(
         // Kafka omits the record without saying so.
         return Some("its letter lacks the record".to_owned());
     }
+    if prefixes.len() > 1 {
+        return Some(
+            "a mirror may have given its topic a prefix; name the topic to send it to with --topic"
+                .to_owned(),
+        );
+    }
+    let prefix = *prefixes.first().unwrap_or(&"");
     let Some(target @ Topic { settings, .. }) = targets.get(&origin.topic) else {
         return Some("the queue does not read that topic; name it with --topic".to_owned());
     };

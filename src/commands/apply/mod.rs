@@ -15,6 +15,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use ringmain_access::permissions::Acl;
 use ringmain_client::ErrorCode;
 
 use self::manifest::Manifest;
@@ -93,6 +94,16 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let mut has_drift = false;
         if plan.removes_denials() {
             let acls = State::read(&client, &[Section::Acls]).await?.acls;
+            let of_mirrors = match client.list_mirror_denials().await {
+                Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
+                denials => denials?,
+            };
+            for acl in plan.keep(&of_mirrors.into_iter().flat_map(Acl::parse).collect()) {
+                let message = format!(
+                    "{acl} is kept, because a mirror has added it to limit the ACLs that it copies; `ringmain acl remove` removes it"
+                );
+                note(format, "acl_kept", &message);
+            }
             // The broker names them, because the caller may not see all topics. Release 0.3.0 does not, and has no copies that inherit.
             let former = match client.list_former_names().await {
                 Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
@@ -124,7 +135,7 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
             Err(Failure::failed("conflict", "the file cannot be applied, and nothing was changed"))
         };
         // A closed stdout must not hide a failure or a difference from the exit code.
-        let printed = report::print(&plan, (!dry_run).then_some(applied), format);
+        let printed = report::print(&plan, (!dry_run).then_some(applied), has_drift, format);
         outcome?;
         if has_drift
             || applied < plan.changes.len()

@@ -116,6 +116,13 @@ impl Plan {
         self.changes.iter().any(|change| matches!(change, Change::RemoveAcl(acl) if denies(acl)))
     }
 
+    /// Leaves `acls` in place. Returns those that it would have removed.
+    pub(super) fn keep(&mut self, acls: &BTreeSet<Acl>) -> Vec<Acl> {
+        let kept =
+            self.changes.extract_if(.., |it| matches!(it, Change::RemoveAcl(acl) if acls.contains(acl)));
+        kept.filter_map(|it| if let Change::RemoveAcl(acl) = it { Some(acl) } else { None }).collect()
+    }
+
     /// Keeps the deny ACLs of the topics that this deletes, and of `former` ones whose records stay. Returns each with such a topic.
     /// A user who leaves a role gets those of its denials among `acls`.
     pub(super) fn keep_denials(&mut self, former: &[String], acls: &BTreeSet<Acl>) -> Vec<(Acl, String)> {

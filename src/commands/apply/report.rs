@@ -31,7 +31,12 @@ struct ChangeDocument {
 }
 
 /// `applied` is the number of changes that were made, or `None` in a dry run.
-pub(super) fn print(plan: &Plan, applied: Option<usize>, format: Format) -> Result<(), Failure> {
+pub(super) fn print(
+    plan: &Plan,
+    applied: Option<usize>,
+    has_drift: bool,
+    format: Format,
+) -> Result<(), Failure> {
     let Plan { changes, conflicts, extra_settings, warnings, unlisted, .. } = plan;
     if format == Format::Json {
         let document = |(index, change): (usize, &Change)| ChangeDocument {
@@ -54,7 +59,9 @@ pub(super) fn print(plan: &Plan, applied: Option<usize>, format: Format) -> Resu
     let mut lines = diff(plan, applied.unwrap_or(changes.len()));
     let count = |count: usize| format!("{count} change{}", if count == 1 { "" } else { "s" });
     lines.push(match applied {
-        _ if lines.is_empty() && changes.is_empty() => "the cluster matches the file".to_owned(),
+        _ if lines.is_empty() && changes.is_empty() && !has_drift => {
+            "the cluster matches the file".to_owned()
+        }
         Some(applied) => format!("{} applied", count(applied)),
         None => format!("{} to apply", count(changes.len())),
     });

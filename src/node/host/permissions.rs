@@ -180,11 +180,12 @@ impl<'a> AclEvaluator<'a> {
         )
     }
 
-    /// Returns the client's name for the audit log. A token that is only named like a super user must not appear as that user.
+    /// Returns the client's name for the audit log. A token that is only named like a super user, or like the notation of that log,
+    /// must not appear as that.
     pub fn audit_name(self, from: &Requester) -> Option<Arc<str>> {
         let is_namesake = from.roles.is_some()
-            && self.is_super_user(caller(from), false)
-            && !self.is_super_user(caller(from), true);
+            && (from.user.as_ref().is_some_and(|user| user.starts_with("token:") || user.starts_with('('))
+                || self.is_super_user(caller(from), false) && !self.is_super_user(caller(from), true));
         from.user.clone().map(|user| if is_namesake { format!("token:{user}").into() } else { user })
     }
 

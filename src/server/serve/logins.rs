@@ -7,6 +7,7 @@ use ringmain_access::certificates::UserRules;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::login::{Demand, Logins};
 use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::runtime_settings::AUDIT_TARGET;
 use ringmain_tls::Tls;
 use tracing::warn;
 
@@ -34,8 +35,11 @@ pub(super) fn random_bytes() -> Result<[u8; 32], ServeError> {
     Ok(secret)
 }
 
-/// Warns if a single node locks out all clients.
-pub(super) fn warn_if_locked_out(setup: &Setup, catalog: &Catalog) {
+/// Warns if a single node locks out all clients, or if changes of rights leave no trace.
+pub(super) fn warn_of_access(setup: &Setup, catalog: &Catalog) {
+    if setup.logins != Demand::Off && !tracing::enabled!(target: AUDIT_TARGET, tracing::Level::INFO) {
+        warn!("the audit log omits changes at this log level; add {AUDIT_TARGET}=info to --log");
+    }
     if is_locked_out(setup, catalog) {
         warn!(
             "nobody can log in, for there is no user: name the first with --super-user and --super-user-password-file"

@@ -381,3 +381,23 @@ fn a_standby_that_restarts_without_its_source_does_not_claim_to_have_no_groups()
     west.restart("");
     wait_for_status(&west, "groups: not known");
 }
+
+#[test]
+fn a_queue_that_waits_for_a_topic_that_was_created_again_is_mirrored() {
+    let (east, west) = start();
+    assert_eq!(consume(&east, "--queue mailers -n 1"), [1]);
+    east.run("topic delete orders --now\ntopic create orders");
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    assert!(west.run("group list").contains("mailers"));
+}
+
+#[test]
+fn a_queue_follows_its_source_backwards() {
+    let (east, west) = start();
+    east.run("group seek mailers --queue --topic orders --to 3");
+    west.run(&mirror_as("root", &east));
+    wait_for_status(&west, "groups: mailers");
+    east.run("group seek mailers --to 1");
+    west.run("mirror promote dr");
+    assert_eq!(consume(&west, "--queue mailers -e"), [2, 3]);
+}

@@ -33,6 +33,7 @@ mod members;
 mod migrations;
 mod mirror;
 mod mirror_compaction;
+mod mirror_denials;
 mod mirror_options;
 mod mirror_restores;
 mod namesakes;

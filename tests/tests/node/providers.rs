@@ -149,6 +149,9 @@ fn refusals_are_counted_and_audited_with_their_reasons_and_users() {
     assert_eq!(["own", "other"].map(create), [true, false]);
     node.wait_for_line(&["changed: topic \"own\" created", "user=\"token:root\""]);
     node.wait_for_line(&["refused", "name=\"other\"", "user=\"token:root\""]);
+    std::fs::write(node.files.path().join("token"), signer.token("(restore)", &[], seconds() + 600)).unwrap();
+    assert!(!create("third"));
+    node.wait_for_line(&["refused", "user=\"token:(restore)\""]);
 }
 
 #[test]

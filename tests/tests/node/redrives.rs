@@ -83,7 +83,27 @@ fn a_queue_that_is_promoted_with_a_prefix_keeps_its_settings_and_redrives_its_le
         has("share.delivery.count.limit", "7") && has("share.partition.max.record.locks", "10000"),
         "{settings}"
     );
-    west.run("mirror promote dr\ngroup redrive workers");
+    west.run(
+        "mirror promote dr\ntopic create jobs\ntopic alter east.dead --set acl.inherit.from=east.jobs,jobs",
+    );
+    assert!(west.run("group redrive workers --dry-run").contains("may have given its topic a prefix"));
+    west.run(
+        "group redrive workers --topic east.jobs\ntopic alter east.dead --set acl.inherit.from=east.jobs",
+    );
+    let report = west.run("group redrive workers");
+    assert!(report.contains("already sent: 1"), "{report}");
     assert!(west.run("topic consume east.jobs --queue workers -e --ack reject").starts_with("first"));
     wait(|| west.run("topic consume east.dead -e"), |letters| letters.matches("first").count() == 2);
+}
+
+#[test]
+fn a_stray_record_does_not_block_a_journal_and_an_applications_topic_does_not_become_one() {
+    let node = with_letters(&["job".to_owned()]);
+    node.run("topic create dead.redriven");
+    node.produce("dead.redriven", "stray");
+    assert!(node.run_as("root", "group redrive workers").unwrap_err().contains("has only other records"));
+    node.run("topic delete dead.redriven\ntopic undelete dead.redriven --as other\ngroup redrive workers");
+    std::fs::write(node.files.path().join("records"), "stray").unwrap();
+    node.run("topic produce dead.redriven records");
+    assert!(node.run("group redrive workers").contains("already sent: 1"));
 }

@@ -189,6 +189,7 @@ fn apply_keeps_a_denial_for_the_copies_of_an_earlier_topic_with_the_same_name() 
     for node in [node, Served::start(&format!("--restore {url}"))] {
         std::fs::write(node.files.path().join("file.toml"), "acls = []").unwrap();
         let output = node.run_as("root", "apply file.toml --delete acls").unwrap_err();
+        assert!(!output.contains("matches the file"), "{output}");
         assert!(output.contains("is kept") && node.run("acl list").contains("ann"), "{output}");
         node.run("topic delete dead --now\napply file.toml --delete acls");
         assert!(!node.run("acl list").contains("ann"));
@@ -452,4 +453,84 @@ fn a_wildcard_does_not_reach_earlier_records_when_the_source_takes_their_name() 
             assert_eq!(readers(&node, "dead"), [""; 0], "{principal}{flags}");
         }
     }
+}
+
+#[test]
+fn dead_letters_lose_the_readers_of_an_original_that_another_mirror_has_promoted() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(&format!("{DEAD_LETTER}\nacl allow --user * --operation read --topic dead"));
+    node.run(&format!("{} --topics payroll", super::failovers::mirror_as("root", &source)));
+    node.run(&format!("{} --topics dead\nmirror promote dr --force", mirror_of(&source)));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("acl allow --user bob --operation read --topic payroll");
+    source.run("acl remove --user cy --operation read --topic *");
+    wait(|| readers(&node, "dead"), |readers| *readers == ["bob"]);
+}
+
+#[test]
+fn apply_keeps_the_denials_with_which_a_mirror_protects_a_topic_of_this_cluster() {
+    let bucket = directory();
+    let url = format!("file://{}", bucket.path().display());
+    let (source, node) = (Served::start(""), start(&format!("--tier {url}")));
+    source.run("acl allow --user bob --operation read --topic *");
+    let assert_kept = |node: &Served| {
+        std::fs::write(node.files.path().join("file.toml"), "scope = ['payroll']\nacls = []").unwrap();
+        assert!(node.run("apply file.toml --delete acls").contains("a mirror has added it"));
+        assert!(!readers(node, "payroll").contains(&"bob"));
+    };
+    for step in [mirror_of(&source), "mirror promote m".to_owned()] {
+        node.run(&step);
+        assert_kept(&node);
+    }
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    assert_kept(&Served::start(&format!("--restore {url}")));
+}
+
+#[test]
+fn apply_keeps_a_denial_whose_name_an_undeleted_topic_has_taken() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("topic delete payroll --now\ntopic create other\ntopic delete other\ntopic undelete other --as payroll");
+    std::fs::write(node.files.path().join("file.toml"), "acls = []").unwrap();
+    assert!(node.run_as("root", "apply file.toml --delete acls").unwrap_err().contains("is kept"));
+}
+
+#[test]
+fn a_mirror_does_not_name_a_denial_that_was_removed_as_a_protection() {
+    let (source, node) = (Served::start(""), start(""));
+    source.run("acl allow --user bob --operation read --topic *");
+    assert!(node.run(&mirror_of(&source)).contains("these ACLs keep users"));
+    node.run("acl remove --user bob --operation read --topic payroll");
+    let status = wait(|| node.run("mirror status"), |status| status.contains("were removed here"));
+    assert!(!status.contains("these ACLs keep users"), "{status}");
+}
+
+#[test]
+fn the_audit_log_says_that_a_new_user_inherits_a_role() {
+    let node = Served::start("");
+    node.run("role add staff eve\nuser create eve --password-file password");
+    node.wait_for_line(&["a new user inherits the ACLs", "eve"]);
+}
+
+#[test]
+fn records_wait_while_the_source_hides_what_their_topic_inherits() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("acl allow --user cy --operation describe-configs --topic *\nacl allow --user cy --operation describe,describe-configs --cluster");
+    source.run("topic create logs");
+    node.run(&super::failovers::mirror_as("cy", &source));
+    node.run("topic consume payroll -n 1");
+    source.run("acl deny --user cy --operation describe-configs --topic payroll");
+    let status = || node.run_as("root", "mirror status").unwrap_or_else(|it| it);
+    wait(status, |status| {
+        status.lines().any(|line| line.contains("partition 0 of payroll") && line.contains("its settings"))
+    });
+    source.produce("payroll", "later");
+    // The other topic keeps the fetcher running, and each ACL takes a further survey.
+    for user in ["first", "second", "third"] {
+        source.run(&format!("acl allow --user {user} --operation read --topic logs"));
+        wait(|| node.run("acl list"), |acls| acls.contains(user));
+    }
+    assert!(!node.run("topic consume payroll -e").contains("later"));
 }

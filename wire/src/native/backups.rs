@@ -7,6 +7,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
 use super::mirror::MirrorOptions;
+use super::permissions::AclEntry;
 use super::storage::BackupReport;
 use crate::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 
@@ -33,8 +34,10 @@ pub enum BackupRequest {
     /// Makes the source of a drill's mirror `name` seem to be lost. If there is no such mirror, it is created without topics, with the
     /// source of the mirror `of`. Returns [`BackupResponse::Done`].
     DisconnectMirror { of: String, name: String },
-    /// Returns [`BackupResponse::Names`] with those that no topic has, and whose ACLs still protect records in the trash or in copies.
+    /// Returns [`BackupResponse::Names`] with those of deleted topics, whose ACLs still protect records in the trash or in copies.
     ListFormerNames,
+    /// Returns [`BackupResponse::Acls`] with the denials that mirrors have added, and on which their grants rely.
+    ListMirrorDenials,
 }
 
 impl BackupRequest {
@@ -47,6 +50,7 @@ impl BackupRequest {
                 | Self::ListBackups
                 | Self::DescribeMirror(_)
                 | Self::ListFormerNames
+                | Self::ListMirrorDenials
         )
     }
 }
@@ -61,6 +65,7 @@ pub enum BackupResponse {
     List(BackupList),
     Mirror(Box<MirrorDetails>),
     Names(Vec<String>),
+    Acls(Vec<AclEntry>),
 }
 
 bodies! {
