@@ -306,8 +306,14 @@ impl Catalog {
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
                     has_later_originals: false,
-                    // A mirror keeps the copies of an earlier topic closed under a qualified name.
-                    has_reused_name: !self.mirrors().topics.contains_key(id) && self.denies_copies(name),
+                    // A mirror that copies ACLs keeps the copies of an earlier topic closed under a qualified name.
+                    has_reused_name: self.denies_copies(name)
+                        && !self
+                            .mirrors()
+                            .topics
+                            .get(id)
+                            .and_then(|it| self.mirrors().by_name.get(&it.mirror))
+                            .is_some_and(|it| it.spec.copies_access),
                     unrelated: SortedSet::new(),
                     share_groups: SortedMap::new(),
                     wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT

@@ -161,12 +161,15 @@ impl Service<'_> {
         mut queue: GroupOffsets,
         complete: &SortedSet<TopicId>,
     ) -> Option<(String, Committed)> {
+        let is_unused = queue.offsets.is_empty();
         let failed = |error| match error {
             QueueError::NotLeader
             | QueueError::Loading
             | QueueError::Unavailable
             | QueueError::UnknownPartition => None,
             QueueError::NotEmpty => Some(Committed::InUse),
+            // Nothing is lost.
+            _ if is_unused => Some(Committed::InUse),
             error => Some(Committed::Refused(format!("{error:?}"))),
         };
         let (partitions, states) = match self.host.call_queue(&queue.group, QueueAction::Describe).await {

@@ -274,8 +274,8 @@ impl Service<'_> {
             // A new user's deny ACLs must be here before it can log in.
             if !lacks_acls {
                 problems.extend(self.copy_users(client, mirror, &metadata, &mut notes).await.err());
-                has_revocations &= problems.is_empty() || !gate::has_users(&self.host.catalog(), mirror);
             }
+            has_revocations &= problems.is_empty() || !gate::has_users(&self.host.catalog(), mirror);
             session.lacks_revocations.set(!has_revocations);
             if has_revocations && self.is_current(mirror) {
                 session.access_copied_at.set(Some(began));

@@ -29,6 +29,9 @@ const CLUSTER: i8 = 4;
 /// The longest time between two checks after which records need not wait for a survey.
 const INTERRUPTION_MAX: Duration = Duration::from_secs(10);
 
+/// Records also wait if no survey has got as far as the revocations for this long.
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(60);
+
 const HIDDEN: &str = "its records wait, because the source's revocations cannot be read; allow the mirror's user `describe` on that cluster, or create the mirror with --no-access";
 const STALE: &str = "a mirror has copied these ACLs, and none follows their revocation any more";
 const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
@@ -196,7 +199,9 @@ impl Service<'_> {
         let session = self.session(&mirror);
         let is_current =
             || session.access_copied_at.get().is_some_and(|at| at + SURVEY_INTERVAL > requested_at);
-        if is_current() || !is_interrupted && !session.lacks_revocations.get() {
+        let is_working = !session.lacks_revocations.get()
+            && session.access_copied_at.get().is_some_and(|at| at + SURVEY_AGE_MAX > requested_at);
+        if is_current() || !is_interrupted && is_working {
             return Ok(());
         }
         let mut copier = session.copier.lock().await;

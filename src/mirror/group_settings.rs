@@ -105,7 +105,10 @@ impl Service<'_> {
             return Ok(false);
         }
         match self.host.call_queue(group, QueueAction::Describe).await.0 {
-            QueueGroupResponse::Described(queue) => Ok(self.has_own_topics(&queue.partitions)),
+            QueueGroupResponse::Described(queue) => {
+                let is_own = |topic| self.host.catalog().mirrors().unpromoted(topic).is_none();
+                Ok(queue.partitions.iter().any(|it| is_own(it.partition.topic)))
+            }
             QueueGroupResponse::Failed(
                 QueueError::NotLeader | QueueError::Loading | QueueError::Unavailable,
             ) => Err(format!("the coordinator of group {group:?} is not ready")),

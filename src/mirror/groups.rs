@@ -39,15 +39,16 @@ pub(crate) struct Group {
     pub(crate) has_members: bool,
     /// Why its offsets are not known, such as an open transaction.
     pub(crate) problem: Option<String>,
+    /// It is a queue without offsets in any topic, which may wait for one that was created again.
+    is_unused: bool,
     /// The partitions in which a queue has no lag.
     finished: SortedSet<PartitionId>,
 }
 
 impl Group {
-    /// A queue without offsets may wait for a topic that was created again.
     fn is_copied(&self, mirror: &Mirror) -> bool {
         !self.offsets.offsets.is_empty()
-            || self.is_queue
+            || self.is_unused
                 && mirror.scratch.is_none()
                 && mirror.options.is_for_all_topics(&mirror.spec.topics)
     }
@@ -95,12 +96,13 @@ impl Service<'_> {
                         is_queue: is_queue(group),
                         has_members,
                         problem: None,
+                        is_unused: false,
                         finished: SortedSet::new(),
                     },
                 );
             }
             let (queues, listed): (Vec<_>, Vec<_>) = listed.into_iter().partition(is_queue);
-            let mut finished = Vec::new();
+            let (mut finished, mut unused) = (Vec::new(), Vec::new());
             let mut add = |id: &str, code: ErrorCode, offset: Option<(&str, i32, i64, Option<&str>)>| {
                 let Some(group) = groups.get_mut(id) else { return };
                 let partition = offset.map(|(topic, index, ..)| partitions.get(&(Rc::from(topic), index)));
@@ -124,6 +126,8 @@ impl Service<'_> {
                     .await?;
                 for queue in &reply.decode::<DescribeShareGroupOffsetsResponse<'_>>()?.groups {
                     add(&queue.group_id, queue.error_code, None);
+                    let is_unused = queue.error_code == ErrorCode::None && queue.topics.is_empty();
+                    unused.extend(is_unused.then(|| queue.group_id.to_string()));
                     for topic in &queue.topics {
                         let (name, count) = (
                             &*topic.topic_name,
@@ -191,6 +195,9 @@ impl Service<'_> {
                     }
                 }
             }
+            for queue in unused {
+                groups.entry(queue).and_modify(|group| group.is_unused = true);
+            }
             for (queue, id) in finished {
                 groups.entry(queue).and_modify(|group| group.finished.extend([id]));
             }
@@ -250,6 +257,7 @@ mod tests {
             is_queue: true,
             has_members: false,
             problem: None,
+            is_unused: false,
             finished: SortedSet::from_iter([ids[1]]),
         };
         queue.skip_finished_jobs(&ids.map(|id| (id, Offset(9))).into_iter().collect());

@@ -155,7 +155,8 @@ impl Cache {
 
     /// Returns the offset whose read has met damage, or has not succeeded for some time.
     pub(crate) fn unreadable(&self, now: Mono) -> Option<Offset> {
-        self.unread.filter(|&(_, from)| from <= now).map(|(offset, _)| offset)
+        let (offset, from) = self.unread?;
+        (from <= now && (self.reading.contains(&offset) || self.retry_at >= Some(from))).then_some(offset)
     }
 
     pub(crate) const fn deadline(&self) -> Option<Mono> {

@@ -163,7 +163,11 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         let mut prefixes = Vec::new();
         if let Some((name, _)) = targets.iter().find(|(_, topic)| Some(&topic.id) == topic_id.as_ref()) {
             origin.topic.clone_from(name);
-        } else {
+        } else if sources
+            .get(&origin.topic)
+            .and_then(Option::as_ref)
+            .is_none_or(|it| Some(&it.id) != topic_id.as_ref())
+        {
             prefixes = request.mirror_prefixes(&origin.topic, &sources);
             origin.topic.insert_str(0, prefixes.first().unwrap_or(&""));
         }
@@ -231,11 +235,14 @@ impl Redrive<'_> {
 
     /// Returns the prefixes that a mirror may have given to a letter's `topic` and to the dead-letter topic. One may be empty.
     fn mirror_prefixes<'a>(&self, topic: &str, sources: &'a Sources) -> Vec<&'a str> {
-        let names = sources.keys().filter(|name| self.topic.is_none_or(|wanted| wanted == *name));
-        names
-            .filter_map(|name| name.strip_suffix(topic))
-            .filter(|it| self.dead_letter_topic.starts_with(it))
-            .collect()
+        let prefixes = sources.keys().filter_map(|name| name.strip_suffix(topic));
+        let mut prefixes = Vec::from_iter(prefixes.filter(|it| self.dead_letter_topic.starts_with(it)));
+        if let Some(wanted) = self.topic.filter(|_| prefixes.len() > 1) {
+            // The letter may as well be from the topic without a prefix, which has other readers.
+            prefixes
+                .retain(|it| wanted.strip_suffix(topic) == Some(it) && (it.is_empty() || self.unprotected));
+        }
+        prefixes
     }
 
     /// Returns the letters that were sent before, if the journal exists.
@@ -330,7 +337,7 @@ fn obstacle(
     }
     if prefixes.len() > 1 {
         return Some(
-            "a mirror may have given its topic a prefix; name the topic to send it to with --topic"
+            "a mirror may have given its topic a prefix; name the topic with --topic, and add --unprotected if that has the prefix"
                 .to_owned(),
         );
     }

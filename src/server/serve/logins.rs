@@ -35,11 +35,15 @@ pub(super) fn random_bytes() -> Result<[u8; 32], ServeError> {
     Ok(secret)
 }
 
-/// Warns if a single node locks out all clients, or if changes of rights leave no trace.
-pub(super) fn warn_of_access(setup: &Setup, catalog: &Catalog) {
-    if setup.logins != Demand::Off && !tracing::enabled!(target: AUDIT_TARGET, tracing::Level::INFO) {
+/// Warns if changes of rights leave no trace.
+pub(super) fn warn_if_unaudited() {
+    if !tracing::enabled!(target: AUDIT_TARGET, tracing::Level::INFO) {
         warn!("the audit log omits changes at this log level; add {AUDIT_TARGET}=info to --log");
     }
+}
+
+/// Warns if a single node locks out all clients.
+pub(super) fn warn_if_locked_out(setup: &Setup, catalog: &Catalog) {
     if is_locked_out(setup, catalog) {
         warn!(
             "nobody can log in, for there is no user: name the first with --super-user and --super-user-password-file"

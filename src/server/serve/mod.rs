@@ -303,7 +303,10 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
 
     let user_rules = logins::user_rules(setup, tls.as_deref());
     if user_rules.is_none() {
-        logins::warn_of_access(setup, &booted.catalog);
+        logins::warn_if_locked_out(setup, &booted.catalog);
+    }
+    if user_rules.is_some() || setup.logins != ringmain_access::login::Demand::Off {
+        logins::warn_if_unaudited();
     }
     let provider = setup.oidc.clone().map(|settings| Arc::new(Provider::new(settings, &options.data_dir)));
     let leader_epoch = booted.leader_epoch();

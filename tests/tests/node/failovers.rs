@@ -401,3 +401,19 @@ fn a_queue_follows_its_source_backwards() {
     west.run("mirror promote dr");
     assert_eq!(consume(&west, "--queue mailers -e"), [2, 3]);
 }
+
+#[test]
+fn a_queue_keeps_the_settings_that_it_gets_after_the_promotion_of_its_topic() {
+    let (east, west) = start();
+    east.run("topic create logs\ngroup configure mailers --set share.delivery.count.limit=9");
+    east.run("group seek mailers --queue --topic orders --to 1");
+    west.run(&format!("{}\nmirror promote dr --topics orders", mirror_as("root", &east)));
+    west.run("group configure mailers --set share.delivery.count.limit=7");
+    // Creating it again surveys the source.
+    west.run(&mirror_as("root", &east));
+    let settings = west.run("group configure mailers");
+    assert!(
+        settings.lines().any(|line| line.split_whitespace().take(2).eq(["share.delivery.count.limit", "7"])),
+        "{settings}"
+    );
+}

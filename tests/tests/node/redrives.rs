@@ -87,8 +87,8 @@ fn a_queue_that_is_promoted_with_a_prefix_keeps_its_settings_and_redrives_its_le
         "mirror promote dr\ntopic create jobs\ntopic alter east.dead --set acl.inherit.from=east.jobs,jobs",
     );
     assert!(west.run("group redrive workers --dry-run").contains("may have given its topic a prefix"));
-    west.run(
-        "group redrive workers --topic east.jobs\ntopic alter east.dead --set acl.inherit.from=east.jobs",
+    assert!(west.run("group redrive workers --topic east.jobs").contains("not matching: 1"));
+    west.run("group redrive workers --unprotected --topic east.jobs\ntopic alter east.dead --set acl.inherit.from=east.jobs",
     );
     let report = west.run("group redrive workers");
     assert!(report.contains("already sent: 1"), "{report}");

@@ -102,9 +102,9 @@ impl Coordinator {
                 return Ok(self.save_share_partition(now, name, *save, true));
             }
             CoordinatorOperation::BeginAtStart => {
-                self.check_share_capacity(name, 1)?;
-                let is_new = group.is_none_or(|group| !group.begins_at_start);
-                return Ok((DONE, Vec::from_iter(is_new.then_some(ShareRecord::BeginsAtStart))));
+                self.check_share_capacity(name, usize::from(group.is_none()))?;
+                // An earlier append of it may have failed.
+                return Ok((DONE, vec![ShareRecord::BeginsAtStart]));
             }
             CoordinatorOperation::Client(action) => action,
         };
@@ -176,15 +176,16 @@ impl Coordinator {
                 };
                 begins_at_start |= group.is_some_and(|group| group.partitions.keys().any(is_deleted));
                 // Its jobs must not be skipped because a Kafka client is the first to ask for them.
-                let is_awaited = group
-                    .zip(catalog.topic_of(partition))
-                    .is_some_and(|(group, topic)| group.members.awaited.contains(&topic.name));
-                if (begins_at_start || is_awaited) && prefers_earliest.is_some() {
+                if begins_at_start && prefers_earliest.is_some() {
                     initial.next = log_start;
                 }
                 begins_at_start |= prefers_earliest == Some(true);
-                let topic_partitions =
-                    partitions_at_first_use(group, partition.topic).unwrap_or(topic_partitions);
+                // All partitions of a topic that was created after the subscription count as added.
+                let is_awaited = group
+                    .zip(catalog.topic_of(partition).filter(|_| prefers_earliest.is_some()))
+                    .is_some_and(|(group, topic)| group.members.awaited.contains(&topic.name));
+                let topic_partitions = partitions_at_first_use(group, partition.topic)
+                    .unwrap_or(if is_awaited { 0 } else { topic_partitions });
                 // All records of an added partition were written after the group began.
                 let is_added = partition.index.0 >= topic_partitions;
                 let state = if is_added { ShareSnapshot::starting_at(Offset::ZERO) } else { initial };
