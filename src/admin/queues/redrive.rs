@@ -237,7 +237,7 @@ impl Redrive<'_> {
     fn mirror_prefixes<'a>(&self, topic: &str, sources: &'a Sources) -> Vec<&'a str> {
         let prefixes = sources.keys().filter_map(|name| name.strip_suffix(topic));
         let mut prefixes = Vec::from_iter(prefixes.filter(|it| self.dead_letter_topic.starts_with(it)));
-        if let Some(wanted) = self.topic.filter(|_| prefixes.len() > 1) {
+        if let Some(wanted) = self.topic.filter(|wanted| prefixes.len() > 1 || *wanted == topic) {
             // The letter may as well be from the topic without a prefix, which has other readers.
             prefixes
                 .retain(|it| wanted.strip_suffix(topic) == Some(it) && (it.is_empty() || self.unprotected));
