@@ -156,11 +156,15 @@ impl Service<'_> {
             };
             let (with_letters, of_drill) =
                 (topics_with(&|it| it.may_have_letters), topics_with(&|_| revocations::are_copied(mirror)));
-            let mut unprotected = self.check_originals(&mut client, (mirror, address), with_letters).await;
+            let mut unprotected = self.check_letters(&mut client, (mirror, address), with_letters).await;
             unprotected.extend(self.check_revocations(&mut client, (mirror, address), of_drill).await);
             let mut outdated = None;
             if results.iter().any(|(_, result)| result.is_ok()) {
-                outdated = self.check_access_current(&mut client, (mirror, address), &mut access).await.err();
+                let fetched = results.iter().map(|(follower, _)| follower.borrow().log.partition.topic);
+                outdated = self
+                    .check_access_current(&mut client, (mirror, address), fetched, &mut access)
+                    .await
+                    .err();
             }
             for (follower, result) in results {
                 let topic = Rc::clone(&follower.borrow().name.0);

@@ -4,21 +4,21 @@
 use core::time::Duration;
 use std::rc::Rc;
 
-use ringmain_access::permissions::{ANY, Acl, further_shared_grants};
-use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_access::permissions::Acl;
+use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::time::Mono;
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 
 use crate::access::all_acls;
 use crate::admin::some_of;
 use crate::controller::SURVEY_INTERVAL;
-use crate::revocations::describe_opening;
 use crate::source::Client;
 use crate::topics::TOPICS_PER_REQUEST;
 use crate::{Result, Service};
@@ -40,6 +40,8 @@ const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
 #[derive(Default)]
 pub(crate) struct AccessCheck {
     at: Option<Mono>,
+    /// The topics that the mirror had then.
+    topics: SortedSet<TopicId>,
     /// The topics that may have more readers here than at the source, and why.
     pub(crate) open: SortedMap<Rc<str>, String>,
 }
@@ -89,12 +91,16 @@ impl Service<'_> {
         &self,
         client: &mut Client,
         (mirror, address): (&Mirror, &Rc<str>),
+        mut fetched: impl Iterator<Item = TopicId>,
         checked: &mut AccessCheck,
     ) -> Result<()> {
         let (now, name) = (self.host.now().mono, &mirror.spec.name);
-        if checked.at.is_some_and(|at| now < at + SURVEY_INTERVAL) {
+        if checked.at.is_some_and(|at| now < at + SURVEY_INTERVAL)
+            && fetched.all(|id| checked.topics.contains(&id))
+        {
             return Ok(());
         }
+        let topics = self.host.catalog().topics_of_mirror(name).map(|(topic, _)| topic.id).collect();
         self.check_acls_visible(client, mirror, address).await?;
         // A backlog must not overtake the revocations that were made before its records were written. A source's broker that takes over
         // from another is no interruption.
@@ -108,7 +114,7 @@ impl Service<'_> {
                 format!("its records wait until the source's ACLs and users are copied: {error}")
             })?;
         }
-        checked.open = self.find_open_topics(client, mirror, address).await?;
+        checked.open = self.find_open_topics(client, (mirror, address)).await?;
         if has_grants(&self.host.catalog(), mirror) {
             // A partition that waits has no leader most of the time.
             let followers = [Some(address), None].into_iter().flat_map(|at| self.followers_at(name, at));
@@ -120,43 +126,26 @@ impl Service<'_> {
                 );
             }
         }
-        checked.at = Some(self.host.now().mono);
+        (checked.at, checked.topics) = (Some(self.host.now().mono), topics);
         self.state.access_checked_at.borrow_mut().insert(name.clone(), self.host.now().mono);
         Ok(())
     }
 
-    /// A reversed mirror of some topics leaves the old primary's prefixes and wildcards in place. A user who loses a topic at the source is
-    /// denied it, but denying a role or everybody would lock out others too. Returns the topics that such a grant opens.
-    async fn find_open_topics(
+    /// Returns why the dead letters that have just been fetched for some of these `topics` have to wait. Their originals may be new.
+    pub(crate) async fn check_letters(
         &self,
         client: &mut Client,
-        mirror: &Mirror,
-        address: &Rc<str>,
-    ) -> Result<SortedMap<Rc<str>, String>> {
-        let Mirror { spec, options, .. } = mirror;
-        let applies = spec.copies_access
-            && options.limits_acls(&spec.topics)
-            && options.is_on_origin
-            && self.is_reversed(mirror);
-        if !applies || !self.host.node.role().await.enforces_acls {
-            return Ok(SortedMap::new());
+        source: (&Mirror, &Rc<str>),
+        topics: SortedMap<Rc<str>, TopicId>,
+    ) -> SortedMap<Rc<str>, String> {
+        let mut waiting = self.check_originals(client, source, topics.clone()).await;
+        if waiting.len() < topics.len() {
+            match self.find_open_topics(client, source).await {
+                Ok(open) => waiting.extend(open),
+                Err(error) => waiting.extend(topics.into_keys().map(|name| (name, error.clone()))),
+            }
         }
-        let Some(source) = self.describe_acls(client, address).await? else { return Ok(SortedMap::new()) };
-        let catalog = self.host.catalog();
-        let topics = || catalog.topics_of_mirror(&spec.name).map(|(topic, _)| topic);
-        let names = topics().filter(|it| !catalog.is_journal(&it.name)).map(|it| it.name.clone()).collect();
-        let is_wide = |acl: &&Acl| !acl.is_allowed || acl.is_prefix || acl.name == ANY;
-        let local = catalog.permissions().iter().filter(is_wide).cloned().collect();
-        let grants = further_shared_grants(&source.supported, &local, &names);
-        let grants: SortedMap<&str, &Acl> = grants.iter().map(|acl| (&*acl.name, acl)).collect();
-        let describe = |topic: &Topic| {
-            let original = topic.originals().find_map(|name| grants.get(name));
-            let original = original
-                .map(|acl| format!("it has records of {:?}, and {}", acl.name, describe_opening(acl)));
-            let problem = grants.get(&*topic.name).map(|acl| describe_opening(acl)).or(original)?;
-            Some((topic.name.as_str().into(), format!("its records wait: {problem}")))
-        };
-        Ok(topics().filter_map(describe).collect())
+        waiting
     }
 
     /// Fails if the source no longer shows its ACLs to a mirror whose earlier grants are in force here. Revocations would not arrive.

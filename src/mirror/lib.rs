@@ -41,6 +41,7 @@ mod starts;
 mod tokens;
 mod topics;
 mod users;
+mod wide_grants;
 
 pub use service::{Service, State};
 pub use tokens::Tokens;

@@ -99,14 +99,24 @@ impl<'a> Moved<'a> {
         let is_copied = |&(acl, state): &(&Acl, &AclState)| {
             !acl.is_allowed || *state == AclState::Present && catalog.permissions().has(acl)
         };
-        let copied = related
+        let copied: SortedSet<Acl> = related
             .flat_map(|it| mirrors.acls_of(it))
             .filter(is_copied)
             .map(|(acl, _)| acl.clone())
             .collect();
         let originals = copies.keys().cloned().collect();
-        let mut lost = denials_to_keep(source, &copied, &originals);
-        lost.extend(further_shared_grants(source, &copied, &originals));
+        // Whoever has been limited to some addresses has lost the others.
+        let is_narrowed = |acl: &Acl| {
+            let is_wider = |it: &Acl| {
+                (it.is_allowed, &it.principal, &*it.host) == (true, &acl.principal, ANY)
+                    && it.is_for_reading()
+                    && for_each_of(acl, &originals).any(|literal| it.is_for_topic(&literal.name))
+            };
+            acl.is_allowed && acl.host != ANY && acl.is_for_reading() && copied.iter().any(is_wider)
+        };
+        let kept = source.iter().filter(|acl| !is_narrowed(acl)).cloned().collect();
+        let mut lost = denials_to_keep(&kept, &copied, &originals);
+        lost.extend(further_shared_grants(&kept, &copied, &originals));
         let (everybody, expanded) = (format!("{USER}{ANY}"), without_memberships(source));
         let readers = |topic: &str| -> SortedSet<&String> {
             let grants = expanded.iter().filter(|acl| acl.is_allowed && acl.is_for_reading());

@@ -38,7 +38,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
             partition.problem.as_ref().filter(|it| it.starts_with(UNREADABLE_OFFSET))
         {
             let advice = format!(
-                "see: ringmain cluster health; to give those jobs up: ringmain group seek {name} --topic {topic} -p {index} --to OFFSET"
+                "see: ringmain cluster health; to pass over a damaged batch, if the log goes on after it: ringmain group seek {name} --topic {topic} -p {index} --to OFFSET"
             );
             add("unreadable", true, format!("{topic}/{index} delivers no further jobs: {problem}"), advice);
         } else if let Some(problem) =

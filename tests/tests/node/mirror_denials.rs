@@ -1,7 +1,7 @@
 //! What keeps a standby's records closed when its source hides changes, or when `apply` runs with an older file.
 
 use super::cluster::wait;
-use super::copies::{mirror_of, readers, start};
+use super::copies::{SECRET, mirror_of, readers, start};
 use super::failovers::{mirror_as, wait_for_status};
 use super::reused_names::{DEAD_LETTER, create_users};
 use super::served::Served;
@@ -45,4 +45,56 @@ fn the_status_names_all_rights_that_the_readers_of_dead_letters_need() {
 #[test]
 fn a_log_level_that_omits_the_audit_entries_gets_a_warning() {
     Served::start("--log warn").wait_for_line(&["the audit log omits changes"]);
+}
+
+#[test]
+fn letters_from_a_topic_of_the_promoted_cluster_wait_while_a_wildcard_would_open_them() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run(&format!("{DEAD_LETTER}\ntopic consume dead -n 1"));
+    new.run(&format!("{} --topics payroll,dead\nmirror promote m\ntopic create hr", mirror_of(&old)));
+    new.produce("hr", "review");
+    new.run("group configure reviews --dead-letter-topic dead\ntopic consume hr --queue reviews -n 1 --ack reject\ntopic consume dead -n 2");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    wait_for_status(&old, r#"it has records of "hr", and User:cy may read it here"#);
+    assert!(!old.run("topic consume dead -e").contains("review"));
+    old.run("acl deny --user cy --operation read --topic hr");
+    wait(|| old.run("topic consume dead -e"), |letters| letters.contains("review"));
+}
+
+#[test]
+fn the_wildcard_of_one_source_opens_no_letters_of_another() {
+    let (first, second, node) = (Served::start(""), start(""), Served::start(""));
+    first.run("acl allow --user bob --operation read --topic *");
+    second.run(&format!(
+        "{DEAD_LETTER}\ntopic consume dead -n 1\nacl allow --user bob --operation read --topic dead"
+    ));
+    node.run(&format!("{}\n{} --topics dead", mirror_as("root", &first), mirror_of(&second)));
+    wait_for_status(&node, r#"it has records of "payroll", and User:bob may read it here"#);
+    assert!(!node.run("topic consume dead -e").contains(SECRET));
+    node.run("acl allow --user bob --operation read --topic payroll");
+    wait(|| node.run("topic consume dead -e"), |letters| letters.contains(SECRET));
+}
+
+#[test]
+fn records_wait_while_an_old_primary_lacks_a_limit_to_some_addresses() {
+    let (old, new) = (start(""), Served::start(""));
+    new.run(&format!("{} --topics payroll\nmirror promote m", mirror_of(&old)));
+    new.run("acl remove --user cy --operation read --topic payroll\nacl allow --user cy --operation read --topic payroll --host 127.0.0.9");
+    new.produce("payroll", "later");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    wait_for_status(&old, "User:cy may read it here");
+    assert!(!old.run("topic consume payroll -e").contains("later"));
+}
+
+#[test]
+fn letters_lose_a_reader_whom_the_source_limits_to_another_address_after_the_promotion_of_their_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(&format!("{DEAD_LETTER}\nacl allow --user cy --operation read --topic dead"));
+    node.run(&format!("{}\nmirror promote m --topics payroll --force", mirror_of(&source)));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    source.run("acl allow --user cy --operation read --topic payroll --host 127.0.0.9\nacl remove --user cy --operation read --topic *");
+    wait(|| readers(&node, "dead"), Vec::is_empty);
 }
