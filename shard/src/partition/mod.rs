@@ -533,7 +533,7 @@ impl Partition {
         self.tail.evict(log_position, self.flushed_durably);
     }
 
-    /// Removes and returns the in-memory batches that are durably compacted in segments, so that readers get the compacted data.
+    /// Removes and returns the in-memory batches that are durably compacted in segments, where readers get them.
     pub fn evict_compacted(&mut self) -> Tail {
         self.evict_flushed_below(self.segments.compacted_upto())
     }
@@ -556,10 +556,13 @@ impl Partition {
         if offset < self.log_start || offset > self.high_watermark {
             return Err(Reason::OffsetOutOfRange);
         }
-        if self.tail.starts_at_or_before(offset) || self.in_memory_from() <= offset {
+        let is_in_memory = self.tail.starts_at_or_before(offset) || self.in_memory_from() <= offset;
+        if is_in_memory && offset >= self.flushed_end {
             return Ok(Located::Tail);
         }
-        Ok(self.segments.at(offset).map_or(Located::Tail, |extent| Located::Segment(*extent)))
+        // Memory may still have records that a rewritten segment has dropped.
+        let extent = self.segments.at(offset).filter(|extent| !is_in_memory || extent.revision > 0);
+        Ok(extent.map_or(Located::Tail, |extent| Located::Segment(*extent)))
     }
 
     fn rebuild_producers(&mut self) {

@@ -103,8 +103,10 @@ fn truncation_cuts_a_compacted_segment_between_its_own_batches() {
     partition.settled(extent(0));
     partition.segments.close();
     assert_eq!(partition.cut_at(Offset(4)), Some(Offset(4)), "memory knows");
+    assert_eq!(partition.locate(Offset(0)), Ok(Located::Tail));
     assert!(partition.compacted(&[extent(0)], extent(1), None));
     assert_eq!(partition.cut_at(Offset(4)), None, "only the segment does");
+    assert_eq!(partition.locate(Offset(0)), Ok(Located::Segment(extent(1))), "memory has erased values");
 }
 
 #[test]
