@@ -11,12 +11,14 @@ use ringmain_queues::{ClientFetch, Fetched, Key, SessionRequest};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::ids::{Offset, PartitionId, ShardId};
 use ringmain_wire::native::queues::{
-    JobFailure, MEMBER_ID_BYTES_MAX, QueueError, QueueFetchRequest, QueueFetchResponse, QueueGroupRequest,
-    QueueGroupResponse, QueuePartition,
+    JobFailure, MEMBER_ID_BYTES_MAX, QueueAction, QueueError, QueueFetchRequest, QueueFetchResponse,
+    QueueGroupRequest, QueueGroupResponse, QueuePartition,
 };
-use ringmain_wire::peer::queues::{CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply};
+use ringmain_wire::peer::queues::{
+    CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply, ShareSnapshot,
+};
 
 use super::{Origin, Task, routing, run_on};
 use crate::host::ShardHost;
@@ -57,6 +59,10 @@ struct PendingGroups {
     reply: Reply,
     responses: Vec<(Arc<str>, QueueGroupResponse)>,
     missing: usize,
+    may_forward: bool,
+    /// The seeks that wait for their partitions' leaders, by the index of the group. A queue would skip the records that are written below
+    /// an offset beyond the end.
+    seeks: SortedMap<usize, SortedMap<PartitionId, Offset>>,
 }
 
 fn check_group(state: &ShardState, group: &str) -> Result<(), QueueError> {
@@ -198,54 +204,88 @@ pub fn group_requests(
         reply: Reply { key: connection.reserve_response(), context },
         responses: Vec::new(),
         missing: 0,
+        may_forward,
+        seeks: SortedMap::new(),
     };
     for (index, QueueGroupRequest { group, action }) in requests.into_iter().enumerate() {
         let (error, group) = (check_group(&host.state, &group).err(), Arc::<str>::from(group));
         pending
             .responses
             .push((group.clone(), QueueGroupResponse::Failed(error.unwrap_or(QueueError::Unavailable))));
-        if error.is_none() {
-            pending.missing += 1;
-            routing::send_to_coordinator(
-                host,
-                Origin::Client(ticket, index),
-                group,
-                CoordinatorOperation::Client(action),
-                may_forward,
-            );
+        match action {
+            _ if error.is_some() => {}
+            QueueAction::AlterOffsets(offsets) => {
+                // The last offset of a partition counts. The coordinator refuses invalid ones.
+                let offsets = SortedMap::from_iter(offsets);
+                for (&partition, &offset) in &offsets {
+                    if offset > Offset::ZERO && host.state.catalog.visible_topic_of(partition).is_some() {
+                        let key = Key { partition, group: group.clone() };
+                        pending.describe(host, (ticket, index), key, (0, ShareSnapshot::starting_at(offset)));
+                    }
+                }
+                pending.seeks.insert(index, offsets);
+            }
+            action => pending.send(host, (ticket, index), action),
         }
     }
     respond_if_complete(host, ticket, pending);
     Flow::Next
 }
 
+impl PendingGroups {
+    fn send(&mut self, host: &mut ShardHost, (ticket, index): (u64, usize), action: QueueAction) {
+        let (group, operation) = (self.responses[index].0.clone(), CoordinatorOperation::Client(action));
+        routing::send_to_coordinator(host, Origin::Client(ticket, index), group, operation, self.may_forward);
+        self.missing += 1;
+    }
+
+    /// Asks a partition's leader for the progress with this token and state.
+    fn describe(
+        &mut self,
+        host: &mut ShardHost,
+        (ticket, index): (u64, usize),
+        key: Key,
+        (token, state): (u64, ShareSnapshot),
+    ) {
+        let operation = ShareOperation::Leader(LeaderOperation::Describe(token, state));
+        host.data.queues.send(Origin::Description(ticket, index), key, operation, true);
+        self.missing += 1;
+    }
+}
+
 /// Handles a coordinator's reply. For a description, it asks the partitions' leaders for their progress.
 pub(super) fn handle_group_reply(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
     let mut pending = take_pending(host, ticket);
-    let (group, slot) = &mut pending.responses[index];
     match reply {
         ShareReply::Client(response, states) => {
             if let QueueGroupResponse::Described(description) = &response {
-                for (described, (token, state)) in description.partitions.iter().zip(states) {
-                    let key = Key { partition: described.partition, group: group.clone() };
-                    let operation = ShareOperation::Leader(LeaderOperation::Describe(token, state));
-                    host.data.queues.send(Origin::Description(ticket, index), key, operation, true);
-                    pending.missing += 1;
+                for (described, state) in description.partitions.iter().zip(states) {
+                    let key =
+                        Key { partition: described.partition, group: pending.responses[index].0.clone() };
+                    pending.describe(host, (ticket, index), key, state);
                 }
             }
-            *slot = response;
+            pending.responses[index].1 = response;
         }
-        ShareReply::Failed(error) => *slot = QueueGroupResponse::Failed(error),
+        ShareReply::Failed(error) => pending.responses[index].1 = QueueGroupResponse::Failed(error),
         _ => {}
     }
     respond_if_complete(host, ticket, pending);
 }
 
-/// Handles a leader's part of a description. If it has failed, the coordinator's figures remain, without a lag.
+/// Handles a leader's part of a description. If it has failed, the coordinator's figures remain, without a lag, and a seek fails.
 pub(super) fn handle_progress(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
     let mut pending = take_pending(host, ticket);
     let has_timers = matches!(reply, ShareReply::Progress(_));
-    if let (
+    if let Some(offsets) = pending.seeks.get_mut(&index) {
+        if let ShareReply::Progress(progress) | ShareReply::Truncated(progress) = reply {
+            offsets.entry(progress.partition).and_modify(|offset| *offset = progress.start.min(*offset));
+        } else {
+            pending.seeks.remove(&index);
+            let error = if let ShareReply::Failed(error) = reply { error } else { QueueError::Unavailable };
+            pending.responses[index].1 = QueueGroupResponse::Failed(error);
+        }
+    } else if let (
         ShareReply::Progress(progress) | ShareReply::Truncated(progress),
         QueueGroupResponse::Described(description),
     ) = (reply, &mut pending.responses[index].1)
@@ -267,7 +307,12 @@ fn take_pending(host: &mut ShardHost, ticket: u64) -> PendingGroups {
     PendingGroups { missing: pending.missing - 1, ..pending }
 }
 
-fn respond_if_complete(host: &mut ShardHost, ticket: u64, pending: PendingGroups) {
+fn respond_if_complete(host: &mut ShardHost, ticket: u64, mut pending: PendingGroups) {
+    if pending.missing == 0 {
+        for (index, offsets) in core::mem::take(&mut pending.seeks) {
+            pending.send(host, (ticket, index), QueueAction::AlterOffsets(offsets.into_iter().collect()));
+        }
+    }
     if pending.missing > 0 {
         host.data.queues.clients.groups.insert(ticket, pending);
     } else {

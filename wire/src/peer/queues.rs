@@ -191,9 +191,14 @@ impl ShareSnapshot {
         Self { next, leader_epoch: LeaderEpoch(-1), expired: 0, unfinished: Vec::new() }
     }
 
-    /// Returns the state after a seek in a recovery generation. No leader has delivered from it, so its epoch is negative.
+    /// Returns the state after a seek in a recovery generation.
     pub const fn after_seek(next: Offset, generation: i32) -> Self {
-        Self { next, leader_epoch: LeaderEpoch(-2 - generation), expired: 0, unfinished: Vec::new() }
+        Self { next, leader_epoch: Self::seek_epoch(generation), expired: 0, unfinished: Vec::new() }
+    }
+
+    /// Returns the epoch of such a state. No leader has delivered from it, so it is negative.
+    pub const fn seek_epoch(generation: i32) -> LeaderEpoch {
+        LeaderEpoch(-2 - generation)
     }
 
     /// Returns the last epoch whose records the state can refer to, if that is known.

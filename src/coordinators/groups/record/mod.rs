@@ -19,10 +19,11 @@ use ringmain_metadata::catalog::Catalog;
 pub(super) use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_wire::batch::{RecordReader, edit_values};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::peer::queues::ShareSnapshot;
 
 pub(super) use self::consumer::ConsumerRecord;
 use self::fields::{Reader, Writer};
-pub(super) use self::share::{ShareRecord, StoredPartition};
+pub(super) use self::share::{ShareRecord, StoredGroup, StoredPartition};
 pub(super) use self::share_changes::PartitionChanges;
 use super::uncertain_offsets::GroupOffsetKey;
 use super::{Committed, Name};
@@ -220,7 +221,7 @@ impl Record {
 /// Returns a batch of this topic in which committed offsets name no leader epoch, or `None` if it is malformed. For another cluster: a
 /// consumer that has seen an epoch ignores leaders with a lower one.
 ///
-/// The states of share groups lose their epochs too. No group is left beyond records that the backup lacks, whose offsets belong to new
+/// The states of share groups get that of a seek. No group is left beyond records that the backup lacks, whose offsets belong to new
 /// records: it may have an older version of a partition that was unavailable, up to `end_of` that, and its `catalog` may know of a lost disk.
 pub fn for_restored_cluster(
     batch: &[u8],
@@ -230,6 +231,8 @@ pub fn for_restored_cluster(
     /// The positions of the offset and the epoch in a value, after its version.
     const OFFSET: core::ops::Range<usize> = 2..10;
     const EPOCH: core::ops::Range<usize> = 10..14;
+    /// Restored partitions begin in the first recovery generation. In a later one, the offsets may be those of other records.
+    const RESTORED: LeaderEpoch = ShareSnapshot::seek_epoch(0);
     let limit = |id, time, epoch| {
         catalog.restores().reused_since(id, time, epoch).into_iter().fold(end_of(id), Offset::min)
     };
@@ -246,13 +249,13 @@ pub fn for_restored_cluster(
         }
         Ok(Some(Record::Share { record: ShareRecord::Partition(partition, Some(mut stored)), .. })) => {
             stored.state.next = stored.state.next.min(limit(partition, time, LeaderEpoch(-1)));
-            stored.state.leader_epoch = LeaderEpoch(-1);
+            stored.state.leader_epoch = RESTORED;
             value.iter_mut().zip(stored.encode()).for_each(|(byte, new)| *byte = new);
         }
         Ok(Some(Record::Share { record: ShareRecord::Changes(partition, Some(mut changes)), .. })) => {
             let state = &mut changes.added.state;
             (state.next, state.leader_epoch) =
-                (state.next.min(limit(partition, time, LeaderEpoch(-1))), LeaderEpoch(-1));
+                (state.next.min(limit(partition, time, LeaderEpoch(-1))), RESTORED);
             value.iter_mut().zip(changes.encode()).for_each(|(byte, new)| *byte = new);
         }
         _ => {}

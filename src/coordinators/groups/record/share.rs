@@ -2,6 +2,7 @@
 //!
 //! Release 0.3.0 skips the changes, and the fields at the end of a value: timers, and where a group begins.
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::peer::queues::{DeadLetterCause, ShareSnapshot, ShareTimer, UnfinishedRange};
 
@@ -18,14 +19,22 @@ const VALUE_VERSION: i16 = 0;
 /// A record of a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareRecord {
-    /// Whether the group exists.
-    Group(bool),
+    /// The group itself, or a tombstone.
+    Group(Option<StoredGroup>),
     /// Its state in a partition, or a tombstone.
     Partition(PartitionId, Option<StoredPartition>),
     /// The changes since that state, or a tombstone.
     Changes(PartitionId, Option<PartitionChanges>),
-    /// The group exists, and begins at the start of further partitions unless its settings say otherwise.
-    BeginsAtStart,
+}
+
+/// Where a share group begins the partitions in which it has no state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredGroup {
+    /// It begins at the start, unless its settings say otherwise.
+    pub(in crate::groups) begins_at_start: bool,
+    /// The names of the topics that it has used, or subscribed to before they existed. A further topic with one of these names is
+    /// read from its start, whatever the settings say: its jobs have arrived while the group was waiting for them.
+    pub(in crate::groups) topics: SortedSet<String>,
 }
 
 /// The state of a share group in one partition, as its coordinator stores it.
@@ -50,14 +59,7 @@ impl ShareRecord {
             key
         };
         let (mut key, value) = match self {
-            Self::Group(exists) => {
-                (Writer::new(GROUP_KEY), exists.then(|| Writer::new(VALUE_VERSION).finish()))
-            }
-            Self::BeginsAtStart => {
-                let mut value = Writer::new(VALUE_VERSION);
-                value.i8(1);
-                (Writer::new(GROUP_KEY), Some(value.finish()))
-            }
+            Self::Group(stored) => (Writer::new(GROUP_KEY), stored.as_ref().map(StoredGroup::encode)),
             Self::Partition(id, stored) => {
                 (key_of(PARTITION_KEY, id), stored.as_ref().map(StoredPartition::encode))
             }
@@ -78,8 +80,7 @@ impl ShareRecord {
         let mut partition =
             || Ok(PartitionId::new(TopicId(key.uuid()?), PartitionIndex(key.i32()?.cast_unsigned())));
         let record = match kind {
-            GROUP_KEY if matches!(value, Some([_, _, 1, ..])) => Self::BeginsAtStart,
-            GROUP_KEY => Self::Group(value.is_some()),
+            GROUP_KEY => Self::Group(value.map(StoredGroup::decode).transpose()?),
             PARTITION_KEY => {
                 let stored = value.map(StoredPartition::decode).transpose()?;
                 Self::Partition(partition()?, stored.map(|(stored, _)| stored))
@@ -88,6 +89,29 @@ impl ShareRecord {
             _ => return Ok(None),
         };
         Ok(Some((key.text()?.into(), record)))
+    }
+}
+
+impl StoredGroup {
+    /// Estimates the memory of its names.
+    pub(in crate::groups) fn bytes(&self) -> usize {
+        self.topics.iter().map(|name| size_of::<String>() + name.len()).sum()
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut value = Writer::new(VALUE_VERSION);
+        value.i8(self.begins_at_start.into());
+        self.topics.iter().for_each(|name| value.text(name));
+        value.finish()
+    }
+
+    fn decode(value: &[u8]) -> Result<Self, UnreadableRecord> {
+        let (_, mut value) = Reader::new(value, KEY_FLEXIBLE)?;
+        let mut stored = Self { begins_at_start: !value.is_at_end() && value.i8()? == 1, ..Self::default() };
+        while !value.is_at_end() {
+            stored.topics.insert(value.text()?.to_owned());
+        }
+        Ok(stored)
     }
 }
 

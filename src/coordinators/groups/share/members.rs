@@ -4,9 +4,8 @@
 //! assigned all partitions that one node leads. A node without members of its own is assigned to everybody, and a partition with a
 //! [backlog](super::backlog) to all members whose own partitions have none.
 
-use ringmain_metadata::controller::NAME_BYTES_MAX;
 use ringmain_shard::time::Mono;
-use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::queues::{MEMBER_ID_BYTES_MAX, QueueError, QueueHeartbeat, QueueMember};
 
@@ -14,7 +13,6 @@ use super::ShareMetadata;
 use super::backlog::Backlog;
 
 const MEMBERS_MAX: usize = 1_000;
-const AWAITED_MAX: usize = 1_000;
 const JOINING_EPOCH: i32 = 0;
 pub(super) const LEAVING_EPOCH: i32 = -1;
 
@@ -49,8 +47,6 @@ pub(super) struct Members {
     pub(super) bytes: usize,
     /// The number of members with partitions of several nodes.
     pub(super) spanning_nodes: usize,
-    /// The topics to which members have subscribed before those existed. All their records are later than the subscription.
-    pub(super) awaited: SortedSet<String>,
 }
 
 impl Members {
@@ -91,14 +87,6 @@ impl Members {
         let mut topics = beat.topics.or(before.heartbeat.topics).unwrap_or_default();
         topics.sort_unstable();
         topics.dedup();
-        for name in topics.iter().filter(|name| metadata.catalog.by_name(name).is_none()) {
-            if self.awaited.len() < AWAITED_MAX
-                && name.len() <= NAME_BYTES_MAX
-                && self.awaited.insert(name.clone())
-            {
-                self.bytes += size_of::<String>() + name.len();
-            }
-        }
         let heartbeat =
             QueueHeartbeat { topics: Some(topics), rack: beat.rack.or(before.heartbeat.rack), ..beat };
         let mut member = Member { heartbeat, live_until, ..before };

@@ -10,7 +10,7 @@ mod state;
 
 use std::time::Duration;
 
-use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
@@ -23,7 +23,7 @@ use self::members::{LEAVING_EPOCH, heartbeat_bytes};
 pub(super) use self::state::ShareGroups;
 use self::state::{ENTRY_BYTES, ShareGroup};
 use super::journal::AppendAction;
-use super::record::{Record, ShareRecord, StoredPartition};
+use super::record::{Record, ShareRecord, StoredGroup, StoredPartition};
 use super::timers::Timer;
 use super::{Coordinator, GROUP_BYTES_MAX, GroupError, Name, Request, Ticket};
 
@@ -60,15 +60,29 @@ impl Coordinator {
         let outcome = self.decide_share(now, name, operation, metadata);
         let (reply, mut records) = outcome.unwrap_or_else(|error| (error.into(), Vec::new()));
         let group = self.shares.by_name.get(name);
-        if group.is_none_or(|group| !group.is_logged)
-            && !records.contains(&ShareRecord::BeginsAtStart)
+        if !records.iter().any(|it| matches!(it, ShareRecord::Group(_)))
             && (!records.is_empty() || group.is_some_and(|group| group.members.count() > 0))
         {
-            records.push(ShareRecord::Group(true));
+            records.extend(self.remember_share(name, false, [], metadata.catalog));
         }
         self.write_share(now, name, records, AppendAction::Commit(ticket, Vec::new()));
         self.settle(now);
         reply
+    }
+
+    /// See [`ShareGroup::remember`].
+    fn remember_share<'a>(
+        &self,
+        name: &Name,
+        begins_at_start: bool,
+        topics: impl IntoIterator<Item = &'a String>,
+        catalog: &Catalog,
+    ) -> Option<ShareRecord> {
+        self.shares.by_name.get(name).unwrap_or(&ShareGroup::default()).remember(
+            begins_at_start,
+            topics,
+            catalog,
+        )
     }
 
     fn decide_share(
@@ -103,16 +117,21 @@ impl Coordinator {
             }
             CoordinatorOperation::BeginAtStart => {
                 self.check_share_capacity(name, usize::from(group.is_none()))?;
-                // An earlier append of it may have failed.
-                return Ok((DONE, vec![ShareRecord::BeginsAtStart]));
+                return Ok((DONE, Vec::from_iter(self.remember_share(name, true, [], metadata.catalog))));
             }
             CoordinatorOperation::Client(action) => action,
         };
         match action {
-            QueueAction::Heartbeat(beat) => Ok((
-                ShareReply::Client(self.share_heartbeat(now, name, beat, metadata)?, Vec::new()),
-                Vec::new(),
-            )),
+            QueueAction::Heartbeat(beat) => {
+                let is_missing = |name: &&String| metadata.catalog.by_name(name).is_none();
+                let awaited = Vec::from_iter(beat.topics.iter().flatten().filter(is_missing).cloned());
+                if !awaited.is_empty() && self.may_lack_topics {
+                    return Err(QueueError::Loading);
+                }
+                let response = self.share_heartbeat(now, name, beat, metadata)?;
+                let record = self.remember_share(name, false, &awaited, metadata.catalog);
+                Ok((ShareReply::Client(response, Vec::new()), Vec::from_iter(record)))
+            }
             QueueAction::Describe => Ok((
                 group.ok_or(QueueError::UnknownGroup)?.describe(now.wall, name, metadata.catalog),
                 Vec::new(),
@@ -122,7 +141,12 @@ impl Coordinator {
             QueueAction::DeleteOffsets(mut topics) => {
                 topics.sort_unstable();
                 topics.dedup();
-                Ok((DONE, tombstones(group.ok_or(QueueError::UnknownGroup)?, &topics)))
+                let group = group.ok_or(QueueError::UnknownGroup)?;
+                let mut stored = group.stored.clone().unwrap_or_default();
+                for topic in topics.iter().filter_map(|&id| metadata.catalog.by_id(id)) {
+                    stored.topics.remove(&topic.name);
+                }
+                Ok((DONE, [group.tombstones(&topics), vec![ShareRecord::Group(Some(stored))]].concat()))
             }
         }
     }
@@ -163,11 +187,14 @@ impl Coordinator {
     ) -> Outcome {
         let (token, group) = (self.ids.next_random(), self.shares.by_name.get(name));
         self.check_not_being_replaced(name, partition)?;
-        let mut begins_at_start = group.is_some_and(|group| group.begins_at_start);
+        let mut begins_at_start = group.is_some_and(ShareGroup::begins_at_start);
+        let topic = catalog.topic_of(partition);
         let stored = match group.and_then(|group| group.partitions.get(&partition)) {
             Some(stored) => StoredPartition { token, sequence: 0, ..stored.clone() },
             None => {
                 self.check_share_capacity(name, 1)?;
+                // Either this node or the leader has yet to learn of a change.
+                let topic = topic.ok_or(QueueError::Loading)?;
                 let mut initial = initial.ok_or(QueueError::UnknownGroup)?;
                 // A topic in the trash keeps its state, and a restore brings that back without the topic.
                 let is_deleted = |id: &PartitionId| {
@@ -180,12 +207,7 @@ impl Coordinator {
                     initial.next = log_start;
                 }
                 begins_at_start |= prefers_earliest == Some(true);
-                // All partitions of a topic that was created after the subscription count as added.
-                let is_awaited = group
-                    .zip(catalog.topic_of(partition).filter(|_| prefers_earliest.is_some()))
-                    .is_some_and(|(group, topic)| group.members.awaited.contains(&topic.name));
-                let topic_partitions = partitions_at_first_use(group, partition.topic)
-                    .unwrap_or(if is_awaited { 0 } else { topic_partitions });
+                let topic_partitions = partitions_at_first_use(group, topic).unwrap_or(topic_partitions);
                 // All records of an added partition were written after the group began.
                 let is_added = partition.index.0 >= topic_partitions;
                 let state = if is_added { ShareSnapshot::starting_at(Offset::ZERO) } else { initial };
@@ -204,8 +226,7 @@ impl Coordinator {
             stored_reply(group, token, Some(state))
         };
         let mut records = group.unwrap_or(&ShareGroup::default()).replace(partition, Some(stored));
-        // An earlier append of it may have failed.
-        records.extend(begins_at_start.then_some(ShareRecord::BeginsAtStart));
+        records.extend(self.remember_share(name, begins_at_start, topic.map(|it| &it.name), catalog));
         Ok((reply, records))
     }
 
@@ -234,7 +255,7 @@ impl Coordinator {
             self.check_not_being_replaced(name, partition)?;
             let topic = catalog.visible_topic_of(partition).ok_or(unknown)?;
             let topic_partitions =
-                partitions_at_first_use(self.shares.by_name.get(name), topic.id).unwrap_or(topic.partitions);
+                partitions_at_first_use(self.shares.by_name.get(name), topic).unwrap_or(topic.partitions);
             if offset < Offset::ZERO {
                 return Err(QueueError::InvalidRequest);
             }
@@ -254,6 +275,8 @@ impl Coordinator {
             tokens.push((partition, token));
         }
         if !tokens.is_empty() {
+            let topics = tokens.iter().filter_map(|&(id, _)| catalog.topic_of(id)).map(|topic| &topic.name);
+            records.extend(self.remember_share(name, false, topics, catalog));
             self.shares.update(name, |group| {
                 for (partition, token) in tokens {
                     group.deleting.remove(&partition);
@@ -346,7 +369,7 @@ impl Coordinator {
             Request::Delete(_) if group.members.count() == 0 => {
                 let partitions =
                     group.partitions.keys().flat_map(|&partition| group.replace(partition, None));
-                let (name, records) = (name.clone(), partitions.chain([ShareRecord::Group(false)]).collect());
+                let (name, records) = (name.clone(), partitions.chain([ShareRecord::Group(None)]).collect());
                 self.write_share(now, &name, records, AppendAction::Delete(ticket));
                 return None;
             }
@@ -363,11 +386,11 @@ impl Coordinator {
 
     /// Deletes the state of deleted topics in all share groups.
     pub(super) fn forget_share_topics(&mut self, now: Now, topics: &[TopicId]) {
-        let groups =
-            self.shares.by_name.iter().map(|(name, group)| (name.clone(), tombstones(group, topics)));
+        let groups = self.shares.by_name.iter().map(|(name, group)| (name.clone(), group.tombstones(topics)));
         for (name, mut records) in groups.filter(|(_, records)| !records.is_empty()).collect::<Vec<_>>() {
-            // All records of a topic that is created again are written after the group began.
-            records.push(ShareRecord::BeginsAtStart);
+            // A group that has not run since release 0.3.0 does not know the names, and their next topics must not be skipped.
+            let stored = self.shares.by_name[&name].stored.clone().unwrap_or_default();
+            records.push(ShareRecord::Group(Some(StoredGroup { begins_at_start: true, ..stored })));
             self.write_share(now, &name, records, AppendAction::Nothing);
         }
     }
@@ -415,9 +438,10 @@ impl Coordinator {
     }
 }
 
-/// Returns how many partitions a topic had when a group first used it.
-fn partitions_at_first_use(group: Option<&ShareGroup>, topic: TopicId) -> Option<u32> {
-    group?.partitions_of(topic).next().map(|(_, stored)| stored.topic_partitions)
+/// Returns how many partitions a topic had when a group first used it. That is none if it has appeared since the group has known its name.
+fn partitions_at_first_use(group: Option<&ShareGroup>, topic: &Topic) -> Option<u32> {
+    let first = group?.partitions_of(topic.id).next().map(|(_, stored)| stored.topic_partitions);
+    first.or(group?.knows(&topic.name).then_some(0))
 }
 
 fn stored_reply(group: Option<&ShareGroup>, token: u64, state: Option<ShareSnapshot>) -> ShareReply {
@@ -426,9 +450,4 @@ fn stored_reply(group: Option<&ShareGroup>, token: u64, state: Option<ShareSnaps
 
 fn spans_nodes(group: Option<&ShareGroup>) -> bool {
     group.is_some_and(|group| group.members.spanning_nodes > 0)
-}
-
-fn tombstones(group: &ShareGroup, topics: &[TopicId]) -> Vec<ShareRecord> {
-    let partitions = topics.iter().flat_map(|&topic| group.partitions_of(topic));
-    partitions.flat_map(|(&partition, _)| group.replace(partition, None)).collect()
 }

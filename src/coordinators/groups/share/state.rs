@@ -1,6 +1,7 @@
 //! The share groups of a coordinator in memory.
 
 use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::controller::NAME_BYTES_MAX;
 use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
@@ -11,7 +12,7 @@ use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
 use super::backlog::Backlog;
 use super::members::Members;
-use crate::groups::record::{PartitionChanges, ShareRecord, StoredPartition};
+use crate::groups::record::{PartitionChanges, ShareRecord, StoredGroup, StoredPartition};
 use crate::groups::{GroupState, GroupSummary, GroupType, Name};
 
 /// An estimate of the memory of a group or partition, without its name, members and unfinished records.
@@ -19,6 +20,9 @@ pub(super) const ENTRY_BYTES: usize = 192;
 
 /// A state with at most this many ranges and timers is always written whole.
 const WHOLE_ENTRIES_MAX: usize = 16;
+
+/// The limit of the names in a group's own record.
+const NAMES_BYTES_MAX: usize = 128 << 10;
 
 /// A partition's last whole record, if that is large.
 #[derive(Debug)]
@@ -46,16 +50,59 @@ pub(in crate::groups) struct ShareGroup {
     pub(super) deleting: SortedSet<PartitionId>,
     /// The partitions whose offsets are being reset, each with the token of the record that is not committed yet.
     pub(super) resetting: SortedMap<PartitionId, u64>,
-    /// The group's own latest record is not a tombstone.
-    pub(super) is_logged: bool,
-    /// See [`ShareRecord::BeginsAtStart`].
-    pub(super) begins_at_start: bool,
+    /// The group's own latest record, unless that is a tombstone.
+    pub(super) stored: Option<StoredGroup>,
+    /// The append of that record has failed.
+    is_refused: bool,
+    stored_bytes: usize,
     pub(super) bases: SortedMap<PartitionId, Base>,
     pub(super) backlogs: SortedMap<PartitionId, Backlog>,
     partition_bytes: usize,
 }
 
 impl ShareGroup {
+    pub(super) fn begins_at_start(&self) -> bool {
+        self.stored.as_ref().is_some_and(|it| it.begins_at_start)
+    }
+
+    /// See [`StoredGroup::topics`].
+    pub(super) fn knows(&self, topic: &str) -> bool {
+        self.stored.as_ref().is_some_and(|it| it.topics.contains(topic))
+    }
+
+    /// Returns the group's own record with the flag and the names added, unless the log has those.
+    pub(super) fn remember<'a>(
+        &self,
+        begins_at_start: bool,
+        topics: impl IntoIterator<Item = &'a String>,
+        catalog: &Catalog,
+    ) -> Option<ShareRecord> {
+        let is_new = |name: &&String| name.len() <= NAME_BYTES_MAX && !self.knows(name);
+        let mut topics = topics.into_iter().filter(is_new).peekable();
+        let is_logged = self.stored.is_some() && !self.is_refused;
+        if is_logged && topics.peek().is_none() && (self.begins_at_start() || !begins_at_start) {
+            return None;
+        }
+        let mut stored = self.stored.clone().unwrap_or_default();
+        stored.begins_at_start |= begins_at_start;
+        if self.stored_bytes >= NAMES_BYTES_MAX {
+            stored.topics.retain(|name| catalog.by_name(name).is_some());
+        }
+        let mut bytes = stored.bytes();
+        for name in topics {
+            if bytes < NAMES_BYTES_MAX && stored.topics.insert(name.clone()) {
+                bytes += size_of::<String>() + name.len();
+            }
+        }
+        (!is_logged || self.stored.as_ref() != Some(&stored)).then_some(ShareRecord::Group(Some(stored)))
+    }
+
+    /// Returns the records that delete its state in `topics`.
+    pub(super) fn tombstones(&self, topics: &[TopicId]) -> Vec<ShareRecord> {
+        let partitions = topics.iter().flat_map(|&topic| self.partitions_of(topic));
+        partitions.flat_map(|(&partition, _)| self.replace(partition, None)).collect()
+    }
+
     /// Returns the records that replace a partition's state by a whole one, or delete it.
     pub(super) fn replace(
         &self,
@@ -129,7 +176,7 @@ impl ShareGroup {
     fn not_begun(&self, name: &str, catalog: &Catalog, members: &[QueueMember]) -> SortedSet<PartitionId> {
         let reset = catalog.share_settings(name).offset_reset;
         let begins_at_start = |is_native: bool| {
-            reset.map_or(self.begins_at_start || is_native, |reset| reset == OffsetReset::Earliest)
+            reset.map_or(self.begins_at_start() || is_native, |reset| reset == OffsetReset::Earliest)
         };
         let mut first_use: Vec<_> =
             self.partitions.iter().map(|(id, it)| (id.topic, it.topic_partitions)).collect();
@@ -138,15 +185,12 @@ impl ShareGroup {
             let ids = catalog.visible(topic).into_iter().flat_map(|topic| topic.partition_ids());
             ids.filter(move |id| begins_at_start(false) || id.index.0 >= partitions)
         };
-        // The queue goes on with a topic that is created again.
-        let is_replaced = |id: &TopicId| catalog.trashed_at(*id).is_some() && begins_at_start(true);
-        let replaced = first_use.iter().map(|&(id, _)| id).filter(is_replaced);
-        let recreated = replaced
-            .filter_map(|id| catalog.by_name(&catalog.by_id(id)?.name))
-            .flat_map(|it| it.partition_ids());
+        let known = self.stored.iter().flat_map(|it| &it.topics).filter_map(|name| catalog.by_name(name));
+        let later = known.filter(|it| self.partitions_of(it.id).next().is_none());
+        let later = later.flat_map(|it| it.partition_ids());
         let assigned = members.iter().filter(|it| begins_at_start(it.heartbeat.reads_all));
         let assigned = assigned.flat_map(|it| it.assignment.iter().copied());
-        let all = first_use.iter().copied().flat_map(added).chain(recreated).chain(assigned);
+        let all = first_use.iter().copied().flat_map(added).chain(later).chain(assigned);
         all.filter(|id| !self.partitions.contains_key(id)).collect()
     }
 
@@ -210,13 +254,14 @@ pub(in crate::groups) struct ShareGroups {
 impl ShareGroups {
     /// Changes a group. It is created if it is missing, and removed if nothing is left of it.
     pub(super) fn update<T>(&mut self, name: &Name, change: impl FnOnce(&mut ShareGroup) -> T) -> T {
-        let bytes =
-            |group: &ShareGroup| ENTRY_BYTES + name.len() + group.members.bytes + group.partition_bytes;
+        let bytes = |group: &ShareGroup| {
+            ENTRY_BYTES + name.len() + group.stored_bytes + group.members.bytes + group.partition_bytes
+        };
         self.bytes -= self.by_name.get(name).map_or(0, bytes);
         let group = self.by_name.entry(name.clone()).or_default();
         let result = change(group);
         let has_partitions = !group.partitions.is_empty() || !group.resetting.is_empty();
-        if group.is_logged || group.members.count() > 0 || has_partitions {
+        if group.stored.is_some() || group.members.count() > 0 || has_partitions {
             self.bytes += bytes(group);
         } else {
             self.by_name.remove(name);
@@ -227,8 +272,10 @@ impl ShareGroups {
     pub(in crate::groups) fn apply(&mut self, name: &Name, record: ShareRecord) {
         let partition = self.update(name, |group| {
             match record {
-                ShareRecord::Group(exists) => (group.is_logged, group.begins_at_start) = (exists, false),
-                ShareRecord::BeginsAtStart => (group.is_logged, group.begins_at_start) = (true, true),
+                ShareRecord::Group(stored) => {
+                    group.stored_bytes = stored.as_ref().map_or(0, StoredGroup::bytes);
+                    (group.stored, group.is_refused) = (stored, false);
+                }
                 ShareRecord::Changes(_, None) => {}
                 ShareRecord::Changes(partition, Some(changes)) => {
                     group.apply_changes(partition, &changes);
@@ -256,6 +303,8 @@ impl ShareGroups {
             && self.by_name.get(name).is_some_and(|group| group.is_deferred(record))
         {
             self.update(name, |group| group.resetting.remove(partition));
+        } else if let (ShareRecord::Group(_), Some(group)) = (record, self.by_name.get_mut(name)) {
+            group.is_refused = true;
         }
     }
 

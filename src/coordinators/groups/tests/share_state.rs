@@ -21,9 +21,17 @@ const fn id(index: u32) -> PartitionId {
 
 /// The topic has two partitions, on two nodes.
 fn send(world: &mut World, operation: CoordinatorOperation) -> ShareReply {
-    let (mut catalog, name, configs) = (Catalog::default(), "jobs".to_owned(), Vec::new());
+    send_with_topic(world, (TOPIC_ID, "jobs"), operation)
+}
+
+fn send_with_topic(
+    world: &mut World,
+    (id, name): (TopicId, &str),
+    operation: CoordinatorOperation,
+) -> ShareReply {
+    let (mut catalog, name, configs) = (Catalog::default(), name.to_owned(), Vec::new());
     catalog.apply(&Record::CreateTopic {
-        id: TOPIC_ID,
+        id,
         name,
         partitions: 2,
         replication_factor: 1,
@@ -199,6 +207,39 @@ fn a_mirrored_queue_and_one_whose_topic_is_gone_begin_at_the_start() {
 
     let (mut world, partition) = (World::quick(), PartitionId { topic: TopicId([9; 16]), ..id(0) });
     let initial = Some(ShareSnapshot::starting_at(Offset(5)));
-    send(&mut world, CoordinatorOperation::Load { partition, initial, topic_partitions: 1 });
+    let operation = CoordinatorOperation::Load { partition, initial, topic_partitions: 1 };
+    assert_eq!(send(&mut world, operation.clone()), QueueError::Loading.into());
+    send_with_topic(&mut world, (partition.topic, "other"), operation);
     assert_eq!(load(&mut world, 0, false).1.next, Offset(2));
+}
+
+#[test]
+fn a_topic_that_was_awaited_begins_at_its_start_under_the_next_coordinator() {
+    for results in [&[Ok(())][..], &[Err(GroupError::Unavailable), Ok(())]] {
+        let (world, topics) = (&mut World::quick(), Some(vec!["jobs".to_owned()]));
+        let beat = QueueHeartbeat { member: "ann".to_owned(), topics, ..QueueHeartbeat::default() };
+        world.set_slow(true);
+        for result in results {
+            let operation = CoordinatorOperation::Client(QueueAction::Heartbeat(beat.clone()));
+            send_with_topic(world, (TopicId([9; 16]), "other"), operation);
+            world.write(result.clone());
+        }
+        world.set_slow(false);
+        world.restart();
+        assert_eq!(load(world, 0, false).1.next, Offset::ZERO);
+    }
+}
+
+#[test]
+fn a_seek_in_one_partition_of_an_awaited_topic_skips_no_job_of_the_others() {
+    let (world, topics) = (&mut World::quick(), Some(vec!["jobs".to_owned()]));
+    let beat = QueueHeartbeat { member: "ann".to_owned(), topics, ..QueueHeartbeat::default() };
+    send_with_topic(
+        world,
+        (TopicId([9; 16]), "other"),
+        CoordinatorOperation::Client(QueueAction::Heartbeat(beat)),
+    );
+    world.restart();
+    send(world, CoordinatorOperation::Client(QueueAction::AlterOffsets(vec![(id(0), Offset(7))])));
+    assert_eq!([0, 1].map(|index| load(world, index, false).1.next), [7, 0].map(Offset));
 }

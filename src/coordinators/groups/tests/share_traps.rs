@@ -17,7 +17,7 @@ fn send(world: &mut World, operation: CoordinatorOperation) -> ShareReply {
     catalog.apply(&Record::CreateTopic {
         id: TOPIC_ID,
         name,
-        partitions: 2,
+        partitions: 3,
         replication_factor: 1,
         configs: Vec::new(),
         assignment: None,
@@ -128,7 +128,7 @@ fn offsets_are_set_before_the_first_use() {
 }
 
 #[test]
-fn a_restored_state_has_no_epoch_and_ends_with_its_partition() {
+fn a_restored_state_is_of_the_first_recovery_generation_and_ends_with_its_partition() {
     let world = &mut World::quick();
     load(world, 0, 2, 3);
     load(world, 1, 2, 9);
@@ -138,6 +138,6 @@ fn a_restored_state_has_no_epoch_and_ends_with_its_partition() {
     world.restart();
     assert_eq!(
         [0, 1].map(|index| load(world, index, 2, 0)),
-        [3, 5].map(|next| Some(ShareSnapshot::starting_at(Offset(next))))
+        [3, 5].map(|next| Some(ShareSnapshot::after_seek(Offset(next), 0)))
     );
 }
