@@ -336,6 +336,47 @@ fn a_queue_starts_by_duration_but_reads_all_of_an_added_partition() {
 }
 
 #[test]
+fn a_queue_that_began_at_the_end_reads_all_of_a_topic_that_is_created_again_until_its_offsets_are_deleted() {
+    on_a_node("", "share.auto.offset.reset=latest", |client, node| {
+        send(client, order(), 1);
+        assert_no_job(client);
+        client.delete_topic(TOPIC).unwrap();
+        create(client, TOPIC, "");
+        send(&client_of(node), order(), 2);
+        let topic = wait_for_partitions(client, |it| it.lag == Some(2)).partition.topic;
+        accept_offsets(client, 0..2);
+        client.delete_queue_offsets(GROUP, vec![topic]).unwrap();
+        assert_no_job(client);
+    });
+}
+
+#[test]
+fn a_seek_beyond_the_end_skips_no_later_job() {
+    on_a_node("", "", |client, _| {
+        send(client, order(), 2);
+        accept_offsets(client, 0..1);
+        let partition = wait_for_partitions(client, |_| true).partition;
+        client.alter_queue_offsets(GROUP, vec![(partition, Offset(1_000))]).unwrap();
+        send(client, order(), 2);
+        accept_offsets(client, 2..4);
+    });
+}
+
+#[test]
+fn a_waiting_receive_gets_a_job_of_an_added_partition() {
+    on_a_node("", "", |client, node| {
+        let other = client_of(node);
+        std::thread::scope(|scope| {
+            scope.spawn(|| accept_offsets(client, 0..1));
+            wait(|| other.describe_queue(GROUP), |it| it.as_ref().is_ok_and(|it| !it.partitions.is_empty()))
+                .unwrap();
+            other.add_partitions(TOPIC, 2).unwrap();
+            send(&client_of(node), order().partition(PartitionIndex(1)), 1);
+        });
+    });
+}
+
+#[test]
 fn offsets_are_altered_and_deleted_only_without_workers() {
     on_a_node("", "", |client, _| {
         assert_eq!(client.describe_queue(GROUP).map(drop), refused(QueueError::UnknownGroup));

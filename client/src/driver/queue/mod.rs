@@ -28,6 +28,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const FETCH_BYTES_MAX: u32 = 1 << 20;
 /// The broker's limit for the wait of one request.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+/// How often a waiting receive looks for added partitions.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const IDLE_CONNECTIONS_MAX: usize = 8;
 const MISMATCH: ClientError =
     ClientError::Protocol { violation: "a queue response that does not match its request" };
@@ -66,12 +68,13 @@ impl Client {
         loop {
             let topics = self.queue_topics(topics, true).await?;
             let left = wait_until.saturating_sub(self.shared().now());
-            match self.acquire(&mut request, &topics, left).await {
-                Ok(received) if received.jobs.is_empty() && left > WAIT_MAX => {}
+            let retry_at = self.shared().now().saturating_add(RETRY_AFTER);
+            match self.acquire(&mut request, &topics, left.min(REFRESH_INTERVAL)).await {
+                Ok(received) if received.jobs.is_empty() && max > 0 && left > REFRESH_INTERVAL => {}
                 Err(error) if may_fetch_later(&error) && self.shared().now() < retry_until => {}
                 outcome => return outcome,
             }
-            sleep(RETRY_AFTER).await;
+            sleep(retry_at.saturating_sub(self.shared().now())).await;
         }
     }
 
