@@ -508,6 +508,9 @@ impl Deliveries {
         if matches!(state, State::Available) && self.order.as_ref().is_some_and(|it| it.must_wait(offset)) {
             state = State::Waiting;
         }
+        if let Some(order) = self.order.as_mut().filter(|_| !matches!(state, State::Locked { .. })) {
+            order.removed.remove(&offset);
+        }
         match state {
             State::Available => drop(self.available.insert(offset)),
             State::Waiting => drop(self.available.remove(&offset)),

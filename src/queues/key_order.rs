@@ -20,6 +20,8 @@ pub(crate) struct KeyOrder {
     saving: Vec<Offset>,
     /// How many of those finished before their keys were read.
     unknown: usize,
+    /// The locked records that the log no longer had at the load. Any later record may have their keys.
+    pub(crate) removed: SortedSet<Offset>,
 }
 
 impl KeyOrder {
@@ -31,12 +33,13 @@ impl KeyOrder {
             finished: Vec::new(),
             saving: Vec::new(),
             unknown: 0,
+            removed: SortedSet::new(),
         }
     }
 
     /// Returns whether it is known for every record whether it must wait.
-    pub(crate) const fn is_complete(&self) -> bool {
-        self.unread_from.is_none() && self.unknown == 0
+    pub(crate) fn is_complete(&self) -> bool {
+        self.unread_from.is_none() && self.unknown == 0 && self.removed.is_empty()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -65,6 +68,7 @@ impl KeyOrder {
     }
 
     pub(crate) fn handle_finished(&mut self, offset: Offset) {
+        self.removed.remove(&offset);
         let is_unread = self.unread_from.is_some_and(|from| offset >= from);
         self.unknown += usize::from(is_unread);
         if is_unread || self.keys.contains_key(&offset) {

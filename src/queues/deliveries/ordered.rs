@@ -17,15 +17,18 @@ impl Deliveries {
     /// Reads the keys of the loaded records, as far as they are cached. Returns whether records may be delivered.
     pub(super) fn read_keys(&mut self, cache: &Cache, log_start: Offset) -> bool {
         while let Some(offset) = self.first_unread() {
-            match cache.get(offset) {
-                _ if offset < log_start => {}
-                None => return false,
+            match cache.get(offset).filter(|_| offset >= log_start) {
+                None if offset >= log_start => return false,
                 Some((_, Content::Records { base, batch })) => {
-                    if self.add_key(offset, *base, batch) && self.available.contains(&offset) {
+                    let must_wait = self.add_key(offset, *base, batch);
+                    if must_wait && self.available.contains(&offset) {
                         self.set(offset, State::Waiting, self.attempts(offset));
                     }
                 }
-                Some(_) => {}
+                _ if matches!(self.unfinished[&offset].state, State::Locked { .. }) => {
+                    self.order.iter_mut().for_each(|order| order.removed.extend([offset]));
+                }
+                _ => {}
             }
             self.order.iter_mut().for_each(|order| order.unread_from = Some(offset.plus(1)));
         }

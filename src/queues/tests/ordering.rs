@@ -134,6 +134,22 @@ fn a_delayed_record_that_retention_removes_gives_up_its_key() {
 }
 
 #[test]
+fn a_new_leader_waits_for_a_running_job_whose_record_is_gone() {
+    for kind in [Accept, Release] {
+        let mut world = ordered("a");
+        produce(&mut world, "a", Codec::None);
+        assert_eq!(fetch(&mut world, "ann"), [0]);
+        world.log.start = Offset(1);
+        world.elect();
+        assert_eq!(fetch(&mut world, "bob"), [0; 0]);
+        world.acknowledge("ann", &[0], Renew);
+        assert_eq!(fetch(&mut world, "bob"), [0; 0]);
+        world.acknowledge("ann", &[0], kind);
+        assert_eq!(fetch(&mut world, "bob"), [1]);
+    }
+}
+
+#[test]
 fn a_partition_at_its_limit_names_the_key_that_fills_it() {
     let mut world = ordered(&format!("q{}b", "h".repeat(150)));
     world.log.settings.locks_max = 100;
