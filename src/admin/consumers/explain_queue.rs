@@ -63,7 +63,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
             let letters = counted(partition.pending_dead_letters, "dead letter");
             let what = format!("{letters} of {topic}/{index} cannot be written: {problem}");
             let remedy = if problem.contains(LETTERS_REFUSED) {
-                "change that topic's settings, such as max.message.bytes, or choose another".to_owned()
+                "change that topic's settings, such as max.message.bytes, promote it if it is mirrored, or choose another".to_owned()
             } else {
                 format!("to set the topic up: ringmain group configure {name} --dead-letter-topic TOPIC")
             };
@@ -82,7 +82,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
         }
         if partition.expired > 0 {
             let what = format!(
-                "retention has deleted {} of {topic}/{index}",
+                "retention or DeleteRecords has removed {} of {topic}/{index}",
                 counted(partition.expired, "unfinished job")
             );
             add(

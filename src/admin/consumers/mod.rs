@@ -17,6 +17,7 @@ use ringmain_client::{
 };
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
+use ringmain_wire::native::queues::UNREADABLE_OFFSET;
 
 pub use self::blocked_readers::open_transactions;
 pub use self::explain::{Finding, age, explain};
@@ -76,6 +77,11 @@ impl ConsumedPartition {
         let (committed, _) = self.committed?;
         let ends = self.ends?;
         Some((ends.stored_end.get() - committed.max(ends.start).get()).max(0))
+    }
+
+    /// Returns whether a queue's lag may lack jobs that cannot be read.
+    pub fn is_unreadable(&self) -> bool {
+        self.queue.iter().flat_map(|it| &it.problem).any(|it| it.starts_with(UNREADABLE_OFFSET))
     }
 
     /// Returns whether the lag is unknown because the partition's leader has not responded.

@@ -170,7 +170,7 @@ impl GroupDocument {
             protocol: group.protocol.clone(),
             leader: group.leader.clone(),
             lag: shares.iter().filter_map(ConsumedPartition::lag).sum(),
-            partial: shares.iter().any(ConsumedPartition::is_unavailable),
+            partial: shares.iter().any(|it| it.is_unavailable() || it.is_unreadable()),
             members: group.members.iter().map(GroupMemberDocument::new).collect(),
             partitions: shares.iter().map(GroupPartitionDocument::new).collect(),
             rebalances: group.rebalances.iter().map(RebalanceDocument::new).collect(),

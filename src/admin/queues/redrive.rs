@@ -208,9 +208,16 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         send(client, producer, &journal, &pending, only_group).await?;
     }
     let topics = client.metadata(Some(vec![request.dead_letter_topic.to_owned()])).await?;
-    for (id, ends) in client.ends(&topics).await?.into_iter().filter(|(_, it)| it.end < it.stored_end) {
-        let why =
-            "a transaction is open there, and the letters after it wait for its end; see `ringmain txn list`";
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let damaged: BTreeSet<_> = partitions.filter(|it| it.damaged).map(|it| it.index).collect();
+    for (id, ends) in client.ends(&topics).await? {
+        let why = if damaged.contains(&id.index) {
+            "the partition is damaged, and letters after this offset may be lost; see `ringmain cluster health`"
+        } else if ends.end < ends.stored_end {
+            "a transaction is open there, and the letters after it wait for its end; see `ringmain txn list`"
+        } else {
+            continue;
+        };
         let (topic, partition, offset) =
             (request.dead_letter_topic.to_owned(), id.index.get(), ends.end.get());
         report.skipped += 1;

@@ -84,6 +84,12 @@ pub async fn lacks_encryption(client: &Client, group: &str, topic: &str) -> bool
     false
 }
 
+/// Returns whether a change of settings leaves a queue without a dead-letter topic.
+pub fn removes_dead_letter_topic(set: &[ConfigEntry], unset: &[String]) -> bool {
+    let cleared = set.iter().filter(|it| it.value.is_empty()).map(|it| &it.key);
+    cleared.chain(unset).any(|key| key == DEAD_LETTER_TOPIC)
+}
+
 /// The dead letters of a queue that are not written yet. They are lost with its progress, or with its dead-letter topic's setting.
 #[derive(Debug)]
 pub struct PendingLetters(Vec<QueuePartition>);
@@ -96,12 +102,7 @@ impl PendingLetters {
 
     /// Finds those that a change of settings discards.
     pub async fn before_change(client: &Client, group: &str, set: &[ConfigEntry], unset: &[String]) -> Self {
-        let cleared = set.iter().filter(|it| it.value.is_empty()).map(|it| &it.key);
-        if cleared.chain(unset).any(|key| key == DEAD_LETTER_TOPIC) {
-            Self::of(client, group).await
-        } else {
-            Self(Vec::new())
-        }
+        if removes_dead_letter_topic(set, unset) { Self::of(client, group).await } else { Self(Vec::new()) }
     }
 
     /// Returns their number.

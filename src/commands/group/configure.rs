@@ -6,7 +6,8 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ringmain_admin::documents::GroupSettingsDocument;
 use ringmain_admin::queues::{
-    COMPACTED, PendingLetters, alter_settings, enable_dead_letters, is_compacted, lacks_encryption, settings,
+    COMPACTED, PendingLetters, alter_settings, enable_dead_letters, is_compacted, lacks_encryption,
+    removes_dead_letter_topic, settings,
 };
 use ringmain_client::{Client, ConfigEntry};
 use ringmain_metadata::group_settings::GroupSetting;
@@ -73,6 +74,14 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
         letters.describe_loss(group).inspect(|message| note(format, "dead_letters_discarded", message));
         if !keys.is_empty() {
             alter_settings(&client, group, &set, unset).await?;
+        }
+        // The user may not see the topics that have pending letters.
+        if removes_dead_letter_topic(&set, unset) {
+            note(
+                format,
+                "warning",
+                "without a dead-letter topic, failed jobs are dropped, also those whose letters are pending",
+            );
         }
         Ok((read_settings(&client, group).await?, letters.count()))
     })?;

@@ -86,6 +86,12 @@ fn render_queue(GroupStatus { name, group, shares }: &GroupStatus, now_ms: i64) 
         .map(ConsumedPartition::lag)
         .sum::<Option<i64>>()
         .map_or("unknown".to_owned(), |lag| lag.to_string());
+    let is_partial = shares.iter().any(ConsumedPartition::is_unreadable);
+    let lag = if is_partial {
+        lag + " or more: a partition cannot be read; see `ringmain group explain`"
+    } else {
+        lag
+    };
     let (state, workers) = (&group.state, group.members.len());
     let mut text = format!(
         "name     {name}\ntype     share (queue)\nstate    {state}\nworkers  {workers}\nlag      {lag}\n"

@@ -87,8 +87,10 @@ pub(super) fn write(exposition: &mut Exposition, queues: &Queues, now_ms: i64) {
     }
     let mut family = |name, help, value: &dyn Fn(&ConsumedPartition) -> Option<f64>| {
         exposition.family(name, Kind::Gauge, help);
-        // Without a lag, the leader has not responded and nothing is known.
-        for (group, share) in queues.shares.iter().filter(|(_, share)| share.lag().is_some()) {
+        // Without a lag, the leader has not responded and nothing is known. A lag of zero says nothing in a damaged log.
+        let is_known =
+            |share: &ConsumedPartition| share.lag().is_some_and(|lag| lag > 0 || !share.is_unreadable());
+        for (group, share) in queues.shares.iter().filter(|(_, share)| is_known(share)) {
             if let Some(value) = value(share) {
                 let labels = [
                     label("group", group),

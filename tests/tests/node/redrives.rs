@@ -1,11 +1,16 @@
 //! Redrives that meet limits, renames and transactions, and the lag of a queue whose topic is replaced.
 
+use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::process::Stdio;
+
+use rustix::process::Signal;
 
 use super::cluster::wait;
 use super::served::Served;
+use super::tier::files;
 
 /// Starts a node whose queue `workers` has rejected these jobs.
 fn with_letters(jobs: &[String]) -> Served {
@@ -106,4 +111,36 @@ fn a_stray_record_does_not_block_a_journal_and_an_applications_topic_does_not_be
     std::fs::write(node.files.path().join("records"), "stray").unwrap();
     node.run("topic produce dead.redriven records");
     assert!(node.run("group redrive workers").contains("already sent: 1"));
+}
+
+#[test]
+fn damage_that_may_hide_jobs_or_letters_is_reported() {
+    let mut node = with_letters(&["job".to_owned()]);
+    for (topic, value) in
+        [("dead", "the damaged record"), ("jobs", "the damaged record"), ("dead", "1"), ("jobs", "2")]
+    {
+        node.produce(topic, value);
+    }
+    node.signal(Signal::STOP);
+    for path in files(&node.files.path().join("data")) {
+        let bytes = std::fs::read(&path).unwrap();
+        for (position, _) in bytes.windows(18).enumerate().filter(|(_, it)| it == b"the damaged record") {
+            File::options().write(true).open(&path).unwrap().write_all_at(b"?", position as u64).unwrap();
+        }
+    }
+    node.restart("");
+    let report = node.run_as("root", "group redrive workers --dry-run").unwrap_or_else(|it| it);
+    assert!(report.contains("the partition is damaged"), "{report}");
+    let error = node.run_as("root", "topic consume jobs --queue workers -e").unwrap_err();
+    assert!(error.contains("cannot be read"), "{error}");
+    let json: serde_json::Value =
+        serde_json::from_str(&node.run("group describe workers --format json")).unwrap();
+    assert_eq!(json["partial"], true);
+    assert!(node.run("group describe workers").contains("cannot be read"));
+}
+
+#[test]
+fn removing_the_dead_letter_topic_says_what_becomes_of_failed_jobs() {
+    let printed = Served::start("").run("group configure workers --unset errors.deadletterqueue.topic.name");
+    assert!(printed.contains("failed jobs are dropped"), "{printed}");
 }

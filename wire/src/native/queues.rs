@@ -86,7 +86,9 @@ impl fmt::Display for QueueError {
             Self::Unavailable => "the group's state cannot be stored at the moment; try again",
             Self::UnknownPartition => "there is no such topic or partition",
             Self::Unreadable => "the partition cannot be read; `ringmain cluster health` says why",
-            Self::LockNotHeld => "the record's lock has expired or is not this worker's, so it may be delivered again",
+            Self::LockNotHeld => {
+                "the record's lock has expired, is not this worker's or may not be renewed, so it may be delivered again"
+            },
             Self::InvalidRequest => "the request has an invalid member id, epoch or range of offsets",
             Self::InvalidGroupName => "a group has a name of 1 to 32767 bytes",
             Self::UnknownGroup => "there is no such group",

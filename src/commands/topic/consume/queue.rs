@@ -1,7 +1,7 @@
 //! `topic consume --queue`: takes jobs from a queue and acknowledges each once it is printed.
 
 use clap::ValueEnum;
-use ringmain_client::{Client, ClientError, QueueConfig, QueueWorker};
+use ringmain_client::{Client, ClientError, QueueConfig, QueueError, QueueWorker};
 use tokio::time::timeout;
 
 use super::ConsumeArguments;
@@ -87,10 +87,11 @@ async fn print_all(
     Ok(())
 }
 
-/// Returns whether none of the topic's jobs can be delivered again, and their dead letters are written or stuck.
+/// Returns whether none of the topic's jobs can be delivered again, and their dead letters are written or stuck. Fails if damage may hide some.
 async fn is_drained(client: &Client, queue: &str, topic: &str) -> Result<bool, ClientError> {
     let topic = client.topic(topic).await?;
-    let ends = client.ends(&client.metadata(Some(vec![topic.name.to_string()])).await?).await?;
+    let metadata = client.metadata(Some(vec![topic.name.to_string()])).await?;
+    let ends = client.ends(&metadata).await?;
     let drained = client.describe_queue(queue).await?.partitions.into_iter().filter(|it| {
         let stuck = if it.problem.is_some() { it.pending_dead_letters } else { 0 };
         // The lag includes what an open transaction holds back.
@@ -98,5 +99,9 @@ async fn is_drained(client: &Client, queue: &str, topic: &str) -> Result<bool, C
         let open = open.map_or(0, |ends| ends.stored_end.0.abs_diff(ends.end.0));
         it.partition.topic == topic.id && [0, open].iter().any(|open| it.lag == Some(open + u64::from(stuck)))
     });
-    Ok(drained.count() >= topic.partitions() as usize)
+    let is_drained = drained.count() >= topic.partitions() as usize;
+    if is_drained && metadata.iter().flat_map(|topic| &topic.partitions).any(|it| it.damaged) {
+        return Err(ClientError::Queue { group: queue.to_owned(), code: QueueError::Unreadable });
+    }
+    Ok(is_drained)
 }
