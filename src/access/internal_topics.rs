@@ -13,6 +13,10 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The names of the topics that store the broker's own state.
 const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
 
+/// Ends a name that a restored topic inherits from if today's ACLs may not be meant for its records. Only an ACL for exactly that name
+/// grants reading it.
+pub const PURGED_SUFFIX: &str = ".__purged";
+
 /// Returns whether this is the name of an internal topic.
 pub fn is_internal(topic: &str) -> bool {
     INTERNAL_TOPICS.contains(&topic)
@@ -43,6 +47,7 @@ impl GrantedBy {
             (Kind::Topic, _) if resource.name == KEYS_TOPIC => Self::Nothing,
             // Lag monitors read `__consumer_offsets`, so an administrator can permit that. No client can change these topics.
             (Kind::Topic, Operation::Read) if is_internal(resource.name) => Self::Literal,
+            (Kind::Topic, Operation::Read) if resource.name.ends_with(PURGED_SUFFIX) => Self::Literal,
             _ => Self::Any,
         }
     }

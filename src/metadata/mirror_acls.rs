@@ -1,6 +1,7 @@
 //! Which ACLs come from mirrors. It follows from the order of the records: a mirror tracks an ACL, and then adds it.
 
-use ringmain_access::permissions::{ANY, Acl, AlterAcls, Kind, Permissions, USER};
+use ringmain_access::internal_topics::PURGED_SUFFIX;
+use ringmain_access::permissions::{Acl, AlterAcls, Kind, Permissions};
 use ringmain_access::quotas::Quotas;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
@@ -244,35 +245,25 @@ impl Catalog {
         })
     }
 
-    /// Fails if somebody could read such a topic only by a grant that one of those mirrors has copied.
-    ///
-    /// # Errors
-    /// Returns the grant, and the remedy.
-    pub fn check_restorable(&self, backup: &Self, topic: &Topic) -> Result<(), String> {
-        let name = &self.former_names(topic)[0];
-        let is_copied = |acl: &Acl| acl.is_allowed && self.mirrors().copied_acls.contains(acl);
-        let own = self.permissions().iter().filter(|acl| !is_copied(acl)).map(|acl| (acl, name));
-        let earlier = backup.permissions().iter().filter(|acl| acl.is_allowed).map(|acl| (acl, &topic.name));
-        let decided = own.chain(earlier).filter(|(acl, name)| acl.is_for_reading() && acl.is_for_topic(name));
-        let decided: SortedSet<&str> = decided.map(|(acl, _)| &*acl.principal).collect();
-        for mirror in
-            self.unrelated_mirrors(backup, topic).filter(|_| !decided.contains(&*format!("{USER}{ANY}")))
-        {
-            let login = mirror.spec.source.login.as_ref().map(|login| format!("{USER}{}", login.user));
-            let mut grants = mirror
-                .acls
-                .keys()
-                .filter(|acl| is_copied(acl) && acl.is_for_reading() && acl.is_for_topic(name));
-            if let Some(acl) = grants
-                .find(|acl| !decided.contains(&*acl.principal) && login.as_ref() != Some(&acl.principal))
-            {
-                return Err(format!(
-                    "mirror {:?} has copied an ACL that would open these records ({acl}); remove that, or add one that allows or denies reading {name:?} to {}",
-                    mirror.spec.name, acl.principal
-                ));
-            }
-        }
-        Ok(())
+    /// Returns the name that keeps a purged topic of `backup` closed, unless today's ACLs are known to protect its records. They may have
+    /// lost a denial, and a mirror copies ACLs for the topics of its source, which knows nothing of the backups here.
+    pub fn purged_name(&self, backup: &Self, topic: &Topic) -> Option<String> {
+        let was_promoted =
+            |name| backup.mirrors().by_name.get(name).is_some_and(|it: &Mirror| it.is_promoted);
+        let mut mirrors = self.mirrors().by_name.iter().chain(&backup.mirrors().by_name);
+        let has_mirror = mirrors
+            .any(|(name, it)| it.scratch.is_none() && !(it.is_promoted && was_promoted(name)))
+            || !self.mirrors().copied_acls.is_empty();
+        let mut names = backup.inherited_names(&topic.name);
+        names.insert(&topic.name);
+        let is_lost = |acl: &Acl| {
+            !acl.is_allowed
+                && acl.affects_readers()
+                && !self.permissions().has(acl)
+                && names.iter().any(|name| acl.is_for_topic(name))
+        };
+        (self.by_id(topic.id).is_none() && (has_mirror || backup.permissions().iter().any(is_lost)))
+            .then(|| [&topic.name, PURGED_SUFFIX].concat())
     }
 }
 

@@ -77,6 +77,10 @@ fn restored_topic(
     {
         originals::inherit(&mut configs, later);
     }
+    // A cluster's restore keeps the ids, and brings back the ACLs too.
+    if let Some(purged) = service.node.catalog().purged_name(backup, topic).filter(|_| id != topic.id) {
+        originals::inherit(&mut configs, &purged);
+    }
     StorageChange::CreateRestored(RestoredTopic {
         id,
         name: name.to_owned(),
@@ -265,6 +269,11 @@ async fn drive_cluster_restore(
     let (users, acls) = (catalog.users().count(), catalog.permissions().count());
     Description::new(format!("{users} users and {acls} ACLs restored from the backup of {time}"))
         .log_as("(restore)", "changed");
+    let users = catalog.users().iter().map(|(name, user)| {
+        format!("user {name:?}{}", if user.is_super { ", who may do everything" } else { "" })
+    });
+    let acls = catalog.permissions().iter().map(ToString::to_string);
+    Description::list("restored".to_owned(), users.chain(acls)).log_as("(restore)", "changed");
     let trial = (catalog.permissions().trial() == Some(true))
         .then(|| Description::new("permissions: trial on".to_owned()));
     for description in
@@ -401,7 +410,12 @@ fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
     let replicas = (*replication_factor < source.replication_factor).then(|| {
         format!("the replication factor of topic {name:?} is {replication_factor} instead of {}, for lack of nodes", source.replication_factor)
     });
-    [retention, replicas, topic.in_sync_problem()].into_iter().flatten().collect()
+    let closed = topic.originals().find(|it| it.ends_with(originals::PURGED_SUFFIX)).map(|purged| {
+        format!(
+            "the ACLs may have changed since the original of {name:?} was purged; if they are enforced, allow its readers `read` on exactly the topic name {purged:?}"
+        )
+    });
+    [closed, retention, replicas, topic.in_sync_problem()].into_iter().flatten().collect()
 }
 
 /// Asks the leaders how far they are. Returns for each topic that is being restored whether it is complete.
@@ -525,7 +539,6 @@ pub(crate) async fn restore_topic(
         check_present(&cut, &backup.catalog, source.partition_ids())?;
     }
     if running.is_none() {
-        service.node.catalog().check_restorable(&backup.catalog, source).map_err(Error::Invalid)?;
         let change = restored_topic(service, &backup.catalog, source, id, name, &key);
         let description = Command::Storage(change.clone()).describe(&service.node.catalog());
         service.submit(change).await?;

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use ringmain_access::internal_topics::PURGED_SUFFIX;
+
 use super::ACL_INHERIT_FROM;
 
 const QUALIFIER: &str = "original.";

@@ -70,6 +70,8 @@ fn undeleted_and_restored_topics_keep_the_acls_of_their_former_names() {
     let restored = Served::start(&format!("--restore {tier}"));
     assert_eq!(readers(&restored, "copy-3"), ["cy"]);
     restored.wait_for_line(&["changed: 4 users and 5 ACLs restored", "user=\"(restore)\""]);
+    restored.wait_for_line(&["changed: restored: user \"root\", who may do everything"]);
+    restored.wait_for_line(&["changed: restored:", "ann", "payroll"]);
 
     assert!(node.run_as("bob", "topic consume copy-1 -e").unwrap_err().contains("acl.inherit.from"));
     assert_denied(&node, "ann", "topic alter copy-1 --unset acl.inherit.from");

@@ -235,6 +235,7 @@ fn an_earlier_topic_stays_closed_and_a_later_one_open_when_they_are_restored() {
     node.run(&format!(
         "backup now\ntopic delete payroll --now\nbackup restore payroll --as payroll\n{create}"
     ));
+    node.run("acl allow --user * --operation read --topic payroll.__purged");
     assert_eq!(readers(&node, "payroll"), ["cy"]);
     let restored = Served::start(&format!("--restore {url}"));
     restored.run(&create);
@@ -319,16 +320,16 @@ fn a_reversal_copies_no_records_to_a_role_that_has_lost_their_topic() {
 }
 
 #[test]
-fn a_purged_topic_of_this_cluster_is_not_restored_under_a_mirrors_wildcard() {
+fn a_purged_topic_of_this_cluster_is_not_opened_by_a_mirrors_wildcard() {
     let (source, bucket) = (Served::start(""), super::directory());
     let node = start(&format!("--tier file://{}", bucket.path().display()));
     wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
     source.run("acl allow --role staff --operation read --topic *");
     node.run(&format!("topic delete payroll --now\n{}", mirror_of(&source)));
-    let error = node.run_as("root", "backup restore payroll --as payroll").unwrap_err();
-    assert!(error.contains("would open these records") && error.contains("Role:staff"), "{error}");
-    node.run("acl deny --role staff --operation read --topic payroll\nbackup restore payroll --as payroll");
     source.run("acl allow --user bob --operation read --topic *");
-    node.run(&mirror_of(&source));
+    let printed = node.run(&format!("{}\nbackup restore payroll --as payroll", mirror_of(&source)));
+    assert!(printed.contains(r#"on exactly the topic name "payroll.__purged""#), "{printed}");
+    assert_eq!(readers(&node, "payroll"), [""; 0]);
+    node.run("acl allow --user cy --operation read --topic payroll.__purged");
     assert_eq!(readers(&node, "payroll"), ["cy"]);
 }

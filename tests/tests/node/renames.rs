@@ -208,7 +208,9 @@ fn a_standbys_own_copies_follow_a_rename_although_it_has_purged_their_original()
     node.run("topic delete payroll --now");
     source.run("acl deny --user cy --operation read --topic later\ntopic undelete payroll --as later");
     wait(|| readers(&node, "dead"), Vec::is_empty);
-    node.run("backup restore payroll --as restored");
+    node.run(
+        "backup restore payroll --as restored\nacl allow --user cy --operation read --topic payroll.__purged",
+    );
     assert_eq!(readers(&node, "restored"), [""; 0]);
 }
 

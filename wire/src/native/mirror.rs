@@ -58,10 +58,11 @@ impl MirrorRequest {
             Self::CreateScratch { of, name, .. } => {
                 Some(format!("mirror {name:?} created for a drill of {of:?}"))
             }
-            Self::Promote { name, is_forced: true, .. } => {
-                Some(format!("forced promotion of mirror {name:?} requested"))
+            Self::Promote { name, topics, is_forced } => {
+                let forced = if *is_forced { "forced " } else { "" };
+                let topics = topics.as_ref().map(|it| format!(" for the topics {it:?}")).unwrap_or_default();
+                Some(format!("{forced}promotion of mirror {name:?} requested{topics}"))
             }
-            Self::Promote { name, .. } => Some(format!("promotion of mirror {name:?} requested")),
             Self::Delete(name) => Some(format!("mirror {name:?} deleted")),
         }
     }
