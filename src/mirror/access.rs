@@ -37,6 +37,7 @@ const ALLOW: i8 = 3;
 const NOT_GRANTED: &str = "no ACL of the source allows applications these topics; those that rely on allow.everyone.if.no.acl.found need ACLs here";
 const COPIES_DENIED: &str = "these ACLs keep users who have lost a topic only at the source from its copies, and stay after their promotion";
 const UNCOMPARED: &str = "these topics have failing or stopped partitions, and may have records that the source has lost, so its ACLs open them to no further readers";
+const NOT_INHERITED: &str = "this cluster has security.acl_inheritance=off, so dead letters and other copies are open to those who may not read their originals";
 const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
 
 pub(crate) fn all_acls() -> DescribeAclsRequest<'static> {
@@ -77,9 +78,13 @@ impl Service<'_> {
         let acls: Option<SortedSet<Acl>> =
             acls.map(|acls| acls.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect());
         let planned: SortedSet<String> = plan.topics.iter().map(|name| local_name(mirror, name)).collect();
-        let is_enforced = self.host.node.role().await.enforces_acls;
-        notes
-            .extend(acls.as_ref().and_then(|acls| describe_enforcement(mirror, acls, &planned, is_enforced)));
+        let role = self.host.node.role().await;
+        memory.accepts_tokens = role.accepts_tokens;
+        notes.extend(
+            acls.as_ref().and_then(|acls| describe_enforcement(mirror, acls, &planned, role.enforces_acls)),
+        );
+        let has_copies = !plan.originals.is_empty() && acls.is_some();
+        notes.extend((has_copies && !self.host.catalog().inherits_acls()).then(|| NOT_INHERITED.to_owned()));
         let scope = if mirror.options.copies_all_acls {
             Scope::Everything
         } else if mirror.options.is_for_all_topics(&mirror.spec.topics) {

@@ -4,7 +4,8 @@
 use core::time::Duration;
 
 use ringmain_access::permissions::{
-    ANY, Acl, AlterAcls, Kind, Operation, PROTECTED_OPERATIONS, USER, denials_to_keep, without_memberships,
+    ANY, Acl, AlterAcls, Kind, Operation, PROTECTED_OPERATIONS, ROLE, USER, denials_to_keep,
+    without_memberships,
 };
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::config::originals::{is_qualified, qualified};
@@ -31,6 +32,8 @@ const REMOVAL_RETENTION: Duration = Duration::from_secs(60);
 pub(crate) struct AclMemory {
     /// An operator has changed what the mirror copies, so the ACLs outside its scope are to be removed. An upgrade removes none.
     pub(crate) has_new_scope: bool,
+    /// Users may have roles that no ACL shows.
+    pub(crate) accepts_tokens: bool,
     /// Describes a deny ACL of the source that cannot be copied. The other ACLs could grant what it denies, so only revocations are copied.
     pub(crate) unsupported_denial: Option<String>,
     /// See [`Service::find_uncompared`](crate::Service::find_uncompared).
@@ -80,7 +83,16 @@ impl AclMemory {
         // The records that had these names before stay closed under the qualified ones.
         let reused = namesakes::reused_names(catalog, attached);
         let earlier: SortedSet<String> = reused.iter().map(|name| qualified(name)).collect();
-        // A new prefix or wildcard is narrowed to the other topics. A user can keep it for future topics, and be denied unrelated ones.
+        let to_roles = catalog.permissions().iter().filter(|acl| {
+            self.accepts_tokens
+                && acl.is_allowed
+                && acl.kind == Kind::Topic
+                && acl.principal.starts_with(ROLE)
+        });
+        let of_tokens: SortedSet<String> =
+            to_roles.flat_map(|acl| for_each_of(acl, unrelated)).map(|acl| acl.name).collect();
+        // A new prefix or wildcard is narrowed to the other topics. A user can keep it for future topics, and be denied unrelated ones,
+        // unless that could override a role in the user's token.
         let reaches_detached = |acl: &Acl| {
             let reaches = |names: &SortedSet<String>| names.iter().any(|name| acl.is_for_topic(name));
             let is_of_user = acl.principal.strip_prefix(USER).is_some_and(|user| user != ANY);
@@ -88,7 +100,9 @@ impl AclMemory {
             acl.is_allowed
                 && !catalog.permissions().has(acl)
                 && !is_removed(acl)
-                && (reaches(detached) || opens && !is_of_user && (reaches(unrelated) || reaches(&earlier)))
+                && (reaches(detached)
+                    || opens
+                        && (reaches(&of_tokens) || !is_of_user && (reaches(unrelated) || reaches(&earlier))))
         };
         let too_wide: Vec<Acl> = wanted.iter().filter(|acl| reaches_detached(acl)).cloned().collect();
         wanted.retain(|acl| !too_wide.contains(acl));

@@ -87,7 +87,7 @@ fn plan(
     changes.extend(denials);
     let earlier = further_shared_grants(&seen.acls, &local, &known);
     let mut open = further_shared_grants(&source, &local, &topics);
-    open.retain(|acl| !earlier.contains(acl));
+    open.retain(|acl| !earlier.contains(acl) && Some(&acl.principal) != login.as_ref());
 
     let mut commands = Vec::new();
     for page in Vec::from_iter(&changes).chunks(ACLS_PER_COMMAND) {
@@ -106,7 +106,7 @@ fn plan(
 /// Returns the problem of a topic that a grant here would open.
 pub(crate) fn describe_opening(Acl { principal, .. }: &Acl) -> String {
     format!(
-        "{principal} may read it here, but not at the source; remove or deny that right here, or grant it there"
+        "{principal} may read it here, but not at the source; remove or deny that right here, or grant it there for the same addresses"
     )
 }
 

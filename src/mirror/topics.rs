@@ -405,7 +405,11 @@ impl Service<'_> {
             let earlier = local.into_iter().flat_map(Topic::originals).map(str::to_owned);
             let names = inherited.iter().cloned().chain(qualified).chain(earlier).collect::<SortedSet<_>>();
             let names = Vec::from_iter(names).join(",");
-            notes.push(format!("readers also need `read` on {names}, whose records it has copies of"));
+            notes.extend(
+                catalog
+                    .inherits_acls()
+                    .then(|| format!("readers also need `read` on {names}, whose records it has copies of")),
+            );
             settings.insert(ACL_INHERIT_FROM.to_owned(), names);
             for original in inherited {
                 plan.originals.entry(original).or_default().push(local_name(mirror, name));

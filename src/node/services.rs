@@ -145,7 +145,7 @@ pub(crate) fn respond<T>(reply: Sender<T>, response: T) {
 fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mut Effects<Mail>) {
     let ShardState { services: Some(services), store, catalog, links, .. } = &mut host.state else { return };
     match request {
-        Request::Role(reply) => respond(reply, role(&host.state, host.authorizer().evaluator().is_strict())),
+        Request::Role(reply) => respond(reply, role(host)),
         Request::Submit(command, reply) => {
             let number = host.requests.insert(Waiting::ServiceDecision(reply));
             host.send_command(number, command, effects);
@@ -193,7 +193,8 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
     }
 }
 
-fn role(state: &ShardState, enforces_acls: bool) -> Role {
+fn role(host: &ShardHost) -> Role {
+    let state = &host.state;
     let node = state.identity.node;
     let leader =
         state.cluster.as_ref().map_or(Some(node), |cluster| cluster.leaders.of(PartitionId::METADATA));
@@ -208,7 +209,8 @@ fn role(state: &ShardState, enforces_acls: bool) -> Role {
         controller: leader.filter(|_| !state.may_lack_topics()),
         peers: peers.collect(),
         level: state.metadata_level(),
-        enforces_acls,
+        enforces_acls: host.authorizer().evaluator().is_strict(),
+        accepts_tokens: host.access.login_manager.logins.tokens.is_some(),
     }
 }
 

@@ -103,6 +103,8 @@ pub struct Role {
     pub level: Level,
     /// Whether this node denies what the ACLs do not allow.
     pub enforces_acls: bool,
+    /// Whether its clients may log in with tokens, which can give them roles.
+    pub accepts_tokens: bool,
 }
 
 impl Role {

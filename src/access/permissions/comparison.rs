@@ -82,21 +82,32 @@ pub fn denials_to_keep(
     denials.iter().map(merge).collect()
 }
 
-/// Returns an ACL for each of `topics` that `after` lets everybody or a role read, and `before` does not. [`denials_to_keep`] leaves those out.
+/// Returns an ACL for each of `topics` that `after` lets everybody or a role read, or a user from further addresses, and `before` does not.
+/// [`denials_to_keep`] leaves those out.
 pub fn further_shared_grants(
     before: &SortedSet<Acl>,
     after: &SortedSet<Acl>,
     topics: &SortedSet<String>,
 ) -> SortedSet<Acl> {
     let everybody = format!("{USER}{ANY}");
-    let is_shared = |acl: &&Acl| acl.principal == everybody || acl.principal.starts_with(ROLE);
+    let [before, after] = [before, after].map(without_memberships);
+    let mut deciding = SortedMap::<&str, Vec<&Acl>>::new();
+    let denials = after.iter().filter(|acl| !acl.is_allowed);
+    for acl in before.iter().filter(|acl| acl.is_allowed).chain(denials).filter(|acl| acl.is_for_reading()) {
+        deciding.entry(&acl.principal).or_default().push(acl);
+    }
     let mut grants = SortedSet::new();
-    for grant in after.iter().filter(is_shared).filter_map(Acl::for_reading).filter(|acl| acl.is_allowed) {
-        let closing = after.iter().filter(|acl| !acl.is_allowed && [&*grant.host, ANY].contains(&&*acl.host));
-        let others: Vec<&Acl> = (before.iter().filter(|acl| acl.is_allowed).chain(closing))
-            .filter(|acl| acl.is_for_reading() && [&grant.principal, &everybody].contains(&&acl.principal))
-            .collect();
-        let names = matching(&grant, topics).filter(|name| !others.iter().any(|acl| acl.is_for_topic(name)));
+    for grant in after.iter().filter_map(Acl::for_reading).filter(|acl| acl.is_allowed) {
+        let is_shared = grant.principal == everybody || grant.principal.starts_with(ROLE);
+        let others =
+            [&grant.principal, &everybody].into_iter().filter_map(|it| deciding.get(&**it)).flatten();
+        let (covering, narrower): (Vec<&Acl>, Vec<&Acl>) =
+            others.partition(|acl| [&*grant.host, ANY].contains(&&*acl.host));
+        let is_further = |name: &&String| {
+            (is_shared || narrower.iter().any(|acl| acl.is_allowed && acl.is_for_topic(name)))
+                && !covering.iter().any(|acl| acl.is_for_topic(name))
+        };
+        let names = matching(&grant, topics).filter(is_further);
         grants.extend(names.map(|name| Acl { name: name.clone(), is_prefix: false, ..grant.clone() }));
     }
     grants

@@ -294,3 +294,17 @@ fn an_unsupported_denial_holds_back_grants_but_no_revocation() {
     site.memory.unsupported_denial = None;
     assert_eq!(site.copy(&acls(&[later]), &Scope::Everything, 10), acls(&[later]));
 }
+
+#[test]
+fn a_wildcard_is_narrowed_if_a_denial_could_override_a_role_in_a_token() {
+    const OF_ROLE: &str = "allow Role:hr read topic own";
+    let (topics, none) = (SortedSet::from_iter(["own".to_owned()]), SortedSet::new);
+    let scope = Scope::Except { topics, roles: none(), privileged: none() };
+    for (accepts_tokens, expected) in
+        [(false, &[OF_ROLE, WILDCARD, "deny User:ann read topic own"][..]), (true, &[OF_ROLE])]
+    {
+        let mut site = Site::new(&[OF_ROLE]);
+        site.memory.accepts_tokens = accepts_tokens;
+        assert_eq!(site.copy(&acls(&[WILDCARD]), &scope, 0), acls(expected));
+    }
+}

@@ -257,3 +257,46 @@ fn a_mirror_of_the_standby_leaves_out_the_scratch_topics_of_a_drill() {
         [(true, true), (true, false)]
     );
 }
+
+#[test]
+fn records_of_a_drill_wait_while_the_primary_lets_a_user_read_from_further_addresses() {
+    let (east, west) = start();
+    east.run("user create ann --password-file password\nacl allow --user ann --operation read --topic *");
+    west.run(&format!("{} --topics orders --users *", mirror_as("root", &east)));
+    let mut drill = start_drill(&east, &west, "standby", || {
+        west.run(
+            "acl allow --user ann --operation read --topic orders --host 10.1.2.3
+             acl remove --user ann --operation read --topic orders",
+        );
+        west.produce("orders", "secret");
+    });
+    wait_for_status(&east, "User:ann may read it here, but not at the source");
+    drill.kill().unwrap();
+    drill.wait().unwrap();
+    assert!(!east.run("topic consume orders -e").contains("secret"));
+}
+
+#[test]
+fn letters_of_the_standbys_own_topic_wait_while_a_wildcard_of_the_primary_would_open_them() {
+    let (east, west) = start();
+    east.run(
+        "user create ann --password-file password
+         acl allow --user ann --operation read --topic *
+         group configure workers --dead-letter-topic dead
+         topic consume orders --queue workers -n 1 --ack reject
+         topic consume dead -n 1",
+    );
+    west.run("topic create hr");
+    west.produce("hr", "salary");
+    west.run(&format!("{} --topics orders,dead --users *", mirror_as("root", &east)));
+    let mut drill = start_drill(&east, &west, "standby", || {
+        west.run("topic consume hr --queue workers -n 1 --ack reject\ntopic consume dead -n 2");
+    });
+    wait_for_status(&east, "it has records of \"hr\", and User:ann may read it here");
+    drill.kill().unwrap();
+    drill.wait().unwrap();
+    assert!(!east.run("topic consume dead -e").contains("salary"));
+    east.run("acl deny --user ann --operation read --topic hr");
+    wait(|| east.run("topic consume dead -e"), |letters| letters.contains("salary"));
+    assert!(east.run_as("ann", "topic consume dead -e").is_err());
+}

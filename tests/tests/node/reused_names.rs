@@ -94,6 +94,7 @@ fn restored_letters_are_not_opened_by_a_namesake_that_a_mirror_has_brought_since
     source.run("acl allow --user bob --operation read --topic payroll");
     node.run("topic delete dead --now\ntopic delete payroll --now\nacl allow --user bob --operation read --topic dead");
     node.run(&format!("{} --topics payroll\nbackup restore dead --as copy.dead", mirror_of(&source)));
+    node.run("acl allow --user bob --operation read --topic dead.__purged");
     assert!(readers(&node, "payroll").contains(&"bob") && !readers(&node, "copy.dead").contains(&"bob"));
 }
 
@@ -296,6 +297,43 @@ fn apply_keeps_the_denials_of_a_role_for_a_member_that_it_removes() {
     );
     assert_eq!(readers(&node, "dead"), [""; 0]);
     assert!(!node.run("role list").contains("cy"));
+}
+
+#[test]
+fn a_purged_topic_stays_closed_when_its_denials_have_gone() {
+    let (bucket, source) = ([directory(), directory()], start(""));
+    let [own, standby] = bucket.each_ref().map(|it| format!("--tier file://{}", it.path().display()));
+    let (own, standby) = (start(&own), Served::start(&standby));
+    standby.run(&format!("{} --users *", mirror_of(&source)));
+    assert_eq!(readers(&standby, "payroll"), ["cy"]);
+    for node in [&own, &standby] {
+        wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    }
+    let reuse = "topic delete payroll --now\ntopic create payroll";
+    for node in [&own, &source] {
+        node.run(reuse);
+        node.run("acl remove --user ann --operation read --topic payroll");
+        node.produce("payroll", SECRET);
+    }
+    standby.run("topic delete payroll --now");
+    wait(|| readers(&standby, "payroll"), |readers| readers.contains(&"ann"));
+    for node in [&own, &standby] {
+        node.run("backup restore payroll --as restored");
+        assert_eq!(readers(node, "restored"), [""; 0]);
+    }
+}
+
+#[test]
+fn a_mirror_says_that_this_cluster_has_switched_inheritance_off() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run(DEAD_LETTER);
+    assert_eq!(readers(&source, "dead"), ["cy"]);
+    let printed =
+        node.run(&format!("cluster config set security.acl_inheritance off\n{}", mirror_of(&source)));
+    assert!(
+        printed.contains("acl_inheritance=off, so") && !printed.contains("readers also need"),
+        "{printed}"
+    );
 }
 
 #[test]
