@@ -14,6 +14,8 @@ use super::views::RequestContext;
 
 /// How long a Kafka client's login waits for an unknown key, because kafkajs does not retry. Keys are refreshed at most every 5 s.
 const KEY_TIMEOUT: Duration = Duration::from_secs(6);
+/// The same for a native client, which gives up a connection attempt after 5 s.
+const NATIVE_KEY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The next step of a login with a token.
 #[derive(Clone, Copy, Debug)]
@@ -54,9 +56,12 @@ impl RequestContext<'_> {
                 .map_err(|_| TokenRefusal { error: TokenError::OtherUser, user: Some(user) })
         });
         let Err(TokenRefusal { error, user }) = begun else { return Some(TokenStep::Accepted) };
+        // A native session outlasts a refused renewal, so its requests need not wait.
+        let is_kafka = connection.protocol() == Protocol::Kafka;
+        let timeout = if is_kafka { KEY_TIMEOUT } else { NATIVE_KEY_TIMEOUT };
         if error.is_transient()
-            && connection.protocol() == Protocol::Kafka
-            && now.mono < *connection.admission.key_deadline.get_or_insert(now.mono + KEY_TIMEOUT)
+            && (is_kafka || connection.admission.session.is_none())
+            && now.mono < *connection.admission.key_deadline.get_or_insert(now.mono + timeout)
         {
             self.access.login_manager.retry_later(now.mono, from.connection);
             return Some(TokenStep::AwaitingKeys);

@@ -115,6 +115,8 @@ fn a_session_ends_with_its_token_and_rotated_keys_are_loaded() {
 
     let tokens = [&old, &new].map(|signer| signer.token("ann", &["ops"], seconds() + 600));
     std::fs::write(files.path().join("keys.json"), new.key_set()).unwrap();
+    std::fs::write(files.path().join("new"), &tokens[1]).unwrap();
+    run(&node, files.path(), "topic list --token-file new").unwrap();
     wait(|| tokens.each_ref().map(|token| status(&node, token)), |statuses| *statuses == [503, 200]);
     node.stop().unwrap();
 }
