@@ -302,7 +302,7 @@ impl Service<'_> {
                     MirrorUpdate::LeaveOut { mirror: mirror.spec.name.clone(), topics: topics.to_vec() };
                 problems.extend(self.submit_for(mirror, update.into_command()).await.err());
             }
-            notes.extend(plan.notes().chain(gate::describe_stale_grants(&self.host.catalog(), mirror)));
+            notes.extend(plan.notes().chain(gate::describe_stale_access(&self.host.catalog(), mirror)));
             problems.extend(
                 self.copy_group_settings(session, client, (mirror, &metadata), &mut notes).await.err(),
             );

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use ringmain_access::permissions::Acl;
+use ringmain_access::user_export::fingerprint;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
@@ -19,6 +20,7 @@ use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsRespo
 use crate::access::all_acls;
 use crate::admin::some_of;
 use crate::controller::SURVEY_INTERVAL;
+use crate::service::source_name;
 use crate::source::Client;
 use crate::topics::TOPICS_PER_REQUEST;
 use crate::{Result, Service};
@@ -32,9 +34,11 @@ const INTERRUPTION_MAX: Duration = Duration::from_secs(10);
 /// Records also wait if no survey has got as far as the revocations for this long.
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(60);
 
-const HIDDEN: &str = "its records wait, because the source's revocations cannot be read; allow the mirror's user `describe` on that cluster, or create the mirror with --no-access";
+const HIDDEN: &str = "its records wait, because the source's revocations cannot be read; allow the mirror's user `describe` on that cluster, or remove the copied grants here";
 const STALE: &str = "a mirror has copied these ACLs, and none follows their revocation any more";
 const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
+const STALE_USERS: &str = "a mirror has copied these users, and none follows their deletion any more";
+const STALE_USERS_REMEDY: &str = "create the mirror with --users, or delete them or set their passwords here";
 
 /// The result of a fetcher's last check.
 #[derive(Default)]
@@ -70,18 +74,47 @@ fn stale_grants<'a>(catalog: &'a Catalog, mirror: &Mirror) -> impl Iterator<Item
         .filter(move |acl| applies && acl.is_allowed && acl.is_for_reading() && !is_followed(acl))
 }
 
-/// Fails if such grants would open a new topic.
+/// Returns the problem of the users that were copied from a mirror's source, and that no mirror keeps current.
+fn describe_stale_users(catalog: &Catalog, mirror: &Mirror) -> Option<String> {
+    let mirrors = catalog.mirrors();
+    let without_pattern =
+        |it: &&Mirror| it.cluster == mirror.cluster && it.options.users.is_none() && !it.is_promoted;
+    let copied = mirrors.by_name.values().filter(without_pattern).flat_map(|it| &it.users);
+    let copied = copied.chain(mirrors.left_users.get(&mirror.cluster).into_iter().flatten());
+    let is_copy = |(name, known): &(&String, &Vec<String>)| {
+        catalog.users().get(name).is_some_and(|user| known.contains(&fingerprint(Some(user))))
+    };
+    let users = Vec::from_iter(copied.filter(is_copy).map(|(name, _)| name));
+    (!users.is_empty() && mirror.scratch.is_none() && mirror.options.suspended.is_none())
+        .then(|| format!("{STALE_USERS}: {}; {STALE_USERS_REMEDY}", some_of(&users)))
+}
+
+/// Returns the topics whose records wait because revocations of copied grants or users would not arrive, and why.
+fn find_unfollowed(catalog: &Catalog, mirror: &Mirror) -> Vec<(Rc<str>, String)> {
+    let users = describe_stale_users(catalog, mirror);
+    let describe = |topic: &str| {
+        let problem = users.clone().or_else(|| check_stale_grants(catalog, mirror, topic).err())?;
+        Some((source_name(mirror, topic).into(), format!("its records wait: {problem}")))
+    };
+    catalog.topics_of_mirror(&mirror.spec.name).filter_map(|(topic, _)| describe(&topic.name)).collect()
+}
+
+/// Fails if [`stale_grants`] would open a topic.
 pub(crate) fn check_stale_grants(catalog: &Catalog, mirror: &Mirror, topic: &str) -> Result<()> {
     let grants = Vec::from_iter(stale_grants(catalog, mirror).filter(|acl| acl.is_for_topic(topic)));
     grants.is_empty().then_some(()).ok_or_else(|| format!("{STALE}: {}; {STALE_REMEDY}", some_of(&grants)))
 }
 
-/// Returns the note on those that open the mirror's topics.
-pub(crate) fn describe_stale_grants(catalog: &Catalog, mirror: &Mirror) -> Option<String> {
+/// Returns the notes on those that open the mirror's topics, and on such users.
+pub(crate) fn describe_stale_access(
+    catalog: &Catalog,
+    mirror: &Mirror,
+) -> impl Iterator<Item = String> + use<> {
     let opens =
         |acl: &&Acl| catalog.topics_of_mirror(&mirror.spec.name).any(|(it, _)| acl.is_for_topic(&it.name));
     let grants = Vec::from_iter(stale_grants(catalog, mirror).filter(opens));
-    (!grants.is_empty()).then(|| format!("{STALE}: {}; {STALE_REMEDY}", some_of(&grants)))
+    let grants = (!grants.is_empty()).then(|| format!("{STALE}: {}; {STALE_REMEDY}", some_of(&grants)));
+    grants.into_iter().chain(describe_stale_users(catalog, mirror))
 }
 
 impl Service<'_> {
@@ -115,6 +148,9 @@ impl Service<'_> {
             })?;
         }
         checked.open = self.find_open_topics(client, (mirror, address)).await?;
+        if self.host.node.role().await.enforces_acls {
+            checked.open.extend(find_unfollowed(&self.host.catalog(), mirror));
+        }
         if has_grants(&self.host.catalog(), mirror) {
             // A partition that waits has no leader most of the time.
             let followers = [Some(address), None].into_iter().flat_map(|at| self.followers_at(name, at));

@@ -239,19 +239,38 @@ fn a_restore_audits_the_switches_that_open_topics() {
 }
 
 #[test]
-fn grants_that_are_no_longer_followed_open_no_new_topic() {
+fn grants_that_are_no_longer_followed_open_no_new_topic_or_record() {
     let (east, west) = (copies::start(""), Served::start(""));
     let create = mirror_as("root", &east);
     west.run(&format!("{create}\n{create} --no-access"));
     wait_for_status(&west, "none follows their revocation any more");
     east.run("topic create later");
     wait_for_status(&west, "topic \"later\" is not copied");
+    wait_for_held_records(&east, &west, "a mirror has copied these ACLs");
     west.run(
         "acl remove --user ann --operation all --topic *
          acl remove --user cy --operation read --topic *
          acl allow --user cy --operation read --topic *",
     );
     wait(|| west.run("topic list"), |topics| topics.contains("later"));
+    wait(|| west.run("topic consume payroll -e"), |records| records.contains("held"));
+}
+
+fn wait_for_held_records(east: &Served, west: &Served, cause: &str) {
+    wait_for_status(west, &format!("its records wait: {cause}"));
+    east.produce("payroll", "held");
+    assert!(!west.run("topic consume payroll -e").contains("held"));
+}
+
+#[test]
+fn records_wait_while_copied_users_are_no_longer_followed() {
+    let (east, west) = (copies::start(""), Served::start(""));
+    let create = mirror_as("root", &east);
+    let printed = west.run(&format!("{create} --users ann,cy\n{create}"));
+    assert!(printed.contains("none follows their deletion any more: ann, cy"), "{printed}");
+    wait_for_held_records(&east, &west, "a mirror has copied these users");
+    west.run("user delete ann\nuser password cy --password-file password");
+    wait(|| west.run("topic consume payroll -e"), |records| records.contains("held"));
 }
 
 #[test]
