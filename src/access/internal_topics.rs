@@ -13,7 +13,7 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The names of the topics that store the broker's own state.
 const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
 
-/// Ends a name that a restored topic inherits from if today's ACLs may not be meant for its records. Only an ACL for exactly that name
+/// Ends a name that a restored topic inherits from if its original had been purged. Only an ACL for exactly that name
 /// grants reading it.
 pub const PURGED_SUFFIX: &str = ".__purged";
 

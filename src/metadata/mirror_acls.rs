@@ -245,24 +245,11 @@ impl Catalog {
         })
     }
 
-    /// Returns the name that keeps a purged topic of `backup` closed, unless today's ACLs are known to protect its records. They may have
-    /// lost a denial, and a mirror copies ACLs for the topics of its source, which knows nothing of the backups here.
+    /// Returns the name that keeps a purged topic of `backup` closed. Nothing has kept its ACLs since: they may have lost denials, or be
+    /// meant for a later topic. A cluster without ACLs needs none, unless a mirror may bring some.
     pub fn purged_name(&self, backup: &Self, topic: &Topic) -> Option<String> {
-        let was_promoted =
-            |name| backup.mirrors().by_name.get(name).is_some_and(|it: &Mirror| it.is_promoted);
-        let mut mirrors = self.mirrors().by_name.iter().chain(&backup.mirrors().by_name);
-        let has_mirror = mirrors
-            .any(|(name, it)| it.scratch.is_none() && !(it.is_promoted && was_promoted(name)))
-            || !self.mirrors().copied_acls.is_empty();
-        let mut names = backup.inherited_names(&topic.name);
-        names.insert(&topic.name);
-        let is_lost = |acl: &Acl| {
-            !acl.is_allowed
-                && acl.affects_readers()
-                && !self.permissions().has(acl)
-                && names.iter().any(|name| acl.is_for_topic(name))
-        };
-        (self.by_id(topic.id).is_none() && (has_mirror || backup.permissions().iter().any(is_lost)))
+        let has_acls = |it: &&Self| it.permissions().count() > 0 || !it.mirrors().by_name.is_empty();
+        (self.by_id(topic.id).is_none() && [self, backup].iter().any(has_acls))
             .then(|| [&topic.name, PURGED_SUFFIX].concat())
     }
 }

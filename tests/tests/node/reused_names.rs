@@ -207,7 +207,8 @@ fn a_restored_topic_inherits_from_a_later_name_of_its_purged_original() {
          topic undelete payroll --as hr
          acl deny --user cy --operation read --topic hr
          topic delete hr --now
-         backup restore payroll --as restored",
+         backup restore payroll --as restored
+         acl allow --user * --operation read --topic payroll.__purged",
     );
     assert_eq!(readers(&node, "restored"), [""; 0]);
 }
@@ -321,6 +322,20 @@ fn a_purged_topic_stays_closed_when_its_denials_have_gone() {
         node.run("backup restore payroll --as restored");
         assert_eq!(readers(node, "restored"), [""; 0]);
     }
+}
+
+#[test]
+fn a_purged_topic_stays_closed_to_a_user_who_was_denied_it_only_after_its_backup() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.run(
+        "acl deny --user cy --operation read --topic payroll
+         topic delete payroll --now
+         acl remove --user cy --operation read --topic payroll
+         backup restore payroll --as payroll",
+    );
+    assert_eq!(readers(&node, "payroll"), [""; 0]);
 }
 
 #[test]
