@@ -18,6 +18,8 @@ use crate::workspace::Workspace;
 const LANES: [StepConcurrency; 3] =
     [StepConcurrency::Welcome, StepConcurrency::Welcome, StepConcurrency::Polite];
 
+const TEST_THREADS: &str = "RUST_TEST_THREADS";
+
 /// Runs `plan`.
 pub(crate) fn run(plan: &[&'static Step], workspace: &Workspace, report: &mut Report) {
     let report = Mutex::new(report);
@@ -111,9 +113,9 @@ fn run_command(
     let mut skips = Skips::collect_in(workspace.scratch.join(format!("{}.skips", step.name)))?;
     let command = line.join(" ");
     let mut environment = vec![(skips::FILE_VARIABLE.to_owned(), skips.file().display().to_string())];
-    if std::env::var_os("CI").is_some() {
-        // A one-off build needs no incremental cache.
-        environment.push(("CARGO_INCREMENTAL".to_owned(), "0".to_owned()));
+    if std::env::var_os(TEST_THREADS).is_none() {
+        // Tests of whole nodes wait for timers most of the time.
+        environment.push((TEST_THREADS.to_owned(), (2 * thread::available_parallelism()?.get()).to_string()));
     }
     let invocation = Invocation {
         words: line,
