@@ -145,7 +145,10 @@ pub(crate) fn respond<T>(reply: Sender<T>, response: T) {
 fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mut Effects<Mail>) {
     let ShardState { services: Some(services), store, catalog, links, .. } = &mut host.state else { return };
     match request {
-        Request::Role(reply) => respond(reply, role(host)),
+        Request::Role(reply) => {
+            let accepts_tokens = host.access.login_manager.logins.tokens.is_some();
+            respond(reply, role(&host.state, host.authorizer().evaluator().is_strict(), accepts_tokens));
+        }
         Request::Submit(command, reply) => {
             let number = host.requests.insert(Waiting::ServiceDecision(reply));
             host.send_command(number, command, effects);
@@ -193,8 +196,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
     }
 }
 
-fn role(host: &ShardHost) -> Role {
-    let state = &host.state;
+fn role(state: &ShardState, enforces_acls: bool, accepts_tokens: bool) -> Role {
     let node = state.identity.node;
     let leader =
         state.cluster.as_ref().map_or(Some(node), |cluster| cluster.leaders.of(PartitionId::METADATA));
@@ -209,8 +211,8 @@ fn role(host: &ShardHost) -> Role {
         controller: leader.filter(|_| !state.may_lack_topics()),
         peers: peers.collect(),
         level: state.metadata_level(),
-        enforces_acls: host.authorizer().evaluator().is_strict(),
-        accepts_tokens: host.access.login_manager.logins.tokens.is_some(),
+        enforces_acls,
+        accepts_tokens,
     }
 }
 

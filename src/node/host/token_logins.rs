@@ -14,7 +14,7 @@ use super::views::RequestContext;
 
 /// How long a Kafka client's login waits for an unknown key, because kafkajs does not retry. Keys are refreshed at most every 5 s.
 const KEY_TIMEOUT: Duration = Duration::from_secs(6);
-/// The same for a native client, which gives up a connection attempt after 5 s.
+/// How long a native login waits for one. Its client gives up a connection attempt after 5 s.
 const NATIVE_KEY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The next step of a login with a token.

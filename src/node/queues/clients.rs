@@ -20,7 +20,7 @@ use ringmain_wire::peer::queues::{
     CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply, ShareSnapshot,
 };
 
-use super::{Origin, Task, routing, run_on};
+use super::{Origin, Queues, Task, routing, run_on};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::connection::{Phase, Segment};
@@ -60,9 +60,9 @@ struct PendingGroups {
     responses: Vec<(Arc<str>, QueueGroupResponse)>,
     missing: usize,
     may_forward: bool,
-    /// The seeks that wait for their partitions' leaders, by the index of the group. A queue would skip the records that are written below
-    /// an offset beyond the end.
-    seeks: SortedMap<usize, SortedMap<PartitionId, Offset>>,
+    /// What has not been sent to the coordinators yet, by the index of the group. Seeks first wait for their partitions' leaders: a queue
+    /// would skip the records that are written below an offset beyond the end.
+    actions: SortedMap<usize, QueueAction>,
 }
 
 fn check_group(state: &ShardState, group: &str) -> Result<(), QueueError> {
@@ -205,50 +205,44 @@ pub fn group_requests(
         responses: Vec::new(),
         missing: 0,
         may_forward,
-        seeks: SortedMap::new(),
+        actions: SortedMap::new(),
     };
-    for (index, QueueGroupRequest { group, action }) in requests.into_iter().enumerate() {
+    for (index, QueueGroupRequest { group, mut action }) in requests.into_iter().enumerate() {
         let (error, group) = (check_group(&host.state, &group).err(), Arc::<str>::from(group));
         pending
             .responses
             .push((group.clone(), QueueGroupResponse::Failed(error.unwrap_or(QueueError::Unavailable))));
-        match action {
-            _ if error.is_some() => {}
-            QueueAction::AlterOffsets(offsets) => {
-                // The last offset of a partition counts. The coordinator refuses invalid ones.
-                let offsets = SortedMap::from_iter(offsets);
-                for (&partition, &offset) in &offsets {
-                    if offset > Offset::ZERO && host.state.catalog.visible_topic_of(partition).is_some() {
-                        let key = Key { partition, group: group.clone() };
-                        pending.describe(host, (ticket, index), key, (0, ShareSnapshot::starting_at(offset)));
-                    }
-                }
-                pending.seeks.insert(index, offsets);
-            }
-            action => pending.send(host, (ticket, index), action),
+        if error.is_some() {
+            continue;
         }
+        if let QueueAction::AlterOffsets(offsets) = &mut action {
+            // The last offset of a partition counts. The coordinator refuses invalid ones.
+            *offsets = SortedMap::from_iter(offsets.drain(..)).into_iter().collect();
+            for &(partition, offset) in &*offsets {
+                if offset > Offset::ZERO && host.state.catalog.visible_topic_of(partition).is_some() {
+                    let (key, state) =
+                        (Key { partition, group: group.clone() }, ShareSnapshot::starting_at(offset));
+                    pending.describe(&mut host.data.queues, (ticket, index), key, (0, state));
+                }
+            }
+        }
+        pending.actions.insert(index, action);
     }
     respond_if_complete(host, ticket, pending);
     Flow::Next
 }
 
 impl PendingGroups {
-    fn send(&mut self, host: &mut ShardHost, (ticket, index): (u64, usize), action: QueueAction) {
-        let (group, operation) = (self.responses[index].0.clone(), CoordinatorOperation::Client(action));
-        routing::send_to_coordinator(host, Origin::Client(ticket, index), group, operation, self.may_forward);
-        self.missing += 1;
-    }
-
     /// Asks a partition's leader for the progress with this token and state.
     fn describe(
         &mut self,
-        host: &mut ShardHost,
+        queues: &mut Queues,
         (ticket, index): (u64, usize),
         key: Key,
         (token, state): (u64, ShareSnapshot),
     ) {
         let operation = ShareOperation::Leader(LeaderOperation::Describe(token, state));
-        host.data.queues.send(Origin::Description(ticket, index), key, operation, true);
+        queues.send(Origin::Description(ticket, index), key, operation, true);
         self.missing += 1;
     }
 }
@@ -262,7 +256,7 @@ pub(super) fn handle_group_reply(host: &mut ShardHost, ticket: u64, index: usize
                 for (described, state) in description.partitions.iter().zip(states) {
                     let key =
                         Key { partition: described.partition, group: pending.responses[index].0.clone() };
-                    pending.describe(host, (ticket, index), key, state);
+                    pending.describe(&mut host.data.queues, (ticket, index), key, state);
                 }
             }
             pending.responses[index].1 = response;
@@ -277,11 +271,13 @@ pub(super) fn handle_group_reply(host: &mut ShardHost, ticket: u64, index: usize
 pub(super) fn handle_progress(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
     let mut pending = take_pending(host, ticket);
     let has_timers = matches!(reply, ShareReply::Progress(_));
-    if let Some(offsets) = pending.seeks.get_mut(&index) {
+    if let Some(QueueAction::AlterOffsets(offsets)) = pending.actions.get_mut(&index) {
         if let ShareReply::Progress(progress) | ShareReply::Truncated(progress) = reply {
-            offsets.entry(progress.partition).and_modify(|offset| *offset = progress.start.min(*offset));
+            if let Ok(position) = offsets.binary_search_by_key(&progress.partition, |&(id, _)| id) {
+                offsets[position].1 = offsets[position].1.min(progress.start);
+            }
         } else {
-            pending.seeks.remove(&index);
+            pending.actions.remove(&index);
             let error = if let ShareReply::Failed(error) = reply { error } else { QueueError::Unavailable };
             pending.responses[index].1 = QueueGroupResponse::Failed(error);
         }
@@ -309,8 +305,17 @@ fn take_pending(host: &mut ShardHost, ticket: u64) -> PendingGroups {
 
 fn respond_if_complete(host: &mut ShardHost, ticket: u64, mut pending: PendingGroups) {
     if pending.missing == 0 {
-        for (index, offsets) in core::mem::take(&mut pending.seeks) {
-            pending.send(host, (ticket, index), QueueAction::AlterOffsets(offsets.into_iter().collect()));
+        for (index, action) in core::mem::take(&mut pending.actions) {
+            let (group, operation) =
+                (pending.responses[index].0.clone(), CoordinatorOperation::Client(action));
+            routing::send_to_coordinator(
+                host,
+                Origin::Client(ticket, index),
+                group,
+                operation,
+                pending.may_forward,
+            );
+            pending.missing += 1;
         }
     }
     if pending.missing > 0 {
