@@ -144,9 +144,10 @@ impl SharePartition {
         let unreadable = self.cache.unreadable(cx.now.mono).filter(|&offset| offset >= progress.start);
         let problem = unreadable.map(|offset| format!("{UNREADABLE_OFFSET}{offset}"));
         let problem = problem
+            .or(progress.problem)
             .or_else(|| self.dead_letters.problem.clone())
             .or_else(|| self.deliveries.describe_limit(cx));
-        QueuePartition { problem: problem.or(progress.problem), ..progress }
+        QueuePartition { problem, ..progress }
     }
 
     pub(crate) fn acquire(&mut self, now: Mono, ticket: u64, request: Acquire) {

@@ -81,16 +81,12 @@ fn render(status: &GroupStatus, now_ms: i64) -> String {
 }
 
 fn render_queue(GroupStatus { name, group, shares }: &GroupStatus, now_ms: i64) -> String {
-    let lag = shares
-        .iter()
-        .map(ConsumedPartition::lag)
-        .sum::<Option<i64>>()
-        .map_or("unknown".to_owned(), |lag| lag.to_string());
-    let is_partial = shares.iter().any(ConsumedPartition::is_unreadable);
-    let lag = if is_partial {
-        lag + " or more: a partition cannot be read; see `ringmain group explain`"
-    } else {
-        lag
+    let lag = match shares.iter().map(ConsumedPartition::lag).sum::<Option<i64>>() {
+        None => "unknown".to_owned(),
+        Some(lag) if shares.iter().any(ConsumedPartition::is_unreadable) => {
+            format!("{lag} or more: a partition cannot be read; see `ringmain group explain`")
+        }
+        Some(lag) => lag.to_string(),
     };
     let (state, workers) = (&group.state, group.members.len());
     let mut text = format!(

@@ -6,6 +6,7 @@ use ringmain_metadata::share_settings::BackoffMode;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{Offset, TimestampMs};
 use ringmain_wire::native::queues::AcknowledgeType::{Accept, Reject, Release, Renew};
+use ringmain_wire::native::queues::UNREADABLE_OFFSET;
 use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
 use super::World;
@@ -157,6 +158,11 @@ fn a_partition_at_its_limit_names_the_key_that_fills_it() {
     let ticket = world.send(LeaderOperation::Describe(1, ShareSnapshot::starting_at(Offset::ZERO)));
     let ShareReply::Progress(progress) = &world.replies[&ticket] else { panic!("no progress") };
     assert!(progress.problem.as_ref().unwrap().ends_with("99 of them have the key of offset 1"));
+
+    world.log.is_damaged = true;
+    let ticket = world.send(LeaderOperation::Describe(1, ShareSnapshot::starting_at(Offset::ZERO)));
+    let ShareReply::Progress(progress) = &world.replies[&ticket] else { panic!("no progress") };
+    assert!(progress.problem.as_ref().unwrap().starts_with(UNREADABLE_OFFSET), "damage comes first");
 }
 
 #[test]
