@@ -24,6 +24,7 @@ pub use self::settings::check_alter;
 pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
 pub use crate::decision::{Decided, Refusal};
 use ringmain_access::gateway_auth::KEYS_TOPIC;
+use ringmain_access::internal_topics::PURGED_SUFFIX;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
@@ -560,6 +561,11 @@ pub fn unknown_topic(name: &str) -> Refusal {
 /// Validates a topic name.
 pub fn check_name(name: &str) -> Result<(), Refusal> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    if name.ends_with(PURGED_SUFFIX) {
+        let message =
+            format!("names that end with {PURGED_SUFFIX} are reserved for the ACLs of restored topics");
+        return Err(Refusal { reason: Reason::InvalidTopicName, message });
+    }
     if !name.is_empty()
         && name.len() <= NAME_BYTES_MAX
         && name != "."

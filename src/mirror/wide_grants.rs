@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use ringmain_access::permissions::{ANY, Acl, USER, without_memberships};
 use ringmain_metadata::catalog::{Catalog, Topic};
-use ringmain_metadata::config::originals::is_qualified;
+use ringmain_metadata::config::originals::{PURGED_SUFFIX, is_qualified};
 use ringmain_metadata::mirror::Mirror;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
@@ -99,7 +99,7 @@ impl Service<'_> {
         let is_mirrored = |topic: &Topic| catalog.mirrors().topics.contains_key(&topic.id);
         // This cluster decides who reads the originals that have stayed here.
         let is_of_source = |name: &&str| match catalog.by_name(name) {
-            _ if !is_old_primary => !is_qualified(name),
+            _ if !is_old_primary => !is_qualified(name) && !name.ends_with(PURGED_SUFFIX),
             Some(topic) => is_mirrored(topic) && !is_drill,
             None => source_topics.contains(*name),
         };

@@ -410,9 +410,11 @@ fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
     let replicas = (*replication_factor < source.replication_factor).then(|| {
         format!("the replication factor of topic {name:?} is {replication_factor} instead of {}, for lack of nodes", source.replication_factor)
     });
-    let closed = topic.originals().find(|it| it.ends_with(originals::PURGED_SUFFIX)).map(|purged| {
+    let purged = Vec::from_iter(topic.originals().filter(|it| it.ends_with(originals::PURGED_SUFFIX)));
+    let closed = (!purged.is_empty()).then(|| {
         format!(
-            "the ACLs may have changed since the original of {name:?} was purged; if they are enforced, allow its readers `read` on exactly the topic name {purged:?}"
+            "the ACLs may have changed since the original of {name:?} was purged; check them and take these names out of its acl.inherit.from, or allow its readers `read` on exactly each: {}",
+            purged.join(", ")
         )
     });
     [closed, retention, replicas, topic.in_sync_problem()].into_iter().flatten().collect()

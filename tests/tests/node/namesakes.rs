@@ -328,7 +328,8 @@ fn a_purged_topic_of_this_cluster_is_not_opened_by_a_mirrors_wildcard() {
     node.run(&format!("topic delete payroll --now\n{}", mirror_of(&source)));
     source.run("acl allow --user bob --operation read --topic *");
     let printed = node.run(&format!("{}\nbackup restore payroll --as payroll", mirror_of(&source)));
-    assert!(printed.contains(r#"on exactly the topic name "payroll.__purged""#), "{printed}");
+    assert!(printed.contains("on exactly each: payroll.__purged"), "{printed}");
+    assert!(node.run_as("root", "topic create payroll.__purged").unwrap_err().contains("reserved"));
     assert_eq!(readers(&node, "payroll"), [""; 0]);
     node.run("acl allow --user cy --operation read --topic payroll.__purged");
     assert_eq!(readers(&node, "payroll"), ["cy"]);
