@@ -196,9 +196,16 @@ impl AclMemory {
             changes.remove.retain(|acl| acl.is_allowed);
         }
         let login = mirrors.by_name.get(name).and_then(namesakes::login);
+        // Whoever leaves a role loses its denials.
+        let of_roles =
+            catalog.permissions().iter().filter(|acl| !acl.is_allowed && acl.principal.starts_with(ROLE));
+        let memberships = changes.remove.iter().filter(|acl| acl.membership().is_some());
+        let mut lifted = without_memberships(&of_roles.chain(memberships).cloned().collect());
+        lifted.retain(|acl| acl.principal.starts_with(USER));
         changes.replace = changes
             .remove
             .iter()
+            .chain(&lifted)
             .flat_map(|acl| moved.part_of(acl).chain(for_earlier_records(acl, &reused)))
             .filter(|acl| !catalog.permissions().has(acl))
             .collect();

@@ -51,7 +51,7 @@ pub(crate) fn some_of(items: &[impl Display]) -> String {
 
 pub(crate) fn access_problem(error: &str) -> String {
     format!(
-        "ACLs and quotas are not copied: {error}; allow the mirror's user that on the cluster that it reads, or create the mirror with --no-access"
+        "ACLs and quotas are not copied: {error}; allow the mirror's user that on the cluster that it reads, or remove the grants that it has copied and create it with --no-access"
     )
 }
 

@@ -38,7 +38,8 @@ const HIDDEN: &str = "its records wait, because the source's revocations cannot 
 const STALE: &str = "a mirror has copied these ACLs, and none follows their revocation any more";
 const STALE_REMEDY: &str = "remove them, and add those again that are to stay";
 const STALE_USERS: &str = "a mirror has copied these users, and none follows their deletion any more";
-const STALE_USERS_REMEDY: &str = "create the mirror with --users, or delete them or set their passwords here";
+const STALE_USERS_REMEDY: &str =
+    "create the mirror with --users that selects them, or delete them or set their passwords here";
 
 /// The result of a fetcher's last check.
 #[derive(Default)]

@@ -38,8 +38,14 @@ pub(crate) fn of_source<'a>(
 pub(crate) fn unrelated_topics(catalog: &Catalog, mirror: &Mirror) -> SortedSet<String> {
     let stored = catalog.mirrors().by_name.get(&mirror.spec.name);
     let failed_over = SortedSet::from_iter(catalog.failed_over_topics(&mirror.spec.name));
+    // One of the mirror's that is undeleted under another name is protected by its former names.
+    let is_renamed = |topic: &Topic| {
+        catalog.mirrors().detached.get(&topic.id).is_some_and(|(name, _)| *name == mirror.spec.name)
+            && catalog.was_renamed(topic.id)
+    };
     let is_unrelated = |topic: &&Topic| {
         !topic.name.starts_with("__")
+            && !is_renamed(topic)
             && !failed_over.contains(&topic.name)
             && of_source(catalog, mirror, topic).is_none()
             && stored.is_none_or(|it| !it.later_topics.contains(&topic.id))

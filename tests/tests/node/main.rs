@@ -42,6 +42,7 @@ mod outages;
 mod partners;
 mod peers;
 mod providers;
+mod purged;
 mod queues;
 mod ranges;
 mod redrives;

@@ -198,22 +198,6 @@ fn apply_keeps_a_denial_for_the_copies_of_an_earlier_topic_with_the_same_name() 
 }
 
 #[test]
-fn a_restored_topic_inherits_from_a_later_name_of_its_purged_original() {
-    let bucket = directory();
-    let node = start(&format!("--tier file://{}", bucket.path().display()));
-    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
-    node.run(
-        "topic delete payroll
-         topic undelete payroll --as hr
-         acl deny --user cy --operation read --topic hr
-         topic delete hr --now
-         backup restore payroll --as restored
-         acl allow --user * --operation read --topic payroll.__purged",
-    );
-    assert_eq!(readers(&node, "restored"), [""; 0]);
-}
-
-#[test]
 fn dead_letters_that_return_to_their_region_are_not_opened_by_the_prefix() {
     let (west, east) = (start(""), Served::start(""));
     west.run("acl allow --user bob --operation read --topic east. --prefix");
@@ -301,41 +285,25 @@ fn apply_keeps_the_denials_of_a_role_for_a_member_that_it_removes() {
 }
 
 #[test]
-fn a_purged_topic_stays_closed_when_its_denials_have_gone() {
-    let (bucket, source) = ([directory(), directory()], start(""));
-    let [own, standby] = bucket.each_ref().map(|it| format!("--tier file://{}", it.path().display()));
-    let (own, standby) = (start(&own), Served::start(&standby));
-    standby.run(&format!("{} --users *", mirror_of(&source)));
-    assert_eq!(readers(&standby, "payroll"), ["cy"]);
-    for node in [&own, &standby] {
-        wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
-    }
-    let reuse = "topic delete payroll --now\ntopic create payroll";
-    for node in [&own, &source] {
-        node.run(reuse);
-        node.run("acl remove --user ann --operation read --topic payroll");
-        node.produce("payroll", SECRET);
-    }
-    standby.run("topic delete payroll --now");
-    wait(|| readers(&standby, "payroll"), |readers| readers.contains(&"ann"));
-    for node in [&own, &standby] {
-        node.run("backup restore payroll --as restored");
-        assert_eq!(readers(node, "restored"), [""; 0]);
-    }
-}
-
-#[test]
-fn a_purged_topic_stays_closed_to_a_user_who_was_denied_it_only_after_its_backup() {
-    let bucket = directory();
-    let node = start(&format!("--tier file://{}", bucket.path().display()));
-    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
-    node.run(
-        "acl deny --user cy --operation read --topic payroll
-         topic delete payroll --now
-         acl remove --user cy --operation read --topic payroll
-         backup restore payroll --as payroll",
+fn a_replaced_topic_keeps_its_readers_on_the_standby_when_a_user_leaves_a_denied_role() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run(
+        "acl allow --user bob --operation read --topic *
+         acl deny --role temps --operation read --topic payroll
+         role add temps cy",
     );
-    assert_eq!(readers(&node, "payroll"), [""; 0]);
+    node.run(&format!("{} --users *", mirror_of(&source)));
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["bob"]);
+    source.run("topic delete payroll\ntopic create payroll");
+    source.produce("payroll", SECRET);
+    node.run("topic delete payroll");
+    wait(|| node.run("topic list"), |topics| topics.contains("payroll"));
+    source.run("role remove temps cy");
+    wait(|| readers(&node, "payroll"), |readers| readers.contains(&"cy"));
+    assert_eq!(readers(&node, "dead"), ["bob"]);
+    node.run(&format!("topic undelete payroll --as old\n{} --users *", mirror_of(&source)));
+    assert_eq!([readers(&node, "old"), readers(&node, "dead")], [["bob"]; 2]);
 }
 
 #[test]

@@ -1,0 +1,60 @@
+//! Who may read a topic that is restored after its original has been purged.
+
+use super::cluster::wait;
+use super::copies::{SECRET, mirror_of, readers, start};
+use super::directory;
+use super::served::Served;
+
+#[test]
+fn a_restored_topic_inherits_from_a_later_name_of_its_purged_original() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.run(
+        "topic delete payroll
+         topic undelete payroll --as hr
+         acl deny --user cy --operation read --topic hr
+         topic delete hr --now
+         backup restore payroll --as restored
+         acl allow --user * --operation read --topic payroll.__purged",
+    );
+    assert_eq!(readers(&node, "restored"), [""; 0]);
+}
+
+#[test]
+fn a_purged_topic_stays_closed_when_its_denials_have_gone() {
+    let (bucket, source) = ([directory(), directory()], start(""));
+    let [own, standby] = bucket.each_ref().map(|it| format!("--tier file://{}", it.path().display()));
+    let (own, standby) = (start(&own), Served::start(&standby));
+    standby.run(&format!("{} --users *", mirror_of(&source)));
+    assert_eq!(readers(&standby, "payroll"), ["cy"]);
+    for node in [&own, &standby] {
+        wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    }
+    let reuse = "topic delete payroll --now\ntopic create payroll";
+    for node in [&own, &source] {
+        node.run(reuse);
+        node.run("acl remove --user ann --operation read --topic payroll");
+        node.produce("payroll", SECRET);
+    }
+    standby.run("topic delete payroll --now");
+    wait(|| readers(&standby, "payroll"), |readers| readers.contains(&"ann"));
+    for node in [&own, &standby] {
+        node.run("backup restore payroll --as restored");
+        assert_eq!(readers(node, "restored"), [""; 0]);
+    }
+}
+
+#[test]
+fn a_purged_topic_stays_closed_to_a_user_who_was_denied_it_only_after_its_backup() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.run(
+        "acl deny --user cy --operation read --topic payroll
+         topic delete payroll --now
+         acl remove --user cy --operation read --topic payroll
+         backup restore payroll --as payroll",
+    );
+    assert_eq!(readers(&node, "payroll"), [""; 0]);
+}
