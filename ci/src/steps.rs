@@ -140,6 +140,8 @@ pub(crate) const STEPS: &[Step] = &[
     proof("interop-logins", 300, INTEROP_LOGINS).run_concurrently(),
     proof("partitions", 300, PARTITIONS).run_concurrently(),
     proof("bulk", 300, BULK).run_concurrently(),
+    // Runs alone: compaction has idle priority.
+    proof("interop-compacted", 300, &["interop", "compacted", "--clients", "java,franz-go,librdkafka"]),
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },
     Step { when: When::Full, ..proof("failover-cut", 600, FAILOVER_CUT) },
@@ -339,7 +341,6 @@ const SETTLING: &[&str] = &["siege", "settling", "--seconds", "5", "--strict"];
 const INTEROP: &[&str] = &[
     "interop",
     "exchange",
-    "compacted",
     "restart",
     "groups",
     "recreation",
