@@ -195,12 +195,17 @@ fn the_list_names_earlier_backups_that_cannot_be_restored() {
 fn retention_spares_restored_records_until_it_is_changed() {
     let directory = directory();
     let tier = directory.path().join("tier");
-    let (node, client) = start(directory.path().join("data"), quiet(&tier));
-    // The records are from 1970.
-    let now_ms = client.back_up().unwrap().at.get();
-    create(&client, "orders", &format!("retention.ms={}", now_ms + 3_000));
+    // The records are from 1970, so retention must not run before they are backed up.
+    let mut options = ServeOptions::small(directory.path().join("data"), 1);
+    options.upkeep.retention_every = Duration::from_secs(3_600);
+    let node = Setup::new(options).with_tier(quiet(&tier)).start().unwrap();
+    let client = super::client_of(&node);
+    create(&client, "orders", "retention.ms=1000");
     write(&client, "orders", 0..2);
     assert_eq!(client.back_up().unwrap().warnings, [""; 0]);
+    node.stop().unwrap();
+
+    let (node, client) = start(directory.path().join("data"), quiet(&tier));
     let start_of = |client: &ringmain_client::blocking::Client, topic| {
         client.offset_of(topic, PartitionIndex(0), Start::Beginning).unwrap().get()
     };
