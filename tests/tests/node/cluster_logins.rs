@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ringmain_access::login::Demand;
 use ringmain_client::blocking::Client;
-use ringmain_client::{ClientConfig, ErrorCode, Login, ProduceRecord, ProducerConfig, Security};
+use ringmain_client::{ClientConfig, ClientError, ErrorCode, Login, ProduceRecord, ProducerConfig, Security};
 use ringmain_peer::PeerAddress;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
@@ -64,14 +64,18 @@ impl Cluster {
     }
 
     fn client(&self, node: usize, user: Option<&str>) -> Client {
-        self.client_within(node, user, ClientConfig::default().request_timeout)
+        self.connect(node, user, ClientConfig::default().request_timeout).unwrap()
     }
 
-    fn client_within(&self, node: usize, user: Option<&str>, request_timeout: Duration) -> Client {
+    fn connect(
+        &self,
+        node: usize,
+        user: Option<&str>,
+        request_timeout: Duration,
+    ) -> Result<Client, ClientError> {
         let config = ClientConfig { request_timeout, ..ClientConfig::default() };
-        Client::connect_with(&self.native(node).to_string(), config, security(user))
-            .unwrap()
-            .through_one_node()
+        let client = Client::connect_with(&self.native(node).to_string(), config, security(user))?;
+        Ok(client.through_one_node())
     }
 
     /// Returns the HTTP status with which a node responds to a request for its topics.
@@ -137,9 +141,12 @@ fn a_node_that_was_down_serves_no_user_before_it_has_caught_up_and_can_still_be_
     (0..2).for_each(|node| cluster.stop(node));
 
     cluster.restart(2, Demand::Optional);
-    let bob = cluster.client_within(2, Some("bob"), Duration::from_secs(1));
-    let refused = bob.describe_topic("solo").unwrap_err();
-    assert!(refused.to_string().contains("current users and permissions"), "{refused}");
+    // On a busy host the login or the request may time out first. No attempt may succeed.
+    let refusal = || {
+        let bob = cluster.connect(2, Some("bob"), Duration::from_secs(1));
+        bob.and_then(|bob| bob.describe_topic("solo")).unwrap_err().to_string()
+    };
+    wait(refusal, |refusal| refusal.contains("current users and permissions"));
     let ann = cluster.client(2, Some("ann"));
     assert!(ann.describe_cluster().unwrap().problems.iter().any(|problem| problem.starts_with("no quorum")));
 

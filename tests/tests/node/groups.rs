@@ -14,6 +14,7 @@ use ringmain_wire::native::frame::{self, Api, Body, HEADER_BYTES};
 use ringmain_wire::native::groups::*;
 use ringmain_wire::native::messages::{HelloRequest, HelloResponse};
 
+use super::cluster::wait;
 use super::{directory, start_node};
 
 /// A connection for synchronous requests.
@@ -177,6 +178,10 @@ fn members_join_from_any_shard_and_a_waiting_member_does_not_block_shutdown() {
 
     // One member rejoins and waits for the others.
     wires[0].send(Api::JoinGroup, &join("readers", &leader.leader));
+    // A node that stops closes its connections without reading further requests.
+    let request = DescribeGroupRequest { group: "readers".into() };
+    let state = || wires[1].send_request::<_, DescribeGroupResponse>(Api::DescribeGroup, &request).state;
+    wait(state, |state| state == "PreparingRebalance");
     let stopping = std::thread::spawn(move || node.stop().unwrap());
     assert_ne!(wires[0].receive::<JoinGroupResponse>().error, 0);
     drop(wires);

@@ -310,8 +310,12 @@ fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down(
         {"topic": "single", "partition": 0, "leader": null, "replicas": [4], "in_sync": []},
         {"topic": "orders", "partition": 0, "leader": 2, "replicas": [2, 1, 4], "in_sync": [1, 2]},
     ]);
-    let degraded = wait(|| status(&nodes, 2), |status| status["unhealthy_partitions"] == expected);
-    assert_eq!(column(&degraded, "state"), json!(["up", "up", "up", "down"]));
+    // The partitions and the states come from separate requests, and a stalled node is briefly down too.
+    let is_degraded = |status: &Value| {
+        status["unhealthy_partitions"] == expected
+            && column(status, "state") == json!(["up", "up", "up", "down"])
+    };
+    let degraded = wait(|| status(&nodes, 2), is_degraded);
     assert_eq!(degraded["nodes"][3]["stored_bytes"], Value::Null);
     assert!(nodes.run(2, "topic create other --replica-assignment 4").unwrap_err().contains("are down"));
 
@@ -350,8 +354,13 @@ fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
 
     nodes.stop(1);
     nodes.start(1, Some(2));
+    // A restarted node applies its last metadata records only once it hears that they are committed.
+    let has_grown = |layout: &LayoutResponse| {
+        layout.topics.iter().any(|topic| topic.name == "orders" && topic.partitions.len() == 4)
+    };
     for node_index in 0..2 {
-        let layout = wait(|| nodes.client(node_index).layout(true), Result::is_ok).unwrap();
+        let layout =
+            wait(|| nodes.client(node_index).layout(true), |it| it.as_ref().is_ok_and(has_grown)).unwrap();
         let orders = layout.topics.iter().find(|topic| topic.name == "orders").unwrap();
         assert_eq!(orders.partitions, [2, 2, 2, 1].map(|node| vec![NodeId(node)]));
     }
@@ -377,8 +386,10 @@ fn unhealthy_partitions_are_all_counted_but_listed_only_for_visible_topics() {
     }
     nodes.stop(1);
     let status = || nodes.run(0, "cluster info").unwrap()["status"].take();
+    // While a node has no lease, it counts partitions but names none.
+    let is_listed = |status: &Value| status["leaderless"] == 2 && status["unhealthy_partitions"] != json!([]);
     assert_eq!(
-        wait(status, |status| status["leaderless"] == 2)["unhealthy_partitions"],
+        wait(status, is_listed)["unhealthy_partitions"],
         json!([{"topic": "visible", "partition": 0, "leader": null, "replicas": [2], "in_sync": []}])
     );
 }

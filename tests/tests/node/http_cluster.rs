@@ -123,7 +123,7 @@ fn a_disconnected_node_directs_its_readers_elsewhere() {
     wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &action).status).then_some(()));
     wait_for("a record", || (http.post(path, &json!({ "value": "tea" })).status == 201).then_some(()));
     wait_for("its reader", || (http.get(path).status == 200).then_some(()));
-    assert_eq!(http.get("/readyz").status, 200);
+    wait_for("readiness", || (http.get("/readyz").status == 200).then_some(()));
     let offsets = "/v1/topics/orders/consumers/billing/offsets";
     let commit = || http.send("PUT", offsets, &[], br#"{"partition": 0, "next": 1}"#);
     wait_for("a group", || (commit().status == 200).then_some(()));
@@ -132,10 +132,11 @@ fn a_disconnected_node_directs_its_readers_elsewhere() {
     for (node, _) in nodes.drain(1..) {
         node.stop().unwrap();
     }
-    let unready =
-        wait_for("a refusal", || Some(http.get("/readyz")).filter(|response| response.status != 200));
+    // A probe may first report an expired lease, or time out.
+    let unready = wait_for("no majority", || {
+        Some(http.get("/readyz")).filter(|response| response.text().contains("no majority"))
+    });
     assert_eq!((unready.status, unready.header("retry-after")), (503, Some("1")), "{unready:?}");
-    assert!(unready.text().contains("no majority"), "{unready:?}");
     let refused = http.get(path);
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")), "{refused:?}");
     let alarm = "\nringmain_without_quorum{shard=\"0\"} 1\n";
@@ -185,8 +186,11 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     assert_eq!(status(&http, "/readyz?in_sync=yes"), 400);
 
     nodes.pop().expect("there are three").0.stop().unwrap();
-    let refused = wait_for("a refusal", || Some(http.get(IN_SYNC)).filter(|response| response.status != 200));
-    assert!(refused.status == 503 && refused.text().contains("node 3"), "{refused:?}");
+    // Until the other two have a controller and a lease, the probe reports that instead.
+    let refused = wait_for("a refusal that names node 3", || {
+        Some(http.get(IN_SYNC)).filter(|response| response.text().contains("node 3"))
+    });
+    assert_eq!(refused.status, 503, "{refused:?}");
     wait_for("plain readiness", || {
         (status(&http, "/readyz?in_sync=false&from=balancer") == 200).then_some(())
     });

@@ -151,7 +151,9 @@ fn a_copy_of_a_running_node_is_refused_and_stays_out_while_the_original_restarts
         hosts.running[4] = None;
         hosts.start(4, hosts.setup(4));
         hosts.wait_for_problems(4, "a second instance was started on a copy of its data directory", 2);
-        assert_eq!(hosts.client(0).describe_cluster().unwrap().problems, [""; 0]);
+        // A node that stalls is briefly a problem. The copy keeps running, and must not be one.
+        let client = hosts.client(0);
+        wait(|| client.describe_cluster().unwrap().problems, Vec::is_empty);
     }
     for host in [1, 0] {
         hosts.stop(host);
