@@ -306,7 +306,9 @@ fn a_promotion_whose_source_is_down_names_the_way_out() {
     let (east, west) = start();
     west.run(&mirror_as("root", &east));
     drop(east);
-    assert!(west.run_as("root", "mirror promote dr --timeout 1s").unwrap_err().contains("--force"));
+    // The timeout also applies to the login, whose failure has no such hint.
+    let promote = || west.run_as("root", "mirror promote dr --timeout 1s").unwrap_err();
+    wait(promote, |error| error.contains("--force"));
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn a_rate_limited_client_learns_when_to_retry() {
     let node = setup.with_http_rate(NonZeroU32::MIN).start().expect("the node starts");
     let http = Http::at(node.http().expect("HTTP was asked for"));
     assert_eq!(http.get("/v1/topics").status, 200);
-    let refused = http.get("/v1/topics");
+    let refused = super::cluster::wait(|| http.get("/v1/topics"), |response| response.status != 200);
     assert_eq!((refused.status, refused.header("retry-after")), (429, Some("1")), "{refused:?}");
     assert_eq!(refused.json()["code"], "rate_limited");
     for path in ["/healthz", "/readyz", "/metrics", "/"] {

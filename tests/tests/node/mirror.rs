@@ -25,10 +25,11 @@ use super::tier::{create, delete_records, try_delete_records};
 use super::{client_of, directory, kafka_request};
 
 pub(super) const NAME: &str = "primary";
+const RETENTION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Starts a single node whose Kafka port is the same after a restart.
 pub(super) fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
-    start_with_retention(data_dir, port, Duration::from_millis(20))
+    start_with_retention(data_dir, port, RETENTION_INTERVAL)
 }
 
 fn start_with_retention(data_dir: &Path, port: &LoopbackPorts, interval: Duration) -> (Beside, Client) {
@@ -215,8 +216,12 @@ struct Pair {
 
 impl Pair {
     fn start() -> Self {
+        Self::start_with_source_retention(RETENTION_INTERVAL)
+    }
+
+    fn start_with_source_retention(interval: Duration) -> Self {
         let (directory, ports) = (directory(), [(); 2].map(|()| LoopbackPorts::reserve(1).unwrap()));
-        let (east, source) = start(&directory.path().join("east"), &ports[0]);
+        let (east, source) = start_with_retention(&directory.path().join("east"), &ports[0], interval);
         let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
         for topic in ["orders", "other"] {
             source.create_topic(CreateTopicRequest::new(topic, 1)).unwrap();
@@ -310,7 +315,9 @@ fn a_reversal_continues_a_topic_whose_promoted_end_has_expired() {
 
 #[test]
 fn a_mirrored_topic_deletes_only_what_its_source_does_until_it_is_promoted() {
-    let Pair { east, source, west, mirror, directory: _directory, .. } = Pair::start();
+    // The source must keep the record, however long it takes to copy that and to stop.
+    let Pair { east, source, west, mirror, directory: _directory, .. } =
+        Pair::start_with_source_retention(Duration::from_hours(1));
     assert_eq!(try_delete_records(&west, 1).0, ErrorCode::PolicyViolation);
     create(&source, "brief", "retention.ms=4000");
     create_mirror(&mirror, &east);
@@ -546,10 +553,9 @@ fn a_mirror_that_was_given_one_broker_continues_without_it() {
     wait(|| source.create_topic(CreateTopicRequest::new("orders", 1)), Result::is_ok).unwrap();
     send(&source, "orders", "one").unwrap();
     let (node, mirror) = start(&directory.path().join("standby"), &ports[1]);
-    wait(
-        || source.describe_cluster().unwrap().nodes.iter().all(|it| !it.kafka_address.is_empty()),
-        |&are_known| are_known,
-    );
+    // The mirror learns of the other brokers from the one that it is given.
+    let known = || client_of(&nodes[0]).describe_cluster().unwrap().nodes;
+    wait(known, |known| known.iter().all(|it| !it.kafka_address.is_empty()));
     create_mirror(&mirror, &nodes[0]);
     node.stop().unwrap();
     nodes.remove(0).stop().unwrap();
