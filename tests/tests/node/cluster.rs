@@ -437,13 +437,13 @@ fn replicas_and_nodes_are_described_by_every_node_and_what_is_wrong_is_named() {
     // With one node down, two partitions lose a replica and everything else is unchanged.
     cluster.nodes[2].take().unwrap().stop().unwrap();
     let client = cluster.client(0);
-    let reported = wait(
-        || client.describe_cluster().unwrap(),
-        |cluster: &ClusterDescription| cluster.problems.iter().any(|problem| problem.starts_with("node 3 (")),
-    );
+    // The links to its shards end one after the other, and the first is already a problem.
+    let reported =
+        wait(|| client.describe_cluster().unwrap(), |it: &ClusterDescription| !it.nodes[2].reachable);
     let reachable: Vec<bool> = reported.nodes.iter().map(|node| node.reachable).collect();
     assert_eq!(reachable, [true, true, false]);
-    assert!(reported.problems.iter().any(|problem| problem.contains("cannot be reached")), "{reported:?}");
+    let is_named = |it: &String| it.starts_with("node 3 (") && it.contains("cannot be reached");
+    wait(|| client.describe_cluster().unwrap().problems, |problems| problems.iter().any(is_named));
     assert!(reported.nodes[1].address.ends_with(&cluster.peers[1].port.to_string()), "{reported:?}");
 
     // Two nodes are down.
