@@ -246,11 +246,12 @@ impl Catalog {
     }
 
     /// Returns the name that keeps a purged topic of `backup` closed. Nothing has kept its ACLs since: they may have lost denials, or be
-    /// meant for a later topic. A cluster without ACLs needs none, unless a mirror may bring some.
+    /// meant for a later topic. A cluster without ACLs needs none, unless a mirror may bring some. It has the topic's id, so that a grant
+    /// on it opens no namesake, here or on a standby.
     pub fn purged_name(&self, backup: &Self, topic: &Topic) -> Option<String> {
         let has_acls = |it: &&Self| it.permissions().count() > 0 || !it.mirrors().by_name.is_empty();
         (self.by_id(topic.id).is_none() && [self, backup].iter().any(has_acls))
-            .then(|| [&topic.name, PURGED_SUFFIX].concat())
+            .then(|| format!("{}.{}{PURGED_SUFFIX}", topic.name, topic.id))
     }
 }
 

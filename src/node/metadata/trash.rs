@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Command, Decision};
 use ringmain_metadata::storage::StorageChange;
@@ -68,7 +69,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
 pub(super) fn handle_purged(host: &mut ShardHost, line: &str, decision: &Decision) {
     host.metadata_work.purger.pending -= 1;
     if decision.is_ok() {
-        tracing::info!("{line}");
+        Description::new(line.to_owned()).log_as("(trash)", "changed");
     }
 }
 

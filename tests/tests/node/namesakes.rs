@@ -4,6 +4,7 @@ use super::cluster::wait;
 use super::copies::{assert_denied, mirror_of, readers, start};
 use super::failovers::mirror_as;
 use super::mirror_options::reverse;
+use super::purged::allow_purged;
 use super::served::Served;
 
 const REJECT: &str = "group configure billing --dead-letter-topic copy.dead\ntopic consume payroll --queue billing -n 1 --ack reject";
@@ -235,7 +236,7 @@ fn an_earlier_topic_stays_closed_and_a_later_one_open_when_they_are_restored() {
     node.run(&format!(
         "backup now\ntopic delete payroll --now\nbackup restore payroll --as payroll\n{create}"
     ));
-    node.run("acl allow --user * --operation read --topic payroll.__purged");
+    allow_purged(&node, "*", "payroll");
     assert_eq!(readers(&node, "payroll"), ["cy"]);
     let restored = Served::start(&format!("--restore {url}"));
     restored.run(&create);
@@ -328,9 +329,9 @@ fn a_purged_topic_of_this_cluster_is_not_opened_by_a_mirrors_wildcard() {
     node.run(&format!("topic delete payroll --now\n{}", mirror_of(&source)));
     source.run("acl allow --user bob --operation read --topic *");
     let printed = node.run(&format!("{}\nbackup restore payroll --as payroll", mirror_of(&source)));
-    assert!(printed.contains("on exactly each: payroll.__purged"), "{printed}");
+    assert!(printed.contains("on exactly each: payroll.") && printed.contains(".__purged"), "{printed}");
     assert!(node.run_as("root", "topic create payroll.__purged").unwrap_err().contains("reserved"));
     assert_eq!(readers(&node, "payroll"), [""; 0]);
-    node.run("acl allow --user cy --operation read --topic payroll.__purged");
+    allow_purged(&node, "cy", "payroll");
     assert_eq!(readers(&node, "payroll"), ["cy"]);
 }

@@ -5,6 +5,36 @@ use super::copies::{SECRET, mirror_of, readers, start};
 use super::directory;
 use super::served::Served;
 
+/// Allows a user the name that closes a restored topic.
+pub(super) fn allow_purged(node: &Served, user: &str, topic: &str) {
+    let described = node.run(&format!("topic describe {topic}"));
+    let mut words = described.split(|it: char| !it.is_ascii_alphanumeric() && !".-_".contains(it));
+    let name = words.find(|word| word.ends_with(".__purged")).expect(&described);
+    node.run(&format!("acl allow --user {user} --operation read --topic {name}"));
+}
+
+#[test]
+fn a_grant_on_one_purged_topic_does_not_open_its_namesake() {
+    let bucket = directory();
+    let node = start(&format!("--tier file://{}", bucket.path().display()));
+    for name in ["first", "second"] {
+        wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+        node.run(&format!(
+            "topic delete payroll --now\nbackup restore payroll --as {name}\ntopic create payroll"
+        ));
+        node.produce("payroll", SECRET);
+    }
+    allow_purged(&node, "cy", "first");
+    assert_eq!((readers(&node, "first"), readers(&node, "second")), (vec!["cy"], vec![]));
+}
+
+#[test]
+fn the_purge_of_an_expired_topic_is_audited() {
+    let node = start("--trash 1s");
+    node.run("topic delete payroll");
+    node.wait_for_line(&["ringmain::audit", "\"payroll\"", "purged from the trash", "(trash)"]);
+}
+
 #[test]
 fn a_restored_topic_inherits_from_a_later_name_of_its_purged_original() {
     let bucket = directory();
@@ -15,9 +45,9 @@ fn a_restored_topic_inherits_from_a_later_name_of_its_purged_original() {
          topic undelete payroll --as hr
          acl deny --user cy --operation read --topic hr
          topic delete hr --now
-         backup restore payroll --as restored
-         acl allow --user * --operation read --topic payroll.__purged",
+         backup restore payroll --as restored",
     );
+    allow_purged(&node, "*", "restored");
     assert_eq!(readers(&node, "restored"), [""; 0]);
 }
 

@@ -5,6 +5,7 @@ use rustix::process::Signal;
 use super::cluster::wait;
 use super::copies::{SECRET, mirror_of, readers, start};
 use super::directory;
+use super::purged::allow_purged;
 use super::reused_names::{DEAD_LETTER, create_users};
 use super::served::Served;
 
@@ -161,10 +162,10 @@ fn restored_letters_inherit_what_their_deleted_original_had_gained() {
     assert_eq!(readers(&node, "dead"), ["cy"]);
     wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
     node.run("acl deny --user cy --operation read --topic hr\ntopic alter payroll --set acl.inherit.from=hr\ntopic delete dead --now");
-    node.run("acl allow --user * --operation read --topic dead.__purged");
     for (flags, name) in [("", "trashed"), ("--now", "purged")] {
         node.run(format!("topic delete payroll {flags}").trim_end());
         node.run(&format!("backup restore dead --as {name}"));
+        allow_purged(&node, "*", name);
         assert_eq!(readers(&node, name), [""; 0], "{name}");
     }
 }
@@ -209,9 +210,8 @@ fn a_standbys_own_copies_follow_a_rename_although_it_has_purged_their_original()
     node.run("topic delete payroll --now");
     source.run("acl deny --user cy --operation read --topic later\ntopic undelete payroll --as later");
     wait(|| readers(&node, "dead"), Vec::is_empty);
-    node.run(
-        "backup restore payroll --as restored\nacl allow --user cy --operation read --topic payroll.__purged",
-    );
+    node.run("backup restore payroll --as restored");
+    allow_purged(&node, "cy", "restored");
     assert_eq!(readers(&node, "restored"), [""; 0]);
 }
 

@@ -94,7 +94,7 @@ fn restored_letters_are_not_opened_by_a_namesake_that_a_mirror_has_brought_since
     source.run("acl allow --user bob --operation read --topic payroll");
     node.run("topic delete dead --now\ntopic delete payroll --now\nacl allow --user bob --operation read --topic dead");
     node.run(&format!("{} --topics payroll\nbackup restore dead --as copy.dead", mirror_of(&source)));
-    node.run("acl allow --user bob --operation read --topic dead.__purged");
+    super::purged::allow_purged(&node, "bob", "copy.dead");
     assert!(readers(&node, "payroll").contains(&"bob") && !readers(&node, "copy.dead").contains(&"bob"));
 }
 
