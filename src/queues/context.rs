@@ -58,6 +58,15 @@ pub struct LogState<'a> {
     pub keeps_timers: bool,
     /// Whether records after the end may have been lost to damage.
     pub is_damaged: bool,
+    /// Whether another replica is about to lead. No further records are locked, and the locks are stored at once.
+    pub is_transferring: bool,
+}
+
+impl LogState<'_> {
+    /// Returns whether the high watermark includes all that earlier leaders have committed.
+    pub(crate) fn knows_high_watermark(&self) -> bool {
+        self.is_damaged || self.epoch_starts.last().is_none_or(|&(_, start)| start <= self.high_watermark)
+    }
 }
 
 /// What share partitions read from their shard.

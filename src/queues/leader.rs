@@ -1,9 +1,11 @@
 //! The share partitions that a shard leads. They are loaded on first use, and dropped when they are idle or fenced or the leadership ends.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
@@ -107,9 +109,15 @@ impl Leader {
                 slot.get_or_insert_with(|| loaded.create(cx, key)).acknowledge(cx, request);
                 None
             }
+            LeaderOperation::Describe(0, state)
+                if state.next > cx.log.high_watermark && !cx.log.knows_high_watermark() =>
+            {
+                Some(QueueError::Loading.into())
+            }
             LeaderOperation::Describe(token, state) => {
-                // A partition that the group has not begun has no token, and has lost nothing.
-                let next = if token == 0 { state.next.max(cx.log.start) } else { state.next };
+                // Without a token, the state is one that the group would begin with. Uncommitted offsets may yet be used again.
+                let first = state.next.min(cx.log.high_watermark).max(cx.log.start);
+                let next = if token == 0 { first } else { state.next };
                 let state = ShareSnapshot { next, ..state };
                 let stored = || Deliveries::restore(&state, &cx.log).progress(key.partition, &cx.log);
                 let progress = slot.as_ref().map_or_else(stored, |it| it.progress(cx, token, stored));
@@ -147,6 +155,24 @@ impl Leader {
     /// Unlocks the records of a fetch at once, so that a leader that is about to be closed does not leave their locks to the next.
     pub fn give_back(&mut self, key: &Key, fetch: u64) {
         self.loaded.entries.get_mut(key).into_iter().for_each(|it| it.partition.deliveries.give_back(fetch));
+    }
+
+    /// Returns whether any share partition is loaded.
+    pub fn is_in_use(&self) -> bool {
+        !self.loaded.entries.is_empty()
+    }
+
+    /// Has the share partitions of a partition that [is being transferred](crate::LogState::is_transferring) store their locks. Returns
+    /// whether the next leader would find all of them.
+    pub fn prepare_transfer(&mut self, now: Now, environment: &dyn Environment, id: PartitionId) -> bool {
+        let keys =
+            self.loaded.entries.range(Key { partition: id, group: Arc::default() }..).map(|(key, _)| key);
+        let keys = Vec::from_iter(keys.take_while(|key| key.partition == id).cloned());
+        for key in &keys {
+            // If the leadership has ended, the step closes it.
+            let _ = self.step(now, environment, key, |_, _, _| ());
+        }
+        keys.iter().filter_map(|key| self.loaded.entries.get(key)).all(|entry| entry.partition.is_saved())
     }
 
     /// Runs one share partition whose timer has expired. Returns whether there was one.

@@ -26,6 +26,8 @@ const READ_GRACE: Duration = Duration::from_secs(1);
 const SERIAL_WAIT_MAX: Duration = Duration::from_millis(20);
 /// How often the token is checked and the cache is dropped.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// How soon waiting fetches are served after a leadership transfer has been given up.
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// An unused share partition is unloaded after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -108,6 +110,11 @@ impl SharePartition {
     /// Returns whether it is unused, and can be dropped without losing anything.
     pub(crate) fn is_idle(&self, now: Mono) -> bool {
         now.since(self.used_at) >= IDLE_TIMEOUT && self.deliveries.is_idle() && self.writer.is_durable()
+    }
+
+    /// Returns whether the coordinator has the whole state, with all locks.
+    pub(crate) const fn is_saved(&self) -> bool {
+        !self.deliveries.is_dirty && self.deliveries.save_at.is_none() && self.writer.is_durable()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -255,7 +262,7 @@ impl SharePartition {
         let has_records = if self.writer.token.is_some() {
             self.deliveries.handle_time(cx);
             self.dead_letters.poll(cx, &self.handle, &mut self.deliveries, &mut self.cache);
-            self.serve_waiters(cx)
+            cx.log.is_transferring || self.serve_waiters(cx)
         } else {
             self.load(cx);
             true
@@ -272,13 +279,16 @@ impl SharePartition {
         while let Some((late, _)) = self.deferred.pop_front_if(|(_, until)| *until <= now) {
             cx.effects.push_back(Effect::Respond(late.ticket, QueueError::Unavailable.into()));
         }
-        let mut deadline = self.maintenance_at;
+        let mut deadline =
+            if cx.log.is_transferring { now + TRANSFER_POLL_INTERVAL } else { self.maintenance_at };
         self.waiters.retain(|waiter| {
-            let is_ready = self.writer.token.is_some() && self.writer.has_completed(waiter.round_trip);
+            let is_ready = self.writer.token.is_some()
+                && self.writer.has_completed(waiter.round_trip)
+                && !cx.log.is_transferring;
             let until = if has_records || !is_ready { waiter.until + READ_GRACE } else { waiter.until };
             if now < until {
                 deadline = deadline.min(until);
-            } else if is_ready {
+            } else if is_ready && !has_records {
                 cx.effects.push_back(no_records(waiter));
             } else {
                 // An empty response would mean that no job waits.

@@ -100,8 +100,9 @@ impl Writer {
                 if done.sequence <= succeeded { ShareReply::Done } else { QueueError::Unavailable.into() };
             cx.effects.push_back(Effect::Respond(done.ticket, reply));
         }
+        let locks_due = if cx.log.is_transferring { Mono(u64::MAX) } else { now };
         let has_changes =
-            deliveries.is_dirty || deliveries.save_at.is_some_and(|at| at <= now) || !self.is_durable();
+            deliveries.is_dirty || deliveries.save_at.is_some_and(|at| at <= locks_due) || !self.is_durable();
         if let Some(token) = self.token
             && self.may_send(now)
             && (has_changes || !self.has_completed(self.wanted))
@@ -112,7 +113,7 @@ impl Writer {
             if has_changes {
                 self.last_snapshot = sequence;
                 deliveries.handle_snapshot();
-                timers = deliveries.take_timers(now);
+                timers = deliveries.take_timers(locks_due);
             }
             let operation = if cx.log.keeps_timers {
                 let backlog_ms = backlog.as_millis().try_into().unwrap_or(u32::MAX);

@@ -63,7 +63,7 @@ impl Replicas {
         };
         let (Role::Leader(leading), Some(&first)) = (&replica.role, replica.wanted.0.first()) else { return };
         if leading.is_confirmed
-            && !self.transfers.contains_key(&id)
+            && !self.transfers.contains(id)
             && self.successors(id, store).contains(&first)
             && leading.keeps_up(first, now, partition.end(), TRANSFER_LAG_MAX)
             && !replica.knows_damaged(now, first)

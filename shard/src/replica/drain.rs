@@ -82,7 +82,7 @@ pub(super) fn transfer_leaderships(replicas: &mut Replicas, now: Mono, store: &m
     }
     let ready =
         replicas.local_replicas.keys().filter_map(|&id| Some((id, successor(replicas, now, id, store)?)));
-    let room = TRANSFERS_MAX.saturating_sub(replicas.transfers.len() + replicas.successions.len());
+    let room = TRANSFERS_MAX.saturating_sub(replicas.transfers.count() + replicas.successions.len());
     for (id, next) in ready.take(room).collect::<Vec<_>>() {
         replicas.hand_over(now, id, next, store);
     }
@@ -92,8 +92,7 @@ pub(super) fn transfer_leaderships(replicas: &mut Replicas, now: Mono, store: &m
 fn successor(replicas: &Replicas, now: Mono, id: PartitionId, store: &Store) -> Option<ReplicaId> {
     let replica = replicas.local_replicas.get(&id)?;
     let Role::Leader(leading) = &replica.role else { return None };
-    if !leading.is_confirmed || now < leading.since + TRANSFER_BACKOFF || replicas.transfers.contains_key(&id)
-    {
+    if !leading.is_confirmed || now < leading.since + TRANSFER_BACKOFF || replicas.transfers.contains(id) {
         return None;
     }
     let end = store.partition(id)?.end();

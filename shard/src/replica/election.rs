@@ -277,7 +277,7 @@ impl Replicas {
         store.step_down(id);
         self.due.remove(&id);
         self.open.remove(&id);
-        self.transfers.remove(&id);
+        self.transfers.remove(id);
         self.non_preferred.remove(&id);
         self.forget_leader(id);
         if has_led && is_candidate {

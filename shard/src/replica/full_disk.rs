@@ -120,7 +120,7 @@ impl Replicas {
             let mut others = self.successors(id, store);
             others.retain(|other| with_space.contains(&other.node));
             let is_majority = others.len() * 2 > self.voters(id, store).0.len();
-            if !is_majority || self.transfers.contains_key(&id) && !is_held_up {
+            if !is_majority || self.transfers.contains(id) && !is_held_up {
                 continue;
             }
             let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {

@@ -60,7 +60,7 @@ impl Replicas {
             && self.may_lead()
             && self.elections.has_capacity_for(id)
             // During a transfer another replica is about to lead, and the client will retry there.
-            && !self.transfers.contains_key(&id)
+            && !self.transfers.contains(id)
             && !self.damaged_replicas.contains(&id)
             && voters.iter().filter(would_vote).count() * 2 > voters.len()
     }

@@ -112,7 +112,7 @@ impl Replicas {
         let (replica, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
         let Role::Leader(leading) = &replica.role else { return None };
         let voters = partition.voters().unwrap_or(&replica.initial);
-        if replica.has_desired_voters(voters) || self.transfers.contains_key(&id) {
+        if replica.has_desired_voters(voters) || self.transfers.contains(id) {
             return None;
         }
         let view = LeaderView { replicas: self, replica, leading, partition, voters: &voters.0 };

@@ -90,7 +90,8 @@ use refill::epoch_of;
 use replica_state::{LocalReplica, Role};
 use status::Sampling;
 use throttle::Throttle;
-use transfer::{Succession, Transfer, succession};
+pub use transfer::Transfers;
+use transfer::{Succession, succession};
 
 /// A peer that is silent for this long is considered lost. Each peer sends several messages within this time.
 pub const SILENCE_MAX: Duration = Duration::from_millis(600);
@@ -143,7 +144,7 @@ pub struct Replicas {
     /// Local replicas that were to continue without most voters, each with a node that has more data.
     ahead: VecDeque<(PartitionId, NodeId)>,
     /// Partitions whose leadership is being transferred from here to another replica.
-    transfers: SortedMap<PartitionId, Transfer>,
+    pub transfers: Transfers,
     /// Replicas that are no longer voters, regardless of what the logs record.
     lost: SortedSet<ReplicaId>,
     /// Partitions whose leadership was handed from here to other replicas.
@@ -190,7 +191,7 @@ impl Replicas {
             silent: VecDeque::new(),
             refilled: VecDeque::new(),
             ahead: VecDeque::new(),
-            transfers: SortedMap::new(),
+            transfers: Transfers::default(),
             lost: SortedSet::new(),
             successions: SortedMap::new(),
             changing: SortedSet::new(),
@@ -278,7 +279,7 @@ impl Replicas {
         self.local_replicas.remove(&id);
         self.due.remove(&id);
         self.open.remove(&id);
-        self.transfers.remove(&id);
+        self.transfers.remove(id);
         self.successions.remove(&id);
         self.non_preferred.remove(&id);
         self.damaged_replicas.remove(&id);

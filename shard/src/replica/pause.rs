@@ -94,7 +94,7 @@ impl Replicas {
                 replica.keep_in_sync(before, now, end);
             }
             if self.is_leader(id) {
-                self.transfers.remove(&id);
+                self.transfers.remove(id);
                 self.forget_leader(id);
             } else if let Some(replica) = self.local_replicas.get_mut(&id) {
                 // Votes from before the pause do not prove that no other replica leads now.

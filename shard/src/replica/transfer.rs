@@ -3,11 +3,14 @@
 //! The leader stops accepting records, waits until a follower has caught up, steps down, and notifies that follower. If it cannot stand or
 //! win, the next one is tried. This is used when a node is about to stop and when another replica should lead (`balance`). A leader that
 //! cannot write does not wait (`stalls`).
+//!
+//! If the host keeps state for the partitions that it leads, a transfer first waits until that is stored. Records are accepted meanwhile.
 
 use core::time::Duration;
 use std::collections::VecDeque;
 
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 
 use crate::partition::Partition;
@@ -20,6 +23,8 @@ use super::election::Head;
 use super::message::{Body, Message};
 use super::replica_state::Role;
 
+/// How long a transfer waits for the host.
+const PREPARE_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long a departing leader waits for a replica to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a successor has to win before the next one is notified.
@@ -27,11 +32,46 @@ const SUCCESSOR_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A pending leadership transfer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Transfer {
+struct Transfer {
     /// The target replica, or `None` for any that can lead.
     to: Option<ReplicaId>,
-    /// The deadline for the target to catch up.
+    /// Whether records are held back. Before that, it waits for the host.
+    is_held: bool,
+    /// The deadline for the host to be ready, or for the target to catch up.
     until: Mono,
+}
+
+/// The transfers of leadership from this node to other replicas.
+#[derive(Debug, Default)]
+pub struct Transfers {
+    pending: SortedMap<PartitionId, Transfer>,
+    /// Whether those that start from now on wait for [`handle_prepared`](Self::handle_prepared).
+    pub wait_for_host: bool,
+}
+
+impl Transfers {
+    /// Returns whether a partition is being transferred.
+    pub fn contains(&self, id: PartitionId) -> bool {
+        self.pending.contains_key(&id)
+    }
+
+    /// Returns the partitions whose transfers wait for the host.
+    pub fn unprepared(&self) -> Vec<PartitionId> {
+        self.pending.iter().filter(|(_, it)| !it.is_held).map(|(&id, _)| id).collect()
+    }
+
+    /// Lets a transfer go on at the next [`Replicas::check_transfers`].
+    pub fn handle_prepared(&mut self, id: PartitionId) {
+        self.pending.get_mut(&id).filter(|it| !it.is_held).into_iter().for_each(|it| it.until = Mono(0));
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.pending.len()
+    }
+
+    pub(super) fn remove(&mut self, id: PartitionId) {
+        self.pending.remove(&id);
+    }
 }
 
 /// The candidates to succeed a leader that has stepped down, in order.
@@ -58,7 +98,7 @@ impl Replicas {
 
     /// Returns whether all leaderships have been handed over, as far as other replicas can take them.
     pub fn has_left(&self) -> bool {
-        self.transfers.is_empty() && self.successions.is_empty()
+        self.transfers.pending.is_empty() && self.successions.is_empty()
     }
 
     /// Transfers the leadership of a partition to `to`, or to any replica that is caught up.
@@ -67,21 +107,32 @@ impl Replicas {
         if self.successors(id, store).is_empty() || !is_led {
             return;
         }
-        store.hold(id);
-        self.transfers.insert(id, Transfer { to, until: now + CATCH_UP_TIMEOUT });
+        // A transfer that is replaced may already hold back the records.
+        let waits =
+            self.transfers.wait_for_host && !self.transfers.pending.get(&id).is_some_and(|it| it.is_held);
+        let until = if waits { now + PREPARE_TIMEOUT } else { now };
+        self.transfers.pending.insert(id, Transfer { to, is_held: false, until });
         self.advance_transfer(now, id, store);
     }
 
     /// Advances a transfer: steps down if a replica has caught up, or handles the timeout.
     pub(super) fn advance_transfer(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
-        let Some(&Transfer { to, until }) = self.transfers.get(&id) else { return };
+        let Some(transfer) = self.transfers.pending.get_mut(&id) else { return };
+        if !transfer.is_held {
+            if now < transfer.until {
+                return;
+            }
+            (transfer.is_held, transfer.until) = (true, now + CATCH_UP_TIMEOUT);
+            store.hold(id);
+        }
+        let Transfer { to, until, .. } = *transfer;
         let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return;
         };
         let Role::Leader(leading) = &replica.role else {
             // It is standing again. If it is elected, the transfer restarts. If not, it has already notified those that may follow it.
             if !partition.is_led_here() {
-                self.transfers.remove(&id);
+                self.transfers.remove(id);
             }
             return;
         };
@@ -100,7 +151,10 @@ impl Replicas {
             // The replica with the most data is the most likely to win. Records that no other replica has were never acknowledged.
             successors.make_contiguous().sort_by_key(|replica| core::cmp::Reverse(leading.matched(*replica)));
         } else {
-            self.transfers.remove(&id);
+            self.transfers.remove(id);
+            if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|it| &mut it.role) {
+                leading.since = now;
+            }
             return store.resume(id);
         }
         self.resign(now, id, successors, store);
@@ -124,8 +178,8 @@ impl Replicas {
     }
 
     /// Handles transfers that have timed out and successors that did not win.
-    pub(super) fn check_transfers(&mut self, now: Mono, store: &mut Store) {
-        for id in self.transfers.keys().copied().collect::<Vec<_>>() {
+    pub fn check_transfers(&mut self, now: Mono, store: &mut Store) {
+        for id in self.transfers.pending.keys().copied().collect::<Vec<_>>() {
             self.advance_transfer(now, id, store);
         }
         let due = self.successions.iter().filter(|(_, succession)| succession.next_notify_at <= now);
@@ -212,7 +266,44 @@ pub(super) fn succession(id: PartitionId, Voters(voters): &Voters, lost: NodeId)
 mod tests {
     use ringmain_wire::ids::{PartitionIndex, TopicId};
 
+    use ringmain_wire::ids::ShardId;
+    use ringmain_wire::peer::Peer;
+
     use super::*;
+    use crate::replica::leading::LeaderState;
+    use crate::replica::message::AppendResult;
+    use crate::replica::position::Position;
+    use crate::replica::replica_state::LocalReplica;
+    use crate::replica::testing::{ID, replica_on, store};
+
+    #[test]
+    fn a_transfer_waits_for_the_host_but_not_for_ever() {
+        for is_host_ready in [true, false] {
+            let (mut store, mut replicas) = (store(8 << 20), Replicas::new(NodeId(1), 1));
+            let (now, epoch, [me, other]) = (Mono(1), LeaderEpoch(1), [1, 2].map(replica_on));
+            store.create_replica(ID);
+            store.begin_epoch(ID, epoch, Voters(vec![me, other]), true).unwrap();
+            let mut replica = LocalReplica::new(me, Voters(vec![me, other]), epoch);
+            replica.role = Role::Leader(LeaderState::new([other].into_iter(), Position::default(), now));
+            replicas.local_replicas.insert(ID, replica);
+            replicas.handle_peer_activity(now, Peer { node: other.node, shard: ShardId(0) });
+            let has_all = AppendResult::Durable(store.partition(ID).unwrap().shape().end_position());
+            replicas.handle_response(now, (ID, epoch, other), 0, has_all, &mut store);
+
+            replicas.transfers.wait_for_host = true;
+            replicas.leave(now, &mut store);
+            replicas.check_transfers(now + PREPARE_TIMEOUT / 2, &mut store);
+            assert!(replicas.is_leader(ID) && !replicas.has_left());
+            assert_eq!(replicas.transfers.unprepared(), [ID]);
+            if is_host_ready {
+                replicas.transfers.handle_prepared(ID);
+                replicas.check_transfers(now + PREPARE_TIMEOUT / 2, &mut store);
+            } else {
+                replicas.check_transfers(now + PREPARE_TIMEOUT, &mut store);
+            }
+            assert!(!replicas.is_leader(ID) && !replicas.transfers.contains(ID));
+        }
+    }
 
     #[test]
     fn what_a_lost_node_has_led_falls_to_all_others_alike() {

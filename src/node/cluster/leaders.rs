@@ -51,6 +51,11 @@ impl Leaders {
         self.known.get(&id)?.1
     }
 
+    /// Returns the epoch of the last leader that was heard of, even if it no longer leads.
+    pub(crate) fn last_epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
+        Some(self.known.get(&id)?.0)
+    }
+
     /// Records that this shard has applied all decisions from before it heard from the controller.
     pub(crate) fn note_current(&mut self) {
         (self.is_current, self.has_caught_up) = (true, true);

@@ -61,6 +61,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     }
     (host.clients.protocols.finish_iteration)(host, now.mono);
     host.poll_cluster(now, effects);
+    host.data.queues.prepare_transfers(now, &mut host.state, host.life);
     host.poll_growth(now, effects);
     trash::poll(host, now, effects);
     first_user::poll(host, now.mono, effects);

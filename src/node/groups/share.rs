@@ -38,6 +38,15 @@ pub(crate) fn submit_share_operation(
     groups.request_senders.insert(ticket, (RequestSender::Queue(number), false));
     coordinator.set_room(GROUPS_BYTES_MAX.saturating_sub(held));
     coordinator.set_may_lack_topics(state.may_lack_topics());
-    let metadata = ShareMetadata { catalog: &state.catalog, leader: &|id| state.known_leader(id).0 };
+    let generation = |id| {
+        let known = state.cluster.as_ref().and_then(|cluster| cluster.leaders.last_epoch(id));
+        let base = state.catalog.restores().epoch_base(id);
+        Some(if state.catalog.is_replicated(id) { known?.max(base) } else { base }.recovery_generation())
+    };
+    let metadata = ShareMetadata {
+        catalog: &state.catalog,
+        leader: &|id| state.known_leader(id).0,
+        generation: &generation,
+    };
     Ok(coordinator.handle_share(now, ticket, &key.group, operation, &metadata))
 }

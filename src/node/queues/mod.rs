@@ -38,6 +38,8 @@ pub(crate) use self::routing::{
 };
 use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
+use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 
 /// The most steps in one iteration of the event loop.
@@ -220,6 +222,20 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
     }
     poll_fetches(host, now.mono);
     true
+}
+
+impl Queues {
+    /// Has leadership transfers wait until the locks in their partitions are stored.
+    pub(crate) fn prepare_transfers(&mut self, now: Now, state: &mut ShardState, life: Lifecycle) {
+        let Some(cluster) = &mut state.cluster else { return };
+        cluster.replicas.transfers.wait_for_host = self.leader.is_in_use();
+        let mut prepared = cluster.replicas.transfers.unprepared();
+        prepared.retain(|&id| self.leader.prepare_transfer(now, &Partitions::new(state, life), id));
+        if let Some(cluster) = state.cluster.as_mut().filter(|_| !prepared.is_empty()) {
+            prepared.into_iter().for_each(|id| cluster.replicas.transfers.handle_prepared(id));
+            cluster.replicas.check_transfers(now.mono, &mut state.store);
+        }
+    }
 }
 
 fn run(host: &mut ShardHost, now: Now, task: Task, effects: &mut Effects<Mail>) {

@@ -72,6 +72,7 @@ impl Environment for Partitions<'_> {
             keeps_timers: state.metadata_level() >= Level::COPIES,
             is_metadata_current,
             is_damaged: partition.is_damaged(),
+            is_transferring: state.cluster.as_ref().is_some_and(|it| it.replicas.transfers.contains(id)),
         })
     }
 

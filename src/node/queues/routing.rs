@@ -21,6 +21,7 @@ use super::partitions::{self, Held, Partitions};
 use super::{Origin, Queues, Request, Task, clients, run_on};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
+use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 
 /// How long another node may take to respond, beyond the wait that the request allows.
@@ -86,6 +87,14 @@ fn dispatch(
     let (partition, here) = (request.key.partition, host.state.identity.shard);
     let owner = host.state.owner(partition);
     if owner != here {
+        // While the node stops, the owner may be closing before this shard has stored its locks.
+        if host.life != Lifecycle::Serving
+            && request.may_forward
+            && let (Ok(Some(peer)), Some(links)) = (host.state.remote_leader(partition), &host.state.links)
+        {
+            let peer = links.nearest_to(peer);
+            return forward(host, now.mono, ticket, peer, request).ok_or(QueueError::NotLeader);
+        }
         run_on(host, owner, Task::Route(Origin::Shard(here, ticket), request));
         return Ok(());
     }

@@ -31,6 +31,8 @@ struct Log {
     has_stale_metadata: bool,
     keeps_timers: bool,
     is_damaged: bool,
+    is_transferring: bool,
+    uncommitted: i64,
 }
 
 impl Environment for Log {
@@ -51,9 +53,10 @@ impl Environment for Log {
             epoch_starts,
             start,
             readable_end: end,
-            high_watermark: end,
+            high_watermark: Offset(end.0 - self.uncommitted),
             keeps_timers: self.keeps_timers,
             is_damaged: self.is_damaged,
+            is_transferring: self.is_transferring,
             end,
             is_metadata_current,
         };

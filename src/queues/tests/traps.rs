@@ -117,6 +117,51 @@ fn the_lag_is_known_after_a_reset() {
 }
 
 #[test]
+fn a_seek_stops_at_the_committed_records_once_the_leader_knows_them() {
+    let mut world = with_records(5);
+    world.log.uncommitted = 2;
+    let seek = || LeaderOperation::Describe(0, ShareSnapshot::starting_at(Offset(9)));
+    let ticket = world.send(seek());
+    assert!(matches!(&world.replies[&ticket], ShareReply::Progress(it) if it.start == Offset(3)));
+    world.elect();
+    let ticket = world.send(seek());
+    assert_eq!(world.replies[&ticket], QueueError::Loading.into());
+}
+
+#[test]
+fn a_transfer_waits_until_the_newest_locks_are_stored_and_none_are_added() {
+    let mut world = with_records(2);
+    world.log.keeps_timers = true;
+    assert_eq!(world.fetch("a", 1), [(0, 1)]);
+    let prepare = |world: &mut World| {
+        let is_ready = world.leader.prepare_transfer(world.now(), &world.log, PartitionId::default());
+        world.pass(Duration::from_millis(25));
+        is_ready
+    };
+    (world.log.is_transferring, world.is_coordinator_down) = (true, true);
+    let waiting = world.start_fetch("b", 1, 0);
+    assert!(!prepare(&mut world));
+    world.is_coordinator_down = false;
+    assert!(!prepare(&mut world) && prepare(&mut world));
+    let stored = Vec::from_iter(world.timers.iter().map(|it| (it.first, it.records, it.holder.as_deref())));
+    assert_eq!((stored, world.replies.get(&waiting)), (vec![(Offset(0), 1, Some("a"))], None));
+
+    // The transfer is given up.
+    world.log.is_transferring = false;
+    world.pass(Duration::from_millis(25));
+    assert_eq!(world.acquired(waiting), [(1, 1)]);
+}
+
+#[test]
+fn a_fetch_whose_records_are_not_read_in_time_fails() {
+    let mut world = with_records(1);
+    world.read_failure = Some(|| ReadResult::Unavailable);
+    let ticket = world.start_fetch("a", 1, 0);
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.replies[&ticket], QueueError::Unavailable.into());
+}
+
+#[test]
 fn a_failed_acknowledgement_changes_nothing() {
     let mut world = with_records(2);
     world.fetch("a", 1);

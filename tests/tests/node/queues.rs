@@ -10,18 +10,19 @@ use futures_util::future::try_join_all;
 use ringmain_client::blocking::{Client, QueueJob, QueueWorker};
 use ringmain_client::{
     AcknowledgeType, ClientConfig, ClientError, ConsumerConfig, JobFailure, Offset, PartitionIndex,
-    ProduceRecord, ProducerConfig, Provenance, QueueConfig, QueueError, QueuePartition, Record, Start,
-    TimestampMs,
+    PartitionReplicas, ProduceRecord, ProducerConfig, Provenance, QueueConfig, QueueError, QueuePartition,
+    Record, Start, TimestampMs,
 };
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tests::failover::configure_queue;
 use ringmain_tier::settings::Settings;
+use ringmain_wire::ids::PartitionId;
 
 use super::cluster::{self, Cluster, wait};
 use super::tier::{self, EARLIEST_LOCAL, TIERED, create, list_offset};
-use super::{client_of, directory};
+use super::{client_of, directory, resumes};
 
 const GROUP: &str = "billing";
 const TOPIC: &str = "orders";
@@ -360,6 +361,31 @@ fn a_seek_beyond_the_end_skips_no_later_job() {
         send(client, order(), 2);
         accept_offsets(client, 2..4);
     });
+}
+
+#[test]
+fn a_queue_that_has_not_run_since_a_seek_gets_the_jobs_that_reuse_lost_offsets() {
+    let mut cluster = Cluster::start();
+    resumes::create(&cluster, TOPIC, "2:3", "");
+    let client = cluster.client(0);
+    send(&client, order(), 3);
+    let partition = PartitionId::new(client.describe_topic(TOPIC).unwrap().id, PartitionIndex(0));
+    client.alter_queue_offsets(GROUP, vec![(partition, Offset(3))]).unwrap();
+    // The first node must have the state, which the others may have committed without it.
+    let is_copied = |it: &PartitionReplicas| it.replicas.iter().all(|it| it.in_sync && it.lag == 0);
+    wait(
+        || client.describe_replicas("__consumer_offsets").unwrap(),
+        |it| it.partitions.iter().all(is_copied),
+    );
+    (1..3).for_each(|node| cluster.stop_node(node));
+    (1..3).for_each(|node| resumes::empty_disk(&cluster, node));
+    (1..3).for_each(|node| cluster.start_node(node));
+    resumes::recover(&cluster);
+    (0..3).for_each(|node| cluster.wait_for(node));
+
+    send(&client, order(), 5);
+    wait_for_partitions(&client, |it| it.lag == Some(5));
+    accept_offsets(&client, 0..5);
 }
 
 #[test]

@@ -36,6 +36,8 @@ pub struct ShareMetadata<'a> {
     pub catalog: &'a Catalog,
     /// Returns a partition's leader, if it is known.
     pub leader: &'a dyn Fn(PartitionId) -> Option<NodeId>,
+    /// Returns a partition's recovery generation, if it is known.
+    pub generation: &'a dyn Fn(PartitionId) -> Option<i32>,
 }
 
 /// A reply, and the records that must be committed before it is sent.
@@ -137,7 +139,7 @@ impl Coordinator {
                 Vec::new(),
             )),
             _ if group.is_some_and(|group| group.members.count() > 0) => Err(QueueError::NotEmpty),
-            QueueAction::AlterOffsets(offsets) => self.alter_share_offsets(name, &offsets, metadata.catalog),
+            QueueAction::AlterOffsets(offsets) => self.alter_share_offsets(name, &offsets, metadata),
             QueueAction::DeleteOffsets(mut topics) => {
                 topics.sort_unstable();
                 topics.dedup();
@@ -244,7 +246,7 @@ impl Coordinator {
         &mut self,
         name: &Name,
         offsets: &[(PartitionId, Offset)],
-        catalog: &Catalog,
+        &ShareMetadata { catalog, generation, .. }: &ShareMetadata<'_>,
     ) -> Outcome {
         self.check_share_capacity(name, offsets.len())?;
         // The last offset of a partition counts.
@@ -259,15 +261,9 @@ impl Coordinator {
             if offset < Offset::ZERO {
                 return Err(QueueError::InvalidRequest);
             }
-            // The metadata knows when a sole replica was lost, but not the recoveries of the others.
-            let state = if catalog.is_replicated(partition) {
-                ShareSnapshot::starting_at(offset)
-            } else {
-                ShareSnapshot::after_seek(
-                    offset,
-                    catalog.restores().epoch_base(partition).recovery_generation(),
-                )
-            };
+            // With the generation, a leader notices if the offsets before this one are lost and used again.
+            let generation = generation(partition).or((offset == Offset::ZERO).then_some(0));
+            let state = ShareSnapshot::after_seek(offset, generation.ok_or(QueueError::Loading)?);
             let token = self.ids.next_random();
             let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
             let none = ShareGroup::default();

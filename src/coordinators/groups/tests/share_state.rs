@@ -39,7 +39,7 @@ fn send_with_topic(
         assignment: None,
     });
     let leader = |id: PartitionId| Some(if id.index.0 == 0 { NodeId(1) } else { NodeId(2) });
-    let metadata = ShareMetadata { catalog: &catalog, leader: &leader };
+    let metadata = ShareMetadata { catalog: &catalog, leader: &leader, generation: &|_| Some(0) };
     world.requested += 1;
     let ticket = Ticket(world.requested);
     let reply = world.coordinator.handle_share(world.now, ticket, &"workers".into(), operation, &metadata);

@@ -22,7 +22,7 @@ fn send(world: &mut World, operation: CoordinatorOperation) -> ShareReply {
         configs: Vec::new(),
         assignment: None,
     });
-    let metadata = ShareMetadata { catalog: &catalog, leader: &|_| None };
+    let metadata = ShareMetadata { catalog: &catalog, leader: &|_| None, generation: &|_| Some(0) };
     world.requested += 1;
     let reply = world.coordinator.handle_share(
         world.now,
