@@ -22,6 +22,7 @@ use super::{client_of, directory, now, start_node};
 
 /// Only a failure makes any operation here take longer.
 const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(400);
 
 /// The running nodes, by index.
 pub(super) struct Cluster {
@@ -178,7 +179,8 @@ pub(super) fn wait<T: std::fmt::Debug>(mut request: impl FnMut() -> T, is_right:
             return response;
         }
         assert!(now() - began < TIMEOUT, "it stays {response:?}");
-        std::thread::park_timeout(Duration::from_millis(20));
+        // A request may start several processes, and would take a core from the nodes for as long as they wait for a timer.
+        std::thread::park_timeout(((now() - began) / 8).clamp(Duration::from_millis(20), POLL_INTERVAL_MAX));
     }
 }
 
