@@ -85,6 +85,7 @@ impl Service<'_> {
         );
         let has_copies = !plan.originals.is_empty() && acls.is_some();
         notes.extend((has_copies && !self.host.catalog().inherits_acls()).then(|| NOT_INHERITED.to_owned()));
+        let taken = namesakes::taken_names(&self.host.catalog(), mirror, &plan.originals);
         let scope = if mirror.options.copies_all_acls {
             Scope::Everything
         } else if mirror.options.is_for_all_topics(&mirror.spec.topics) {
@@ -110,7 +111,7 @@ impl Service<'_> {
                 detached: plan.detached.difference(&planned).cloned().collect(),
                 topics,
                 groups,
-                originals: plan.originals.keys().cloned().collect(),
+                originals: plan.originals.keys().filter(|name| !taken.contains_key(*name)).cloned().collect(),
                 is_reversed: self.is_reversed(mirror),
             })
         };
@@ -138,6 +139,8 @@ impl Service<'_> {
             memory.opening =
                 further_shared_grants(source, &catalog.permissions().iter().cloned().collect(), &new);
         }
+        let known = users.results.iter().map(|it| &*it.user);
+        memory.unknown_users = namesakes::unknown_users(&catalog, known, acls.iter().flatten());
         let is_for_one_user =
             |acl: &Acl| acl.principal.strip_prefix(USER).is_some_and(|name| name != permissions::ANY);
         let is_by_user = matches!(scope, Scope::Limited(_))
@@ -192,7 +195,8 @@ impl Service<'_> {
         let is_removed = |acl: &Acl| tracked.and_then(|it| it.get(acl)) == Some(&AclState::Removed);
         let plan = |mut source: SortedSet<Acl>| {
             let moved = Moved::of(&catalog, name, &followed);
-            let denials = moved.deny_copies(&source, (&catalog, name), &followed, &plan.originals);
+            let mut denials = moved.deny_copies(&source, (&catalog, name), &followed, &plan.originals);
+            denials.extend(namesakes::move_denials(&source, &taken));
             let added = Vec::from_iter(denials.difference(&source).filter(|acl| !is_removed(acl)));
             notes.extend((!added.is_empty()).then(|| format!("{COPIES_DENIED}: {}", some_of(&added))));
             source.extend(denials);

@@ -40,6 +40,8 @@ pub(crate) struct AclMemory {
     pub(crate) uncompared: SortedSet<String>,
     /// This cluster's grants to roles and to everybody that would open a new topic of a reversed mirror, and that no deny ACL can make up for.
     pub(crate) opening: SortedSet<Acl>,
+    /// The principals that can log in here, and of which the source has neither a password nor an ACL.
+    pub(crate) unknown_users: SortedSet<String>,
     /// Since when the source has lacked each ACL that was removed here.
     absent_since: SortedMap<Acl, Mono>,
 }
@@ -143,7 +145,12 @@ impl AclMemory {
             if catalog.permissions().has(acl) { &mut changes.track } else { &mut changes.add }
                 .push(acl.clone());
         }
-        let [mut removed, mut outside, mut revoked, mut retained, mut kept] = [const { Vec::new() }; 5];
+        // A user who is deleted at the source together with its denials has gained nothing there.
+        let denies_unknown_user = |acl: &Acl| {
+            !acl.is_allowed && acl.kind == Kind::Topic && self.unknown_users.contains(&acl.principal)
+        };
+        let [mut removed, mut outside, mut revoked, mut retained, mut kept, mut of_unknown] =
+            [const { Vec::new() }; 6];
         for (acl, state) in tracked {
             let is_copied = mirrors.copied_acls.contains(acl);
             let is_in_force = || expanded.iter().any(|wide| implies(wide, acl));
@@ -167,6 +174,7 @@ impl AclMemory {
                         && is_qualified(&acl.name)
                         && !attached.contains(&acl.name) => {}
                 AclState::Present if protects_unrelated(acl) => retained.push(acl),
+                AclState::Present if denies_unknown_user(acl) => of_unknown.push(acl),
                 AclState::Present if protects_copies(catalog, acl) && is_implied() => {}
                 AclState::Present if is_copied && !self.has_new_scope && source.contains(acl) => {
                     outside.push(acl);
@@ -207,6 +215,7 @@ impl AclMemory {
             .iter()
             .chain(&lifted)
             .flat_map(|acl| moved.part_of(acl).chain(for_earlier_records(acl, &reused)))
+            .chain(lifted.iter().filter(|acl| denies_unknown_user(acl)).cloned())
             .filter(|acl| !catalog.permissions().has(acl))
             .collect();
         changes.keep_closed(catalog, &earlier, login.clone());
@@ -265,6 +274,10 @@ impl AclMemory {
             (
                 further,
                 "these ACLs of this cluster open mirrored topics to readers whom the source does not allow",
+            ),
+            (
+                of_unknown,
+                "the source does not have these users, so their denials stay until you delete the users here, or remove the ACLs",
             ),
             (revoked, "the source no longer has these ACLs, but the mirror has not added them, so they stay"),
             (

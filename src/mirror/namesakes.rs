@@ -1,6 +1,6 @@
 //! Keeps the ACLs of one source from opening the records of another, or this cluster's own. ACLs go by name, and all share one set of names.
 
-use ringmain_access::permissions::{ANY, Acl, USER, denials_to_keep};
+use ringmain_access::permissions::{ANY, Acl, Kind, Operation, USER, denials_to_keep};
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::config::originals::qualified;
 use ringmain_metadata::controller::Command;
@@ -121,6 +121,50 @@ pub(crate) fn foreign_users<'a>(catalog: &'a Catalog, mirror: &Mirror) -> Sorted
         );
     }
     users
+}
+
+/// Returns the principals of this cluster's users that are neither among the source's `users` nor named by its `acls`.
+pub(crate) fn unknown_users<'a>(
+    catalog: &Catalog,
+    users: impl Iterator<Item = &'a str>,
+    acls: impl Iterator<Item = &'a Acl>,
+) -> SortedSet<String> {
+    let named = acls.filter_map(|acl| acl.membership().map(|it| it.1).or(acl.principal.strip_prefix(USER)));
+    let known: SortedSet<&str> = users.chain(named).collect();
+    let unknown = catalog.users().iter().filter(|(name, _)| !known.contains(name));
+    unknown.map(|(name, _)| format!("{USER}{name}")).collect()
+}
+
+/// Returns the originals of a mirror's existing and `planned` copies whose names unrelated topics have here, each with those copies. A
+/// former primary has the originals themselves.
+pub(crate) fn taken_names(
+    catalog: &Catalog,
+    mirror: &Mirror,
+    planned: &SortedMap<String, Vec<String>>,
+) -> SortedMap<String, Vec<String>> {
+    let is_unrelated = |topic| !mirror.options.is_on_origin && of_source(catalog, mirror, topic).is_none();
+    let mut copies = planned.clone();
+    for (copy, _) in
+        catalog.topics_of_mirror(&mirror.spec.name).filter(|(_, it)| it.state == TopicState::Mirroring)
+    {
+        copy.originals().for_each(|name| copies.entry(name.to_owned()).or_default().push(copy.name.clone()));
+    }
+    copies.retain(|name, _| catalog.by_name(name).is_some_and(is_unrelated));
+    copies
+}
+
+/// Returns the source's denials of the `taken` names as denials of their copies.
+pub(crate) fn move_denials(
+    source: &SortedSet<Acl>,
+    taken: &SortedMap<String, Vec<String>>,
+) -> SortedSet<Acl> {
+    let denials = source.iter().filter(|it| !it.is_allowed && it.kind == Kind::Topic && it.affects_readers());
+    let (names, mut moved) = (taken.keys().cloned().collect(), SortedSet::new());
+    for acl in denials.flat_map(|acl| for_each_of(acl, &names)) {
+        let of_copy = |copy: &String| Acl { name: copy.clone(), operation: Operation::Read, ..acl.clone() };
+        moved.extend(taken[&acl.name].iter().map(of_copy));
+    }
+    moved
 }
 
 /// Returns those of the source's topics `ids` from whose names a topic of this cluster inherits.

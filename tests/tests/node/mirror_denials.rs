@@ -98,3 +98,29 @@ fn letters_lose_a_reader_whom_the_source_limits_to_another_address_after_the_pro
     source.run("acl allow --user cy --operation read --topic payroll --host 127.0.0.9\nacl remove --user cy --operation read --topic *");
     wait(|| readers(&node, "dead"), Vec::is_empty);
 }
+
+#[test]
+fn a_user_that_the_source_deletes_with_its_denials_gains_nothing() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run("acl allow --user * --operation read --topic *\nacl deny --role temps --operation read --topic payroll\nrole add temps bob");
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    source.run("user delete ann bob --with-acls");
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    wait_for_status(&node, "stay until you delete the users here");
+    node.run("user delete ann bob");
+    wait(|| node.run("acl list"), |acls| !acls.contains("ann") && !acls.contains("bob"));
+}
+
+#[test]
+fn the_denials_of_an_original_close_its_letters_and_not_an_unrelated_topic_of_its_name() {
+    let (source, node) = (start(""), start(""));
+    source.run(&format!("{DEAD_LETTER}\ntopic consume dead -n 1"));
+    node.run("acl remove --user ann --operation read --topic payroll");
+    node.run(&format!("{} --topics dead", mirror_of(&source)));
+    assert_eq!((readers(&node, "payroll"), readers(&node, "dead")), (vec!["ann", "cy"], vec!["cy"]));
+    source.run("acl remove --user ann --operation read --topic payroll");
+    wait(|| readers(&node, "dead"), |readers| *readers == ["ann", "cy"]);
+}
