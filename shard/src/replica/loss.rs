@@ -66,7 +66,16 @@ impl Replicas {
 
     /// Declares `heirs` the only surviving replicas of a partition. If too many voters are lost and there is no leader, the local replica
     /// continues once all survivors vote for it. Returns whether that process starts now.
-    pub fn inherit(&mut self, now: Mono, id: PartitionId, heirs: Voters, store: &Store) -> bool {
+    ///
+    /// A replica with an empty log knows of no earlier recovery, and continues no lower than in `epoch_if_empty`.
+    pub fn inherit(
+        &mut self,
+        now: Mono,
+        id: PartitionId,
+        heirs: Voters,
+        epoch_if_empty: LeaderEpoch,
+        store: &Store,
+    ) -> bool {
         let Voters(named) = self.configured_voters(id, store);
         let left = named.iter().filter(|voter| heirs.0.contains(voter)).count();
         let Some(replica) = self.local_replicas.get_mut(&id) else { return false };
@@ -80,6 +89,8 @@ impl Replicas {
             return false;
         }
         (replica.heirs, replica.ahead) = (Some(heirs), Position::default());
+        let is_empty = store.partition(id).is_some_and(|partition| partition.epochs().last().is_none());
+        replica.recovery_epoch_min = if is_empty { epoch_if_empty } else { LeaderEpoch(0) };
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
         replica.role = Role::PreCandidate { pre_votes: SortedSet::new() };
         replica.pre_votes_started = 0;
@@ -186,7 +197,8 @@ impl Replicas {
     pub(super) fn epoch_before(&self, id: PartitionId, store: &Store) -> LeaderEpoch {
         let known = self.epoch(id).unwrap_or_default();
         if self.configured_voters(id, store) != self.voters(id, store) {
-            return LeaderEpoch(next_generation(known).get() - 1);
+            let lowest = self.local_replicas.get(&id).map_or(known, |replica| replica.recovery_epoch_min);
+            return LeaderEpoch(next_generation(known).max(lowest).get() - 1);
         }
         known
     }

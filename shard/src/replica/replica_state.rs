@@ -38,6 +38,8 @@ pub(super) struct LocalReplica {
     pub(super) elected_since_loss: bool,
     /// If most voters are permanently lost and an operator has accepted that: all surviving replicas, which elect only unanimously.
     pub(super) heirs: Option<Voters>,
+    /// The lowest epoch in which it may continue with them.
+    pub(super) recovery_epoch_min: LeaderEpoch,
     /// The log end of another survivor that has more than this replica, as already reported to operators.
     pub(super) ahead: Position,
     /// The other replicas that are damaged, and when each last reported it.
@@ -104,6 +106,7 @@ impl LocalReplica {
             tombstone_source: None,
             elected_since_loss: false,
             heirs: None,
+            recovery_epoch_min: LeaderEpoch(0),
             ahead: Position::default(),
             damaged: SortedMap::new(),
             elections_started: 0,

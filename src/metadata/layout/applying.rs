@@ -47,6 +47,7 @@ impl Catalog {
 
     /// Records the founding members of the cluster, or their new disks.
     pub(crate) fn set_members(&mut self, founder: NodeId, members: &[ReplicaId]) {
+        self.layout.former_disks += self.members.iter().filter(|&&it| current(members, it) != it).count();
         if self.has_layout() && !self.members.is_empty() {
             // Other nodes may have joined or left since this change was logged.
             self.members.iter_mut().for_each(|member| *member = current(members, *member));
@@ -139,6 +140,7 @@ impl Catalog {
     fn forget_node(&mut self, node: NodeId) {
         let Some(member) = self.disk_of(node).filter(|_| self.layout.leaving.contains(&node)) else { return };
         self.members.retain(|other| *other != member);
+        self.layout.former_disks += 1;
         self.layout.leaving.remove(&node);
         self.layout.sites.remove(&node);
         self.layout.joined.remove(&node);

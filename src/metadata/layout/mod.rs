@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_shard::replica::moves::VoterChangePolicy;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{NodeId, PartitionId, TimestampMs};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, TimestampMs};
 use ringmain_wire::native::layout::Recovery;
 pub use ringmain_wire::peer::Site;
 
@@ -55,6 +55,8 @@ pub struct Layout {
     /// The number of partitions placed so far, so that each topic continues the rotation where the previous one ended.
     placed: u64,
     recoveries: Vec<Recovery>,
+    /// The number of disks that were replaced, or have left with their nodes.
+    former_disks: usize,
     pub(crate) availability: Availability,
 }
 
@@ -187,6 +189,15 @@ impl Catalog {
     /// Returns whether a partition's replicas elect its leader, which is the case if it has or ever had several.
     pub fn is_replicated(&self, id: PartitionId) -> bool {
         self.topic_of(id).is_some_and(|topic| topic.placements.is_replicated(id.index))
+    }
+
+    /// Returns the first epoch for a partition that has lost all its replicas, and with them the knowledge of its epochs. Each earlier
+    /// recovery has taken a lost disk and a generation, or two after a split vote.
+    pub fn epoch_after_total_loss(&self, id: PartitionId) -> LeaderEpoch {
+        // Half of all generations remain for later.
+        let used = (2 * self.layout.former_disks).min(1_000) as i32;
+        let generation = self.restores().epoch_base(id).recovery_generation() + used;
+        LeaderEpoch(generation.saturating_mul(LeaderEpoch::PER_RECOVERY))
     }
 
     /// Returns a partition's initial voters, which apply until its log names others.

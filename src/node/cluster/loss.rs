@@ -10,7 +10,7 @@ use core::time::Duration;
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
 use tracing::warn;
 
 use super::founding::{Founding, named};
@@ -107,6 +107,7 @@ impl ShardHost {
                 cluster.now,
                 PartitionId::METADATA,
                 surviving_replicas,
+                LeaderEpoch(0),
                 &self.state.store,
             ) {
                 warn!(
@@ -205,7 +206,13 @@ impl ShardState {
                      empty data directories, and then run `cluster recover`",
                     named(&away)
                 )
-            } else if cluster.replicas.inherit(cluster.now, id, Voters(surviving_replicas), &self.store) {
+            } else if cluster.replicas.inherit(
+                cluster.now,
+                id,
+                Voters(surviving_replicas),
+                self.catalog.epoch_after_total_loss(id),
+                &self.store,
+            ) {
                 "most disks with a replica are lost; the replica here goes on, unless another node has more, which this log names then; if \
                  there is still no leader after a minute, run `cluster recover`"
                     .to_owned()
@@ -256,7 +263,7 @@ mod tests {
     use ringmain_peer::{Introduction, Links, Peer, PeerAddress};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_shard::replica::message::{Body, Message};
-    use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use ringmain_wire::ids::{PartitionIndex, TopicId};
     use ringmain_wire::peer::MembershipStatus;
 
     use super::*;

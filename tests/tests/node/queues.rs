@@ -371,21 +371,24 @@ fn a_queue_that_has_not_run_since_a_seek_gets_the_jobs_that_reuse_lost_offsets()
     send(&client, order(), 3);
     let partition = PartitionId::new(client.describe_topic(TOPIC).unwrap().id, PartitionIndex(0));
     client.alter_queue_offsets(GROUP, vec![(partition, Offset(3))]).unwrap();
-    // The first node must have the state, which the others may have committed without it.
-    let is_copied = |it: &PartitionReplicas| it.replicas.iter().all(|it| it.in_sync && it.lag == 0);
-    wait(
-        || client.describe_replicas("__consumer_offsets").unwrap(),
-        |it| it.partitions.iter().all(is_copied),
-    );
-    (1..3).for_each(|node| cluster.stop_node(node));
-    (1..3).for_each(|node| resumes::empty_disk(&cluster, node));
-    (1..3).for_each(|node| cluster.start_node(node));
-    resumes::recover(&cluster);
-    (0..3).for_each(|node| cluster.wait_for(node));
+    // The second time, the queue has run, and no replica knows of the first recovery.
+    for jobs in [5, 8] {
+        // The first node must have the state, which the others may have committed without it.
+        let is_copied = |it: &PartitionReplicas| it.replicas.iter().all(|it| it.in_sync && it.lag == 0);
+        wait(
+            || client.describe_replicas("__consumer_offsets").unwrap(),
+            |it| it.partitions.iter().all(is_copied),
+        );
+        (1..3).for_each(|node| cluster.stop_node(node));
+        (1..3).for_each(|node| resumes::empty_disk(&cluster, node));
+        (1..3).for_each(|node| cluster.start_node(node));
+        resumes::recover(&cluster);
+        (0..3).for_each(|node| cluster.wait_for(node));
 
-    send(&client, order(), 5);
-    wait_for_partitions(&client, |it| it.lag == Some(5));
-    accept_offsets(&client, 0..5);
+        send(&client, order(), jobs);
+        wait_for_partitions(&client, |it| it.lag == Some(jobs as u64));
+        accept_offsets(&client, 0..jobs as i64);
+    }
 }
 
 #[test]

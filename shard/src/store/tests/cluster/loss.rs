@@ -28,7 +28,7 @@ fn give_up_others(cluster: &mut Cluster, last: usize) {
 fn inherit(cluster: &mut Cluster, node: usize) -> bool {
     let (now, heirs) = (cluster.now.mono, cluster.wanted());
     let member = &mut cluster.members[node];
-    member.replicas.inherit(now, ID, heirs, &member.store)
+    member.replicas.inherit(now, ID, heirs, LeaderEpoch(0), &member.store)
 }
 
 #[test]
