@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{
-    AcquiredRange, JobFailure, QueueError, QueueFetchRequest, QueueFetchResult,
+    AcknowledgeType, Acknowledgement, AcquiredRange, JobFailure, QueueError, QueueFetchRequest,
+    QueueFetchResult,
 };
 use ringmain_wire::peer::queues::{Acquire, LeaderOperation, ShareReply};
 
@@ -23,6 +24,9 @@ const WAIT_MS_MAX: u32 = 30_000;
 const REACHED_MAX: usize = 1_000;
 /// How long a fetch goes on waiting for its other partitions before the client is told to try a partition's new leader.
 const WAIT_AFTER_ERROR: Duration = Duration::from_millis(100);
+/// How often, and at what interval, records are offered back to a partition whose leader is changing. After that, their locks expire.
+const RETURN_ATTEMPTS_MAX: u32 = 100;
+const RETURN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A client's request.
 #[derive(Debug)]
@@ -47,7 +51,15 @@ pub type Fetched = Result<Vec<(QueueFetchResult, Vec<Bytes>)>, QueueError>;
 pub struct FetchStep {
     id: u64,
     partition: PartitionId,
-    is_acquire: bool,
+    kind: StepKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StepKind {
+    Acquire,
+    Acknowledge,
+    /// Returns records that the client does not get, for the given time.
+    Return(u32),
 }
 
 /// An operation for the shard.
@@ -80,15 +92,21 @@ struct Fetch {
     untried: Vec<PartitionId>,
     acquiring: SortedSet<PartitionId>,
     acknowledging: usize,
+    /// The records that are being returned.
+    returning: SortedMap<PartitionId, Vec<Acknowledgement>>,
     is_waiting: bool,
     has_records: bool,
     results: SortedMap<PartitionId, (QueueFetchResult, Vec<Bytes>)>,
 }
 
 impl Fetch {
-    fn request(&self, partition: PartitionId, operation: LeaderOperation, is_awaited: bool) -> FetchEffect {
-        let is_acquire = matches!(operation, LeaderOperation::Acquire(_));
-        let step = is_awaited.then_some(FetchStep { id: self.acquire.id, partition, is_acquire });
+    fn request(
+        &self,
+        partition: PartitionId,
+        operation: LeaderOperation,
+        kind: Option<StepKind>,
+    ) -> FetchEffect {
+        let step = kind.map(|kind| FetchStep { id: self.acquire.id, partition, kind });
         FetchEffect::Send {
             step,
             key: Key { partition, group: self.group.clone() },
@@ -99,14 +117,38 @@ impl Fetch {
 
     fn acquire_from(&mut self, partition: PartitionId, wait_ms: u32) -> FetchEffect {
         self.acquiring.insert(partition);
-        self.request(partition, LeaderOperation::Acquire(Acquire { wait_ms, ..self.acquire.clone() }), true)
+        self.request(
+            partition,
+            LeaderOperation::Acquire(Acquire { wait_ms, ..self.acquire.clone() }),
+            Some(StepKind::Acquire),
+        )
+    }
+
+    /// Returns records that the client does not get. A native client's locks outlast their leader, and the next one does not know the fetch.
+    fn give_back(&mut self, partition: PartitionId, ranges: &[AcquiredRange]) -> FetchEffect {
+        if !self.is_native {
+            return self.request(partition, LeaderOperation::GiveBack(self.acquire.id), None);
+        }
+        let undelivered = |&AcquiredRange { first, last, .. }: &_| Acknowledgement {
+            first,
+            last,
+            kind: AcknowledgeType::Undelivered,
+        };
+        self.returning.insert(partition, ranges.iter().map(undelivered).collect());
+        self.attempt_return(partition, 1)
+    }
+
+    fn attempt_return(&self, partition: PartitionId, attempt: u32) -> FetchEffect {
+        let (member, ranges) = (self.acquire.member.clone(), self.returning[&partition].clone());
+        let operation = LeaderOperation::Acknowledge { member, ranges, is_last: false };
+        self.request(partition, operation, Some(StepKind::Return(attempt)))
     }
 
     fn stop_waiting(&mut self, effects: &mut VecDeque<FetchEffect>) {
         if core::mem::take(&mut self.is_waiting) {
             effects.extend(
                 self.acquiring.iter().map(|&partition| {
-                    self.request(partition, LeaderOperation::Cancel(self.acquire.id), false)
+                    self.request(partition, LeaderOperation::Cancel(self.acquire.id), None)
                 }),
             );
         }
@@ -154,6 +196,8 @@ pub struct Fetches {
     reached: SortedSet<(Arc<str>, Option<PartitionId>, usize)>,
     /// The fetches that stop waiting because a leader has changed, and when.
     cut_short: VecDeque<(Mono, u64)>,
+    /// The returns that have failed, and when to send them again.
+    retries: VecDeque<(Mono, FetchEffect)>,
     effects: VecDeque<FetchEffect>,
 }
 
@@ -202,6 +246,7 @@ impl Fetches {
                 is_serial,
                 prefers_earliest: is_native,
             },
+            returning: SortedMap::new(),
             untried: partitions,
             acquiring: SortedSet::new(),
             acknowledging: 0,
@@ -216,7 +261,7 @@ impl Fetches {
                 None => LeaderOperation::Acknowledge { member, ranges, is_last },
             };
             fetch.acknowledging += 1;
-            self.effects.push_back(fetch.request(partition, operation, true));
+            self.effects.push_back(fetch.request(partition, operation, Some(StepKind::Acknowledge)));
         }
         if is_last {
             self.release_all(&fetch.group, &fetch.acquire.member, &fetch.untried, is_native);
@@ -241,13 +286,24 @@ impl Fetches {
     pub fn handle_reply(
         &mut self,
         now: Mono,
-        FetchStep { id, partition, is_acquire }: FetchStep,
+        FetchStep { id, partition, kind }: FetchStep,
         reply: ShareReply,
         batches: Vec<Bytes>,
     ) {
         let fetch = self.open.get_mut(&id).expect("a fetch is kept until all its responses have arrived");
         self.touched.insert(id);
-        if !is_acquire {
+        if let StepKind::Return(attempt) = kind {
+            if attempt < RETURN_ATTEMPTS_MAX
+                && matches!(reply, ShareReply::Failed(error) if error.is_retriable())
+            {
+                self.retries
+                    .push_back((now + RETURN_RETRY_DELAY, fetch.attempt_return(partition, attempt + 1)));
+            } else {
+                fetch.returning.remove(&partition);
+            }
+            return;
+        }
+        if kind == StepKind::Acknowledge {
             fetch.acknowledging -= 1;
             fetch.result(partition).0.acknowledge_error = match reply {
                 ShareReply::Done => None,
@@ -261,7 +317,7 @@ impl Fetches {
             ShareReply::Acquired(ranges) if !ranges.is_empty() => {
                 fetch.stop_waiting(&mut self.effects);
                 if !fetch.add_records(partition, &ranges, batches) {
-                    self.effects.push_back(fetch.request(partition, LeaderOperation::GiveBack(id), false));
+                    self.effects.push_back(fetch.give_back(partition, &ranges));
                 }
             }
             ShareReply::Failed(error) => {
@@ -269,7 +325,7 @@ impl Fetches {
                 // A forwarded request that was abandoned may still wait at the leader, or have acquired records for nobody.
                 if fetch.is_native && error == QueueError::NotLeader {
                     let undo = [LeaderOperation::Cancel(id), LeaderOperation::GiveBack(id)];
-                    self.effects.extend(undo.map(|operation| fetch.request(partition, operation, false)));
+                    self.effects.extend(undo.map(|operation| fetch.request(partition, operation, None)));
                 }
                 if error.is_retriable() && fetch.untried.is_empty() {
                     self.cut_short.push_back((now + WAIT_AFTER_ERROR, id));
@@ -295,7 +351,7 @@ impl Fetches {
             fetch.acquire.records_max = 0;
             for (partition, (result, _)) in core::mem::take(&mut fetch.results) {
                 if !result.acquired.is_empty() {
-                    self.effects.push_back(fetch.request(partition, LeaderOperation::GiveBack(id), false));
+                    self.effects.push_back(fetch.give_back(partition, &result.acquired));
                 }
                 fetch.result(partition).0.acknowledge_error = result.acknowledge_error;
             }
@@ -322,6 +378,7 @@ impl Fetches {
             self.open.entry(id).and_modify(|fetch| fetch.stop_waiting(&mut self.effects));
             self.touched.insert(id);
         }
+        self.effects.extend(self.retries.pop_front_if(|(due, _)| *due <= now).map(|(_, request)| request));
         while self.effects.is_empty()
             && let Some(id) = self.touched.pop_first()
         {
@@ -348,7 +405,7 @@ impl Fetches {
                 Ok(core::mem::take(&mut fetch.results).into_values().collect()),
             ));
         }
-        if fetch.acquiring.is_empty() {
+        if fetch.acquiring.is_empty() && fetch.returning.is_empty() {
             self.open.remove(&id);
         }
     }
@@ -357,7 +414,7 @@ impl Fetches {
     #[inline]
     pub fn deadline(&self) -> Option<Mono> {
         if self.effects.is_empty() && self.touched.is_empty() {
-            self.cut_short.front().map(|&(due, _)| due)
+            earliest([self.cut_short.front().map(|&(due, _)| due), self.retries.front().map(|&(due, _)| due)])
         } else {
             Some(Mono(0))
         }

@@ -216,7 +216,7 @@ impl Leader {
             (CACHING_BYTES_MAX / 4 / (loaded.entries.len() + 1)).clamp(SMALL_READ_BYTES, READ_BYTES_MAX);
         let cx = &mut Context { now, environment, settings, log, read_bytes, counters, effects };
         if let Some(partition) =
-            slot.take_if(|partition| !partition.is_current(cx) || partition.is_idle(now.mono))
+            slot.take_if(|partition| !partition.adopt_terms(cx) || partition.is_idle(now.mono))
         {
             partition.close(cx.effects, QueueError::NotLeader);
         }

@@ -1,4 +1,4 @@
-//! One group's deliveries from one partition during one leader epoch: loads the state, and serves waiting fetches in order.
+//! One group's deliveries from one partition while this replica leads it: loads the state, and serves waiting fetches in order.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -61,10 +61,12 @@ enum Start {
 #[derive(Debug)]
 pub(crate) struct SharePartition {
     pub(crate) handle: Handle,
-    /// The leader epoch, the isolation level and whether keys are ordered. The share partition is closed when one of them changes.
+    /// The leader epoch, the isolation level and whether keys are ordered. See [`adopt_terms`](Self::adopt_terms).
     terms: (LeaderEpoch, bool, bool),
     /// The end of the log when the first fetch arrived.
     latest: Offset,
+    /// The highest end since. The records below may be cached.
+    seen_end: Offset,
     /// Whether the first fetch prefers to begin at the start of the log. Without a fetch, no state is created.
     prefers_earliest: Option<bool>,
     start: Start,
@@ -73,7 +75,7 @@ pub(crate) struct SharePartition {
     pub(crate) cache: Cache,
     dead_letters: DeadLetters,
     waiters: VecDeque<Waiter>,
-    /// What waits for the state to be loaded, which may have its locks, and until when.
+    /// What waits for the state to be loaded, which may have its locks, or for the end of a transfer, and until when.
     deferred: VecDeque<(Acknowledge, Mono)>,
     spans_nodes: bool,
     /// When it last had no record to deliver.
@@ -88,6 +90,7 @@ impl SharePartition {
             handle,
             terms: (cx.log.epoch, cx.settings.read_committed, cx.settings.orders_by_key),
             latest: cx.log.readable_end,
+            seen_end: cx.log.readable_end,
             prefers_earliest: None,
             start: Start::Unknown,
             deliveries: Deliveries::default(),
@@ -103,7 +106,12 @@ impl SharePartition {
         }
     }
 
-    pub(crate) fn is_current(&self, cx: &Context<'_>) -> bool {
+    /// Returns whether it can go on. That includes the very next epoch, in which a leader changes its replicas: no other can have led.
+    pub(crate) fn adopt_terms(&mut self, cx: &Context<'_>) -> bool {
+        let keeps_records = |&(_, start): &(_, Offset)| self.seen_end <= start;
+        if cx.log.epoch.0 - 1 == self.terms.0.0 && cx.log.epoch_starts.last().is_some_and(keeps_records) {
+            self.terms.0 = cx.log.epoch;
+        }
         self.terms == (cx.log.epoch, cx.settings.read_committed, cx.settings.orders_by_key)
     }
 
@@ -112,9 +120,9 @@ impl SharePartition {
         now.since(self.used_at) >= IDLE_TIMEOUT && self.deliveries.is_idle() && self.writer.is_durable()
     }
 
-    /// Returns whether the coordinator has the whole state, with all locks.
-    pub(crate) const fn is_saved(&self) -> bool {
-        !self.deliveries.is_dirty && self.deliveries.save_at.is_none() && self.writer.is_durable()
+    /// Returns whether the coordinator has the whole state, with all locks, and all acknowledgements are confirmed.
+    pub(crate) fn is_saved(&self) -> bool {
+        !self.deliveries.is_dirty && self.deliveries.save_at.is_none() && self.writer.is_idle()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -171,11 +179,12 @@ impl SharePartition {
         effects.extend(index.and_then(|index| self.waiters.remove(index)).map(|waiter| no_records(&waiter)));
     }
 
-    pub(crate) fn acknowledge(&mut self, cx: &mut Context<'_>, request: Acknowledge) {
+    pub(crate) fn acknowledge(&mut self, cx: &Context<'_>, request: Acknowledge) {
         self.used_at = cx.now.mono;
-        if self.writer.token.is_none() {
-            return self.deferred.push_back((request, cx.now.mono + ACKNOWLEDGE_TIMEOUT));
-        }
+        self.deferred.push_back((request, cx.now.mono + ACKNOWLEDGE_TIMEOUT));
+    }
+
+    fn apply_acknowledgement(&mut self, cx: &mut Context<'_>, request: Acknowledge) {
         let Acknowledge { ticket, member, ranges, is_last, failure } = request;
         let result = self.deliveries.acknowledge(cx, &member, &ranges);
         if let Some(failure) = failure.filter(|_| result.is_ok()) {
@@ -251,15 +260,19 @@ impl SharePartition {
         if self.writer.is_durable() {
             self.deliveries.handle_durable();
         }
-        while let Some((request, _)) = self.deferred.pop_front() {
-            self.acknowledge(cx, request);
-        }
     }
 
     /// Does everything that is possible now. Returns when to be called again if nothing happens before.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Mono {
         let now = cx.now.mono;
+        self.seen_end = self.seen_end.max(cx.log.readable_end);
         let has_records = if self.writer.token.is_some() {
+            // Once a transfer can end, one that took effect here might not be confirmed, and the next leader would refuse its repetition.
+            while !(cx.log.is_transferring && self.is_saved())
+                && let Some((request, _)) = self.deferred.pop_front()
+            {
+                self.apply_acknowledgement(cx, request);
+            }
             self.deliveries.handle_time(cx);
             self.dead_letters.poll(cx, &self.handle, &mut self.deliveries, &mut self.cache);
             cx.log.is_transferring || self.serve_waiters(cx)

@@ -145,6 +145,11 @@ impl Writer {
         self.has_completed(self.last_snapshot)
     }
 
+    /// Returns whether, in addition, no acknowledgement waits.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_durable() && self.unconfirmed.is_empty()
+    }
+
     pub(crate) fn deadlines(&self) -> [Option<Mono>; 2] {
         [self.retry_at, self.unconfirmed.front().map(|it| it.until)]
     }

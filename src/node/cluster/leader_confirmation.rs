@@ -38,6 +38,10 @@ impl<T> AwaitingConfirmation<T> {
         self.0.is_empty()
     }
 
+    pub(crate) fn has_responses_of(&self, id: PartitionId) -> bool {
+        self.0.contains_key(&id)
+    }
+
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.0.values().filter_map(VecDeque::front).map(|&(_, until, _)| until).min()
     }

@@ -230,7 +230,11 @@ impl Queues {
         let Some(cluster) = &mut state.cluster else { return };
         cluster.replicas.transfers.wait_for_host = self.leader.is_in_use();
         let mut prepared = cluster.replicas.transfers.unprepared();
-        prepared.retain(|&id| self.leader.prepare_transfer(now, &Partitions::new(state, life), id));
+        // A delivery that is not confirmed yet may have to be given back.
+        prepared.retain(|&id| {
+            self.leader.prepare_transfer(now, &Partitions::new(state, life), id)
+                && !self.unconfirmed.has_responses_of(id)
+        });
         if let Some(cluster) = state.cluster.as_mut().filter(|_| !prepared.is_empty()) {
             prepared.into_iter().for_each(|id| cluster.replicas.transfers.handle_prepared(id));
             cluster.replicas.check_transfers(now.mono, &mut state.store);

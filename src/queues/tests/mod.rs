@@ -102,7 +102,13 @@ impl World {
         self.pass(Duration::ZERO);
     }
 
+    /// Leads again after another replica has.
     fn elect(&mut self) {
+        self.log.epoch.0 += 1;
+        self.begin_epoch();
+    }
+
+    fn begin_epoch(&mut self) {
         self.log.epoch.0 += 1;
         self.log.epoch_starts.push((self.log.epoch, self.log.end));
     }

@@ -146,10 +146,28 @@ fn a_transfer_waits_until_the_newest_locks_are_stored_and_none_are_added() {
     let stored = Vec::from_iter(world.timers.iter().map(|it| (it.first, it.records, it.holder.as_deref())));
     assert_eq!((stored, world.replies.get(&waiting)), (vec![(Offset(0), 1, Some("a"))], None));
 
+    assert_eq!(world.acknowledge("a", &[0], Accept), None);
+    assert_eq!(world.timers.len(), 1, "the next leader gets the acknowledgement");
+
     // The transfer is given up.
     world.log.is_transferring = false;
     world.pass(Duration::from_millis(25));
     assert_eq!(world.acquired(waiting), [(1, 1)]);
+    assert_eq!(world.replies[&world.last_ticket], ShareReply::Done);
+}
+
+#[test]
+fn a_leader_that_changes_its_replicas_keeps_its_locks_and_acknowledgements() {
+    let mut world = with_records(3);
+    assert_eq!(world.fetch("a", 2), [(0, 1), (1, 1)]);
+    world.is_coordinator_down = true;
+    assert_eq!(world.acknowledge("a", &[0], Accept), None);
+    let accepted = world.last_ticket;
+    world.begin_epoch();
+    world.is_coordinator_down = false;
+    world.pass(Duration::from_millis(50));
+    assert_eq!(world.replies[&accepted], ShareReply::Done);
+    assert_eq!(world.fetch("b", 9), [(2, 1)]);
 }
 
 #[test]
@@ -345,6 +363,42 @@ impl Member {
         }
         response
     }
+}
+
+#[test]
+fn records_that_no_worker_gets_are_returned_to_the_next_leader() {
+    let mut member = Member { world: with_records(1), fetches: Fetches::default() };
+    member.world.log.keeps_timers = true;
+    let partitions = vec![(PartitionId::default(), Vec::new())];
+    let request = QueueFetchRequest {
+        member: "a".to_owned(),
+        partitions,
+        records_max: 1,
+        ..QueueFetchRequest::default()
+    };
+    member.fetches.handle_fetch(ClientFetch {
+        client: client(1),
+        ticket: 1,
+        request,
+        session: None,
+        failure: None,
+    });
+    let Some(FetchEffect::Send { step: Some(step), operation, .. }) = member.fetches.poll_effect(Mono(0))
+    else {
+        panic!("it acquires")
+    };
+    let ticket = member.world.send(operation);
+    member.world.pass(Duration::from_millis(100));
+    assert_eq!(member.world.timers.len(), 1);
+
+    member.world.log.is_follower = true;
+    member.fetches.handle_disconnect(client(1));
+    member.fetches.handle_reply(Mono(0), step, member.world.replies[&ticket].clone(), Vec::new());
+    member.run();
+    member.world.log.is_follower = false;
+    member.world.pass(Duration::from_millis(100));
+    member.run();
+    assert_eq!(member.world.fetch("b", 1), [(0, 1)]);
 }
 
 #[test]
