@@ -207,6 +207,8 @@ fn render_losses(loss: &RecoverResponse) -> String {
     text += &table.render();
     if !internal.is_empty() {
         text += "topics that begin with __ keep the offsets of consumer groups, and transactions: their newest ones may be lost\n";
+        text += "a group or queue that loses all its offsets begins like a new one, so Kafka's clients skip to the end by default: stop them, and \
+                 run `ringmain group seek` before they return\n";
     }
     text + "new records get the offsets of lost ones: stop consumers first, so that their groups can be set back\n"
 }
@@ -216,6 +218,16 @@ mod tests {
     use ringmain_wire::ids::{Offset, PartitionIndex};
 
     use super::*;
+
+    #[test]
+    fn the_loss_of_offsets_warns_that_queues_may_skip_jobs() {
+        let warns = |topic: &str| {
+            let partitions = vec![Orphan { topic: topic.to_owned(), ..Orphan::default() }];
+            render_losses(&RecoverResponse { partitions, ..RecoverResponse::default() })
+                .contains("skip to the end")
+        };
+        assert!(warns("__consumer_offsets") && !warns("orders"));
+    }
 
     #[test]
     fn of_several_copies_of_a_partition_the_longest_says_what_may_be_lost() {
