@@ -460,16 +460,14 @@ impl Service<'_> {
                 _ => {}
             }
         } else {
-            if catalog.encrypts_new_topics() {
+            // A reversal may replace an encrypted topic with one that a producer has created during the failover.
+            let local_name = local_name(mirror, name);
+            if catalog.encrypts_new_topics() || catalog.former_encrypted_names().any(|it| it == local_name) {
                 settings.insert(ENCRYPTION.to_owned(), "on".to_owned());
             }
             let id = TopicId::from_random([self.host.random(), self.host.random()]);
-            let new = NewTopic {
-                name: local_name(mirror, name),
-                partitions,
-                replication_factor,
-                configs: entries(settings),
-            };
+            let new =
+                NewTopic { name: local_name, partitions, replication_factor, configs: entries(settings) };
             let (mirror, at) = (mirror.spec.name.clone(), self.host.now().wall);
             commands.push(
                 MirrorChange::Follow { mirror, id, source: source.id, at, new: Some(new) }.into_command(),

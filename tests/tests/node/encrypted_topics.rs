@@ -179,6 +179,24 @@ fn a_mirror_encrypts_with_its_own_key_and_continues_after_a_restart() {
 }
 
 #[test]
+fn a_mirror_encrypts_a_topic_that_takes_the_name_of_an_encrypted_one() {
+    let directory = directory();
+    let [source_data, data] = ["source", "standby"].map(|name| directory.path().join(name));
+    let (source, producer) = start(&source_data, &[], Settings::default());
+    create(&producer, "orders", "retention.ms=-1");
+    write(&producer, 0..2);
+    let (standby, client) = start(&data, &[2], Settings::default());
+    create(&client, "orders", "encryption=on");
+    assert!(run(&standby, "topic delete orders").0);
+    run(&standby, &format!("mirror create dr --from {}", source.kafka().unwrap()));
+    wait(|| client.describe_topic("orders"), Result::is_ok).unwrap();
+    wait(|| read(&client, "orders"), |offsets| *offsets == [0, 1]);
+    standby.stop().unwrap();
+    source.stop().unwrap();
+    assert_eq!((has_plaintext(&source_data), has_plaintext(&data)), (true, false));
+}
+
+#[test]
 fn a_mirror_and_its_reversal_need_keys_and_save_plaintext_only_on_request() {
     let directory = directory();
     let [east_data, west_data, gap] = ["east", "west", "gap"].map(|name| directory.path().join(name));
