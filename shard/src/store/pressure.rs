@@ -1,6 +1,7 @@
 //! Backpressure: decides when records are refused because memory, the log or the disk is full.
 
 use crate::reason::Reason;
+use ringmain_wal::block::round_up;
 use ringmain_wire::ids::PartitionId;
 
 use super::{PartitionEntry, Slot, Store, Ticket, resident};
@@ -9,6 +10,8 @@ use super::{PartitionEntry, Slot, Store, Ticket, resident};
 const FOLLOWER_MEMORY_DIVISOR: usize = 8;
 /// The budget for uncommitted bytes, divided by this, is reserved for partitions that have none yet.
 const FIRST_BATCH_RESERVE_DIVISOR: usize = 4;
+/// On a full disk, metadata changes leave the size of a first log file, divided by this, to the entries that free log files.
+const DELETION_RESERVE_DIVISOR: u64 = 8;
 
 impl Store {
     /// Returns whether the disk has no space for the next write. Records are refused until it has.
@@ -52,7 +55,10 @@ impl Store {
             return true;
         }
         match self.pressure(false, bytes) {
-            None => !self.flushing.falls_behind(self.counters.flushed_bytes, &self.config.settle),
+            None => {
+                !self.commit.awaits_next_file(bytes)
+                    && !self.flushing.falls_behind(self.counters.flushed_bytes, &self.config.settle)
+            }
             Some(Reason::OverBudget) => {
                 self.request_flush_for(false, bytes);
                 false
@@ -63,7 +69,7 @@ impl Store {
 
     /// Returns whether memory and the log have capacity for `bytes`, even if flushing to segments is behind.
     pub fn fits_now(&self, bytes: usize) -> bool {
-        self.pressure(false, bytes).is_none()
+        self.pressure(false, bytes).is_none() && !self.commit.awaits_next_file(bytes)
     }
 
     /// Prompts flushing to free space for a batch that did not fit.
@@ -91,7 +97,11 @@ impl Store {
     pub(super) fn pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
         let gathered = self.commit.buffered_bytes() + bytes;
         // The rest of the current file is reserved for deletions and for the entries that free log files.
-        if self.lacks_next_file() && !(is_metadata && self.fits_prepared_files(gathered)) {
+        let fits_reserve = || {
+            let kept_bytes = (self.config.commit.first_file_bytes / DELETION_RESERVE_DIVISOR) as usize;
+            self.commit.ready_bytes() >= (round_up(gathered) + round_up(kept_bytes)) as u64
+        };
+        if self.lacks_next_file() && !(is_metadata && fits_reserve()) {
             return Some(Reason::DiskFull);
         }
         let held = self.limited_tail_bytes() + gathered;

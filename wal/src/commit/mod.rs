@@ -7,6 +7,7 @@
 //! After the log has been idle for a while, a mark-only group, which has no entries, closes the gap between the durable LSN and the last
 //! `durable_upto` on disk. Only groups with entries open such a gap, so an idle log writes exactly one mark-only group and then stays idle.
 
+mod capacity;
 mod config;
 mod entry;
 mod files;
@@ -102,43 +103,10 @@ impl GroupCommit {
         self.files.first_from(needed)
     }
 
-    /// Returns the total size of the log's files: those used and not yet forgotten, ready, and being prepared.
-    #[must_use]
-    pub fn live_bytes(&self) -> u64 {
-        self.files.live_bytes()
-    }
-
-    /// Returns the bytes that groups, including waiting ones, can still take before a file must be forgotten. The owner refuses new batches
-    /// while there is still space for the entries that release files.
-    #[must_use]
-    pub fn spare_bytes(&self) -> u64 {
-        self.files.spare_bytes()
-    }
-
-    /// Returns the bytes that groups, including waiting ones, can still take in existing files. This is all they have while the disk has no
-    /// space for another file.
-    #[must_use]
-    pub fn ready_bytes(&self) -> u64 {
-        self.files.ready_bytes()
-    }
-
     /// Whether a write has failed; see [`Self::handle_failed`].
     #[must_use]
     pub fn is_poisoned(&self) -> bool {
         self.phase == Phase::Poisoned
-    }
-
-    /// Returns whether the next group cannot be written until another file is ready.
-    #[must_use]
-    pub fn waits_for_file(&self) -> bool {
-        self.gather.front_bytes().is_some_and(|length| !self.files.has_capacity(length))
-    }
-
-    /// Returns how many bytes of the file being prepared should be written by now, or all if a group waits for it. The target grows twice
-    /// as fast as the current file fills. Preparation is paced because its writes, and its data in the disk's cache, delay groups.
-    #[must_use]
-    pub fn prepared_bytes_wanted(&self) -> u64 {
-        if self.waits_for_file() { u64::MAX } else { self.files.prepared_bytes_wanted() }
     }
 
     /// Whether, after [`Self::close`] or [`Self::abandon`], nothing is left to be written or waited for.

@@ -43,6 +43,39 @@ fn space_to_remove_a_half_created_log_file_is_waited_for() {
 }
 
 #[test]
+fn metadata_changes_fit_however_late_the_next_log_file_finds_the_disk_full() {
+    let position = |node: &Node, is_prepared: bool| {
+        node.disk
+            .under_way()
+            .iter()
+            .position(|(token, _)| (*token == StoreToken::Prepare.encode()) == is_prepared)
+    };
+    for batches_max in 1..=40 {
+        let mut node = Node::new(flush_config(), 43);
+        let mut config = store_config(Generation(1), &flush_config());
+        (config.commit.first_file_bytes, config.commit.file_bytes) = (128 << 10, 128 << 10);
+        config.commit.log_bytes_max = 2 << 20;
+        node.store = Store::new(config, Vec::new());
+        node.store.create(PartitionId::METADATA);
+        node.pass(1);
+        node.rest(1);
+        for _ in 0..batches_max {
+            if node.store.has_capacity_for(1_000) {
+                node.produce(partition_id(0, 0), 1, 900).unwrap();
+            }
+            while let Some(other) = position(&node, false) {
+                node.complete(other);
+            }
+        }
+        node.fail(position(&node, true).unwrap(), FileError::Full);
+        assert_eq!(node.produce(partition_id(0, 0), 1, 900), Err(Reason::DiskFull));
+        let outcome =
+            node.store.produce(PartitionId::METADATA, &header(7, 0, 0, 1), &batch(7, 0, 0, 1), None, None);
+        assert_eq!(outcome, ProduceOutcome::Waiting, "after {batches_max} batches");
+    }
+}
+
+#[test]
 fn space_to_remove_obsolete_files_is_waited_for() {
     let mut node = Node::new(flush_config(), 32);
     fill_partition(&mut node, partition_id(1, 0), 20);

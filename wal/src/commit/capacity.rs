@@ -1,0 +1,48 @@
+//! How much space the log's files take, and how much they have left.
+
+use super::GroupCommit;
+
+impl GroupCommit {
+    /// Returns the total size of the log's files: those used and not yet forgotten, ready, and being prepared.
+    #[must_use]
+    pub fn live_bytes(&self) -> u64 {
+        self.files.live_bytes()
+    }
+
+    /// Returns the bytes that groups, including waiting ones, can still take before a file must be forgotten. The owner refuses new batches
+    /// while there is still space for the entries that release files.
+    #[must_use]
+    pub fn spare_bytes(&self) -> u64 {
+        self.files.spare_bytes()
+    }
+
+    /// Returns the bytes that groups, including waiting ones, can still take in existing files. This is all they have while the disk has no
+    /// space for another file.
+    #[must_use]
+    pub fn ready_bytes(&self) -> u64 {
+        self.files.ready_bytes()
+    }
+
+    /// Returns whether a batch of `bytes` should wait until the next file is ready. The disk may turn out to have no space for that file,
+    /// so records leave a quarter of a first file to deletions. They never wait while its preparation is on schedule.
+    #[must_use]
+    pub fn awaits_next_file(&self, bytes: usize) -> bool {
+        let reserved_bytes = self.config.first_file_bytes / 4;
+        // A large batch counts only in part, because preparation does not advance for a batch that is not in the log.
+        self.ready_bytes()
+            < self.buffered_bytes() as u64 + (bytes as u64).min(reserved_bytes) + reserved_bytes
+    }
+
+    /// Returns whether the next group cannot be written until another file is ready.
+    #[must_use]
+    pub fn waits_for_file(&self) -> bool {
+        self.gather.front_bytes().is_some_and(|length| !self.files.has_capacity(length))
+    }
+
+    /// Returns how many bytes of the file being prepared should be written by now, or all if a group waits for it. The target grows twice
+    /// as fast as the current file fills. Preparation is paced because its writes, and its data in the disk's cache, delay groups.
+    #[must_use]
+    pub fn prepared_bytes_wanted(&self) -> u64 {
+        if self.waits_for_file() { u64::MAX } else { self.files.prepared_bytes_wanted() }
+    }
+}
