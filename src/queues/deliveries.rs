@@ -17,7 +17,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::queues::{
     AcknowledgeType, Acknowledgement, AcquiredRange, BLOCKING_OFFSET, JobFailure, QueueError, QueuePartition,
-    UNREADABLE_OFFSET,
+    UNKNOWN_KEY_OFFSET, UNREADABLE_OFFSET,
 };
 use ringmain_wire::peer::queues::{Acquire, DeadLetterCause, ShareSnapshot, UnfinishedRange};
 
@@ -219,8 +219,12 @@ impl Deliveries {
         }
     }
 
-    /// Says that further records wait because too many are unfinished, if they do, and most of all for which key.
+    /// Says why further records wait for unfinished ones, if they do, and most of all for which key.
     pub(crate) fn describe_limit(&self, cx: &Context<'_>) -> Option<String> {
+        let removed = self.order.as_ref().and_then(|order| order.removed.first());
+        if let Some(offset) = removed.filter(|_| self.failed.is_empty()) {
+            return Some(format!("{UNKNOWN_KEY_OFFSET}{offset}"));
+        }
         let is_stopped = self.unfinished.len() >= cx.settings.locks_max && self.available.is_empty();
         (is_stopped && self.failed.is_empty() && self.next < cx.log.readable_end).then(|| {
             let key = self.order.as_ref().and_then(KeyOrder::most_frequent);

@@ -4,7 +4,9 @@ use ringmain_client::{QueuePartition, TimestampMs};
 use ringmain_metadata::share_settings::LETTERS_REFUSED;
 use ringmain_wire::plural::counted;
 
-use ringmain_wire::native::queues::{BLOCKING_OFFSET, STATE_NOT_STORED, UNREADABLE_OFFSET};
+use ringmain_wire::native::queues::{
+    BLOCKING_OFFSET, STATE_NOT_STORED, UNKNOWN_KEY_OFFSET, UNREADABLE_OFFSET,
+};
 
 use super::{Finding, GroupStatus, age};
 
@@ -41,6 +43,16 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
                 "see: ringmain cluster health; to pass over a damaged batch, if the log goes on after it: ringmain group seek {name} --topic {topic} -p {index} --to OFFSET"
             );
             add("unreadable", true, format!("{topic}/{index} delivers no further jobs: {problem}"), advice);
+        } else if let Some(problem) =
+            partition.problem.as_ref().filter(|it| it.starts_with(UNKNOWN_KEY_OFFSET))
+        {
+            let advice = "any later job may have that key, so all wait until its worker finishes it or its lock ends; more workers do not help";
+            add(
+                "unknown_key",
+                false,
+                format!("{topic}/{index} delivers no further jobs: {problem}"),
+                advice.to_owned(),
+            );
         } else if let Some(problem) =
             partition.problem.as_ref().filter(|_| partition.pending_dead_letters == 0)
         {
@@ -205,6 +217,10 @@ mod tests {
         assert_eq!(codes(0, |it| it.locked = 1), ["well"]);
         assert_eq!(codes(0, |it| it.problem = Some(STATE_NOT_STORED.to_owned())), ["state_not_stored"]);
         assert_eq!(codes(0, |it| it.problem = Some(UNREADABLE_OFFSET.to_owned())), ["unreadable"]);
+        assert_eq!(
+            codes(99_000, |it| (it.locked, it.problem) = (1, Some(UNKNOWN_KEY_OFFSET.to_owned()))),
+            ["unknown_key"]
+        );
         assert_eq!(codes(0, |it| it.pending_dead_letters = 2), ["dead_letters_pending"]);
         assert_eq!(codes(99_000, |it| it.locked = 1), ["too_slow"]);
         assert_eq!(codes(99_000, |it| it.delayed = 2), ["slow_job", "retrying"]);

@@ -6,7 +6,7 @@ use ringmain_metadata::share_settings::BackoffMode;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{Offset, TimestampMs};
 use ringmain_wire::native::queues::AcknowledgeType::{Accept, Reject, Release, Renew};
-use ringmain_wire::native::queues::UNREADABLE_OFFSET;
+use ringmain_wire::native::queues::{UNKNOWN_KEY_OFFSET, UNREADABLE_OFFSET};
 use ringmain_wire::peer::queues::{LeaderOperation, ShareReply, ShareSnapshot};
 
 use super::World;
@@ -145,6 +145,9 @@ fn a_new_leader_waits_for_a_running_job_whose_record_is_gone() {
         assert_eq!(fetch(&mut world, "bob"), [0; 0]);
         world.acknowledge("ann", &[0], Renew);
         assert_eq!(fetch(&mut world, "bob"), [0; 0]);
+        let ticket = world.send(LeaderOperation::Describe(1, ShareSnapshot::starting_at(Offset::ZERO)));
+        let ShareReply::Progress(progress) = &world.replies[&ticket] else { panic!("no progress") };
+        assert_eq!(progress.problem, Some(format!("{UNKNOWN_KEY_OFFSET}0")));
         world.acknowledge("ann", &[0], kind);
         assert_eq!(fetch(&mut world, "bob"), [1]);
     }

@@ -164,6 +164,9 @@ pub const STATE_NOT_STORED: &str = "the queue's state has not been stored";
 /// Begins one that means that the log is damaged, or its tier unavailable, at the offset that follows.
 pub const UNREADABLE_OFFSET: &str = "the log cannot be read at offset ";
 
+/// Begins one that means that no job is delivered until the lock on the offset that follows ends.
+pub const UNKNOWN_KEY_OFFSET: &str = "the log no longer has the key of the locked job at offset ";
+
 /// What a worker says about the records that it releases or rejects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
