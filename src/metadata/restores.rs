@@ -37,7 +37,7 @@ pub enum RestoreChange {
     EndResume { partition: PartitionId, epoch_base: LeaderEpoch },
     /// Records that a partition had records up to `end` that it may not find in the bucket, so that it never uses their offsets again.
     ReserveOffsets { partition: PartitionId, end: Offset },
-    /// Records names that belonged to encrypted topics in the cluster of a backup.
+    /// Records names that belonged to encrypted topics in the cluster of a backup, or at a mirror's source.
     RememberEncrypted(Vec<String>),
     /// Records where partitions ended when they opened without a comparison with the bucket, or with `None` that they have had one.
     SetUncompared(Vec<(PartitionId, Option<Offset>)>),

@@ -5,6 +5,7 @@ use core::time::Duration;
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
 
 use crate::catalog::{Catalog, LaterName, Record, Topic};
@@ -28,6 +29,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLE_DELAY: Duration = Duration::from_secs(12);
 /// The number of names of purged encrypted topics that are remembered.
 const PURGED_ENCRYPTED_MAX: usize = 10_000;
+
+/// A setting with which a mirror asks any topic of its source for [`Catalog::former_encrypted_names`]. It is only returned if a request
+/// names it, once for each name.
+pub const FORMER_ENCRYPTED_TOPIC: &str = "mirror.former.encrypted.topic";
 
 /// Precedes the id in the name under which the offsets of a hidden topic are kept while another topic has its name.
 const RESERVED: &str = "/deleted/";
@@ -78,6 +83,14 @@ impl Catalog {
             .flat_map(encrypted_names)
             .chain(self.purged_encrypted.iter().map(String::as_str));
         names.filter(|name| self.by_name(name).is_none())
+    }
+
+    /// Returns those of another cluster's former encrypted `names` that this one has yet to remember. They never displace others.
+    pub fn unknown_encrypted_names(&self, names: impl IntoIterator<Item = String>) -> Vec<String> {
+        let known = SortedSet::from_iter(self.former_encrypted_names());
+        let unknown =
+            names.into_iter().filter(|name| self.by_name(name).is_none() && !known.contains(&**name));
+        unknown.take(PURGED_ENCRYPTED_MAX.saturating_sub(self.purged_encrypted.len())).collect()
     }
 
     /// Handles a topic that is deleted for good.

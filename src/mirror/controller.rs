@@ -302,6 +302,12 @@ impl Service<'_> {
                     MirrorUpdate::LeaveOut { mirror: mirror.spec.name.clone(), topics: topics.to_vec() };
                 problems.extend(self.submit_for(mirror, update.into_command()).await.err());
             }
+            let copied = self.copy_encrypted_names(client, (mirror, &metadata), &plan).await;
+            notes.extend(
+                copied
+                    .err()
+                    .map(|error| format!("the names of deleted encrypted topics are not copied: {error}")),
+            );
             notes.extend(plan.notes().chain(gate::describe_stale_access(&self.host.catalog(), mirror)));
             problems.extend(
                 self.copy_group_settings(session, client, (mirror, &metadata), &mut notes).await.err(),
@@ -379,7 +385,7 @@ impl Service<'_> {
     }
 
     /// Submits a command, unless the mirror has been changed, promoted or deleted while its source was asked.
-    async fn submit_for(&self, mirror: &Mirror, command: Command) -> Result<()> {
+    pub(crate) async fn submit_for(&self, mirror: &Mirror, command: Command) -> Result<()> {
         if self.is_current(mirror) {
             self.host.submit(command).await
         } else {

@@ -140,6 +140,11 @@ impl Host {
             .await
     }
 
+    /// Returns whether this node has a master key.
+    pub(crate) async fn can_encrypt(&self) -> bool {
+        self.node.call(self.node.owner(PartitionId::METADATA), Request::Keyring).await.can_encrypt()
+    }
+
     /// Returns whether a partition's shard has needed a master key that this node lacks.
     pub(crate) async fn has_missed_key(&self, id: PartitionId) -> bool {
         self.node.call(self.node.owner(id), Request::Keyring).await.has_missed_key()

@@ -8,7 +8,7 @@
 //! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
-//! `renames`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `gate`,
+//! `renames`, `encrypted_names`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `gate`,
 //! `users` and `controller` (the rest), `promotion`, `fence`, `admin`, and `service`, which runs them.
 
 pub mod host;
@@ -21,6 +21,7 @@ mod commits;
 mod comparison;
 mod connection;
 mod controller;
+mod encrypted_names;
 mod fence;
 mod fetcher;
 mod follower;

@@ -13,6 +13,7 @@ use ringmain_metadata::controller::default_replication_factor;
 use ringmain_metadata::group_settings::GroupSetting;
 use ringmain_metadata::inherited_acls::{HAS_TOPIC_ID_RESOURCE, TOPIC_ID_RESOURCE};
 use ringmain_metadata::mirror::{CLIENT_ID, SOURCE_CLUSTER};
+use ringmain_metadata::trash::FORMER_ENCRYPTED_TOPIC;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::permissions::internal_topics::is_setting_visible;
@@ -183,6 +184,9 @@ fn visible_settings<'a>(
                         "true".into(),
                     ));
                 }
+                if resource.keys.as_ref().is_some_and(|keys| keys.contains(FORMER_ENCRYPTED_TOPIC)) {
+                    settings.extend(describe_former_encrypted(host.authorizer(), from));
+                }
                 Ok(settings)
             }
             None => match host.state.refuse_if_metadata_stale() {
@@ -222,6 +226,18 @@ fn visible_settings<'a>(
 
 fn source_cluster(id: Option<&str>) -> Option<DescribedSetting<'_>> {
     id.map(|id| DescribedSetting::fixed(SOURCE_CLUSTER, Kind::Text, id.into()))
+}
+
+/// Lists the names that encrypted topics have had, as far as the client could describe the settings of such topics.
+fn describe_former_encrypted<'a>(authorizer: Authorizer<'a>, from: &Requester) -> Vec<DescribedSetting<'a>> {
+    let may_see = |name: &&str| {
+        authorizer.evaluator().grants(from, Operation::DescribeConfigs, permissions::Resource::topic(name))
+    };
+    let names = SortedSet::from_iter(authorizer.state.catalog.former_encrypted_names().filter(may_see));
+    names
+        .into_iter()
+        .map(|name| DescribedSetting::fixed(FORMER_ENCRYPTED_TOPIC, Kind::Text, name.into()))
+        .collect()
 }
 
 /// Tells a mirror which ACLs protect a topic that it has copied, and that may have been renamed or deleted since.

@@ -321,7 +321,12 @@ fn new_topics_are_encrypted_if_their_predecessor_was_or_the_cluster_says_so() {
     let is_encrypted = |node: &Served, topic: &str| {
         node.run(&format!("topic describe {topic} --format json")).contains(r#""encryption":"on""#)
     };
-    for node in [&original, &node] {
+    original.run("topic create kept");
+    let standby = Served::start(&flags);
+    standby.run(&mirror_of(&original));
+    wait(|| standby.run_as("root", "topic describe kept"), Result::is_ok).unwrap();
+    standby.run("mirror promote m");
+    for node in [&original, &node, &standby] {
         let (mut connection, names) =
             (log_in(node, &signer.token("ann", &[], seconds() + 600)), ["cards", "purged", "plain"]);
         let topics =
