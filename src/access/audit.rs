@@ -24,7 +24,7 @@ impl Description {
         Self { subject, items: items.into_iter().collect(), is_frequent: false }
     }
 
-    /// Logs a change that the broker makes by itself, with `actor` in place of a user. Its texts must have no control characters.
+    /// Logs a change that the broker makes by itself, with `actor` in place of a user.
     pub fn log_as(&self, actor: &str, verb: &str) {
         self.log_for(actor, None, verb);
     }
@@ -34,7 +34,8 @@ impl Description {
         let client = client.map_or_else(|| "-".to_owned(), |address| address.to_canonical().to_string());
         for item in &self.items {
             let separator = if item.is_empty() { "" } else { ": " };
-            tracing::info!(target: "ringmain::audit", user = actor, %client, "{verb}: {}{separator}{item}", self.subject);
+            let message = escape(&format!("{}{separator}{item}", self.subject));
+            tracing::info!(target: "ringmain::audit", user = actor, %client, "{verb}: {message}");
         }
     }
 
@@ -42,4 +43,17 @@ impl Description {
     pub fn frequent(self) -> Self {
         Self { is_frequent: true, ..self }
     }
+}
+
+/// Escapes what would let a name forge a log line or its fields, or control a terminal.
+pub fn escape(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
+            line.extend(character.escape_default());
+        } else {
+            line.push(character);
+        }
+    }
+    line.replace("user=", "user\\=").replace("client=", "client\\=")
 }

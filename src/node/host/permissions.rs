@@ -180,13 +180,16 @@ impl<'a> AclEvaluator<'a> {
         )
     }
 
-    /// Returns the client's name for the audit log. A token that is only named like a super user, or like the notation of that log,
-    /// must not appear as that.
+    /// Returns the client's name for the audit log. A token that is only named like a super user, and any user that is named like the
+    /// notation of that log, must not appear as that.
     pub fn audit_name(self, from: &Requester) -> Option<Arc<str>> {
-        let is_namesake = from.roles.is_some()
-            && (from.user.as_ref().is_some_and(|user| user.starts_with("token:") || user.starts_with('('))
-                || self.is_super_user(caller(from), false) && !self.is_super_user(caller(from), true));
-        from.user.clone().map(|user| if is_namesake { format!("token:{user}").into() } else { user })
+        let (user, has_token) = (from.user.as_ref()?, from.roles.is_some());
+        let is_namesake = ["token:", "password:", "("].iter().any(|prefix| user.starts_with(prefix))
+            || has_token
+                && self.is_super_user(caller(from), false)
+                && !self.is_super_user(caller(from), true);
+        let login = if has_token { "token" } else { "password" };
+        Some(if is_namesake { format!("{login}:{user}").into() } else { Arc::clone(user) })
     }
 
     /// A token never stands for a super user that has a password: anybody who can choose a name at the provider could choose `admin`.

@@ -152,6 +152,11 @@ fn refusals_are_counted_and_audited_with_their_reasons_and_users() {
     std::fs::write(node.files.path().join("token"), signer.token("(restore)", &[], seconds() + 600)).unwrap();
     assert!(!create("third"));
     node.wait_for_line(&["refused", "user=\"token:(restore)\""]);
+    node.run(
+        "user create (trash) --password-file password\nacl allow --user (trash) --operation alter --cluster",
+    );
+    node.run_as("(trash)", "acl allow --user x,user=root,client=- --operation read --topic own").unwrap();
+    node.wait_for_line(&[r"x,user\=root,client\=-", "user=\"password:(trash)\""]);
 }
 
 #[test]

@@ -4,11 +4,10 @@
 //! itself, so the line does not depend on the connection. The line is written on drop, so no code path can lose it: without a result, it
 //! says that the change may have been made.
 
-use core::fmt::Write as _;
 use core::time::Duration;
 use std::sync::Arc;
 
-use ringmain_access::audit::Description;
+use ringmain_access::audit::{Description, escape};
 use ringmain_access::permissions::ANONYMOUS;
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::reason::Reason;
@@ -162,8 +161,8 @@ impl Entry {
         let items = items.iter().zip(&self.outcomes).filter(|(_, found)| **found == outcome);
         let items: Vec<&str> = items.map(|(item, _)| item.as_str()).collect();
         let line = |items: &[&str]| match items {
-            [""] => escape_control_chars(subject),
-            _ => escape_control_chars(&format!("{subject}: {}", items.join(", "))),
+            [""] => escape(subject),
+            _ => escape(&format!("{subject}: {}", items.join(", "))),
         };
         items.chunks(ITEMS_PER_LINE).map(line).collect()
     }
@@ -178,19 +177,6 @@ impl Drop for Entry {
             }
         }
     }
-}
-
-/// Escapes characters that would let a name forge a log line or control a terminal.
-fn escape_control_chars(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
-            write!(line, "{}", character.escape_default()).expect("writing to a string cannot fail");
-        } else {
-            line.push(character);
-        }
-    }
-    line
 }
 
 /// Rate-limits the lines for frequent changes. For example, an offset reset is the same request as a commit by a consumer that assigns its
