@@ -1,5 +1,5 @@
-//! Finds the changes that a cluster on older metadata has to repeat when it adopts records from its later history, so that the users, ACLs
-//! and topic settings of that history apply to them.
+//! Finds the changes that a cluster on older metadata has to repeat when it adopts records from its later history, so that the users, ACLs,
+//! topic settings and encryption of that history apply to them.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,11 @@ use crate::config::{ACL_INHERIT_FROM, originals};
 use crate::mirror::{MirrorChange, Mirrors};
 use crate::mirror_updates::MirrorUpdate;
 use crate::permissions::CHANGED_MAX;
+use crate::restores::RestoreChange;
+use crate::runtime_settings::{Setting, Update};
 use crate::storage::StorageChange;
+
+const NAMES_PER_RECORD: usize = 512;
 
 /// What one of two histories has changed since they diverged.
 #[derive(Default)]
@@ -25,6 +29,7 @@ struct Branch<'a> {
     acls: SortedSet<&'a Acl>,
     has_set_trial: bool,
     settings: SortedSet<(TopicId, String)>,
+    overrides: SortedSet<Setting>,
     deleted: SortedSet<TopicId>,
 }
 
@@ -44,6 +49,7 @@ impl<'a> Branch<'a> {
                     branch.acls.extend(alter.add.iter().chain(&alter.remove));
                     branch.has_set_trial |= alter.trial.is_some();
                 }
+                Record::Settings(updates) => branch.overrides.extend(updates.iter().map(|it| it.setting)),
                 Record::DeleteTopic { id } | Record::Storage(StorageChange::Trash { id, .. }) => {
                     branch.deleted.insert(*id);
                 }
@@ -74,7 +80,8 @@ pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
     let shared = own.iter().zip(later).take_while(|(own, later)| own == later).count();
     let (own, later) = (Branch::replay(own, shared), Branch::replay(later, shared));
     // No state in between allows more than the last one.
-    let (mut changes, grants) = missing_acls(&own, &later);
+    let (mut changes, (revocations, grants)) = (missing_protection(&own, &later), missing_acls(&own, &later));
+    changes.extend(revocations);
     for (name, records) in &later.users {
         let [has_tracked, has_set] = own.users.get(name).copied().unwrap_or_default().map(|it| it.is_some());
         let missing = records.iter().skip(usize::from(has_tracked)).flatten().filter(|_| !has_set);
@@ -108,6 +115,32 @@ pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
     }
     changes.extend(grants);
     changes
+}
+
+/// Returns the changes that switch on the inheritance of ACLs or the encryption of topics. Neither is switched off, because that would also
+/// apply to topics that the later history no longer had.
+fn missing_protection(own: &Branch<'_>, later: &Branch<'_>) -> Vec<Record> {
+    let switches = [
+        (Setting::AclInheritance, later.catalog.inherits_acls()),
+        (Setting::TopicEncryption, later.catalog.encrypts_new_topics()),
+    ];
+    let is_later = |setting| later.overrides.contains(&setting) && !own.overrides.contains(&setting);
+    let update = |setting| Update {
+        setting,
+        node: None,
+        value: later.catalog.overrides().get(setting, None).map(str::to_owned),
+    };
+    let switched = switches.into_iter().filter(|&(setting, is_on)| is_on && is_later(setting));
+    let mut records = Vec::from_iter(switched.map(|(setting, _)| Record::Settings(vec![update(setting)])));
+    // Producers may still write to the later topics, and would create them again.
+    let encrypted = later.catalog.topics().filter(|topic| topic.settings_in_force().is_encrypted);
+    let names = SortedSet::from_iter(
+        encrypted.map(|topic| &*topic.name).chain(later.catalog.former_encrypted_names()),
+    );
+    let names = own.catalog.unknown_encrypted_names(names.into_iter().map(str::to_owned));
+    let remember = |names: &[String]| Record::Restore(RestoreChange::RememberEncrypted(names.to_vec()));
+    records.extend(names.chunks(NAMES_PER_RECORD).map(remember));
+    records
 }
 
 /// Returns the changes to ACLs that take rights away, and those that grant some.
@@ -176,6 +209,8 @@ mod tests {
     use ringmain_wire::native::mirror::MirrorSpec;
 
     use super::*;
+    use crate::level::Level;
+    use crate::restores::decide;
 
     const ORDERS: TopicId = TopicId([1; 16]);
 
@@ -232,6 +267,38 @@ mod tests {
         own.extend(changes);
         own.push(alter(&[acl("*", true)], &[]));
         assert_eq!(missing_changes(&own, &later), []);
+    }
+
+    #[test]
+    fn later_protection_is_repeated_once_and_never_lifted() {
+        let set = |key, value| Record::Settings(vec![Update::new(None, key, value).unwrap()]);
+        let encrypted = |byte, name: &str| Record::CreateTopic {
+            id: TopicId([byte; 16]),
+            name: name.to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: configs("encryption=on"),
+            assignment: None,
+        };
+        let mut own = vec![set("security.acl_inheritance", Some("off"))];
+        let switches = [set("security.acl_inheritance", None), set("topics.encryption", Some("on"))];
+        let topics =
+            [encrypted(2, "alive"), encrypted(3, "gone"), Record::DeleteTopic { id: TopicId([3; 16]) }];
+        let later = [&own[..], &switches, &topics].concat();
+        let changes = missing_changes(&own, &later);
+        let names = RestoreChange::RememberEncrypted(vec!["alive".to_owned(), "gone".to_owned()]);
+        assert_eq!(changes, [&switches[..], &[Record::Restore(names)]].concat());
+        for change in &changes {
+            let adoption = RestoreChange::Adopt(change.encode());
+            let mut catalog = Catalog::default();
+            catalog.apply(&own[0]);
+            assert_eq!(decide(&catalog, adoption, Level::COPIES).unwrap().1.as_ref(), Some(change));
+        }
+        own.extend(changes);
+        assert_eq!(missing_changes(&own, &later), []);
+
+        let lifted = [set("security.acl_inheritance", Some("off")), set("topics.encryption", None)];
+        assert_eq!(missing_changes(&own, &[&own[..], &lifted].concat()), []);
     }
 
     #[test]

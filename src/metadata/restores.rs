@@ -292,6 +292,8 @@ pub(crate) fn decide(
                     change @ (Record::SetUser { .. }
                     | Record::AlterAcls(_)
                     | Record::AlterTopic { .. }
+                    | Record::Restore(RestoreChange::RememberEncrypted(_))
+                    | Record::Settings(_)
                     | Record::Mirror(_)
                     | Record::Storage(StorageChange::Mirror(_))),
                 ) => Ok((Decided::Valid, Some(change))),

@@ -4,7 +4,7 @@ use futures_util::lock::Mutex;
 use ringmain_metadata::adoption::missing_changes;
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, Record};
-use ringmain_metadata::controller::Command;
+use ringmain_metadata::controller::{AlterTopic, Command};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::rpc::{self, Rpc};
@@ -65,8 +65,10 @@ pub(crate) async fn repeat_changes(service: &Service) -> Result<()> {
         read => read?,
     }
     for change in missing_changes(&read_own_log(service).await?, &later) {
-        service.submit_restore(RestoreChange::Adopt(change.encode())).await?;
-        describe(&service.node.catalog(), change).iter().for_each(|it| it.log_as("(adoption)", "changed"));
+        let adoption = RestoreChange::Adopt(change.encode());
+        let description = describe(&service.node.catalog(), change);
+        service.submit_restore(adoption).await?;
+        description.iter().for_each(|it| it.log_as("(adoption)", "changed"));
     }
     tracing::warn!(
         "users, ACLs and topic settings have the changes up to the backup of {time}; repeat those that were made after it"
@@ -88,6 +90,7 @@ async fn read_own_log(service: &Service) -> Result<Vec<Record>> {
     Ok(log)
 }
 
+/// Describes a change that `catalog` does not have yet.
 fn describe(catalog: &Catalog, change: Record) -> Option<Description> {
     match change {
         Record::AlterAcls(alter) => Command::AlterAcls(alter).describe(catalog),
@@ -99,9 +102,40 @@ fn describe(catalog: &Catalog, change: Record) -> Option<Description> {
             };
             Some(Description::new(format!("user {name:?} {state}")))
         }
-        Record::AlterTopic { id, .. } => {
-            Some(Description::new(format!("settings of topic {:?}", catalog.by_id(id)?.name)))
+        Record::AlterTopic { id, configs: mut set } => {
+            let topic = catalog.by_id(id)?;
+            let unset =
+                topic.configs.keys().filter(|&key| set.iter().all(|it| it.key != *key)).cloned().collect();
+            set.retain(|entry| topic.configs.get(&entry.key) != Some(&entry.value));
+            Command::Alter(AlterTopic { name: topic.name.clone(), set, unset, ..AlterTopic::default() })
+                .describe(catalog)
         }
+        Record::Settings(updates) => Command::Settings(updates).describe(catalog),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::TopicId;
+    use ringmain_wire::native::messages::ConfigEntry;
+
+    use super::*;
+
+    #[test]
+    fn adopted_settings_are_audited_like_those_of_a_user() {
+        let entry = |key: &str, value: &str| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
+        let (mut catalog, id, kept) = (Catalog::default(), TopicId([1; 16]), entry("retention.ms", "5"));
+        catalog.apply(&Record::CreateTopic {
+            id,
+            name: "copy".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: vec![kept.clone(), entry("retention.bytes", "5")],
+            assignment: None,
+        });
+        let change = Record::AlterTopic { id, configs: vec![entry("acl.inherit.from", "vault"), kept] };
+        let subject = describe(&catalog, change).unwrap().subject;
+        assert_eq!(subject, r#"settings of topic "copy": acl.inherit.from="vault", retention.bytes"#);
     }
 }
