@@ -9,6 +9,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
+use crate::config::ACL_INHERIT_FROM;
 
 /// A change to [`Storage`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -249,7 +250,15 @@ impl Catalog {
             StorageChange::BeginRestore(cut) => self.storage.restore = ClusterRestore::Running(cut),
             StorageChange::EndRestore => self.storage.restore = ClusterRestore::Done,
             StorageChange::CreateRestored(restored) => {
-                let RestoredTopic { id, name, partitions, replication_factor, configs, source } = restored;
+                let RestoredTopic { id, name, partitions, replication_factor, mut configs, source } =
+                    restored;
+                // Release 0.3.0 logged no originals.
+                if let Some(original) = self.by_id(source.topic).filter(|original| original.name != name)
+                    && configs.iter().all(|entry| entry.key != ACL_INHERIT_FROM)
+                {
+                    configs
+                        .push(ConfigEntry { key: ACL_INHERIT_FROM.to_owned(), value: original.name.clone() });
+                }
                 // The controller has checked that the name is free.
                 let changes = self.apply(&Record::CreateTopic {
                     id,
@@ -275,5 +284,32 @@ impl Catalog {
             self.names.remove(&topic.name);
             self.storage.hidden.insert(id, reason);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_that_an_older_release_has_restored_inherits_from_its_original() {
+        let (mut catalog, original, id) = (Catalog::default(), TopicId([1; 16]), TopicId([2; 16]));
+        catalog.apply(&Record::CreateTopic {
+            id: original,
+            name: "payroll".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+            assignment: None,
+        });
+        catalog.apply_storage(StorageChange::CreateRestored(RestoredTopic {
+            id,
+            name: "copy".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+            source: RestoreSource { cut: String::new(), topic: original },
+        }));
+        assert_eq!(Vec::from_iter(catalog.by_id(id).unwrap().originals()), ["payroll"]);
     }
 }
