@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use ringmain_access::gateway_auth::KEYS_TOPIC;
+use ringmain_access::internal_topics::PURGED_SUFFIX;
 use ringmain_access::permissions::{ANY, Acl, AlterAcls, USER, denials_to_keep};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::TopicId;
+use ringmain_wire::ids::{TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record, Topic};
@@ -29,8 +31,11 @@ struct Branch<'a> {
     acls: SortedSet<&'a Acl>,
     has_set_trial: bool,
     settings: SortedSet<(TopicId, String)>,
+    /// The names that it has taken out of topics' originals.
+    released: SortedSet<(TopicId, String)>,
     overrides: SortedSet<Setting>,
     deleted: SortedSet<TopicId>,
+    undeleted: SortedSet<TopicId>,
 }
 
 impl<'a> Branch<'a> {
@@ -53,6 +58,7 @@ impl<'a> Branch<'a> {
                 Record::DeleteTopic { id } | Record::Storage(StorageChange::Trash { id, .. }) => {
                     branch.deleted.insert(*id);
                 }
+                Record::Storage(StorageChange::Reveal { id, .. }) => _ = branch.undeleted.insert(*id),
                 Record::AlterTopic { id, configs } => {
                     let old = branch.configs(*id);
                     let new: BTreeMap<_, _> =
@@ -60,6 +66,10 @@ impl<'a> Branch<'a> {
                     let keys = old.keys().chain(new.keys().copied());
                     let changed = keys.filter(|key| old.get(*key) != new.get(key).copied());
                     branch.settings.extend(changed.map(|key| (*id, key.clone())));
+                    let kept = configs.iter().find(|it| it.key == ACL_INHERIT_FROM).map(|it| &it.value);
+                    let released = originals::names(old.get(ACL_INHERIT_FROM))
+                        .filter(|&name| originals::names(kept).all(|it| it != name));
+                    branch.released.extend(released.map(|name| (*id, name.to_owned())));
                 }
                 _ => {}
             }
@@ -71,6 +81,36 @@ impl<'a> Branch<'a> {
     fn configs(&self, id: TopicId) -> BTreeMap<String, String> {
         self.catalog.by_id(id).map(|topic| topic.configs.clone()).unwrap_or_default()
     }
+
+    /// Returns the change that gives a topic `configs`, and those of `names` as originals that this branch has not taken out.
+    fn alter<'n>(
+        &self,
+        topic: &Topic,
+        mut configs: BTreeMap<String, String>,
+        names: impl IntoIterator<Item = &'n str>,
+    ) -> Option<Record> {
+        for name in names {
+            if name != topic.name && !self.released.contains(&(topic.id, name.to_owned())) {
+                originals::inherit(&mut configs, name);
+            }
+        }
+        (configs != topic.configs).then(|| {
+            let configs = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
+            Record::AlterTopic { id: topic.id, configs }
+        })
+    }
+}
+
+/// Returns the records that close all topics in the log `own`, because the backup of `at` with their later ACLs is damaged. One that an
+/// operator has opened since stays open.
+pub fn close_topics(own: &[Record], at: TimestampMs) -> Vec<Record> {
+    let own = Branch::replay(own, 0);
+    let close = |topic: &Topic| {
+        let name = format!("{}.{}{PURGED_SUFFIX}", topic.name, at.get());
+        own.alter(topic, topic.configs.clone(), [&*name])
+    };
+    let topics = own.catalog.stored_topics().filter(|it| !it.is_internal() && it.name != KEYS_TOPIC);
+    topics.filter(|_| own.catalog.has_acls()).filter_map(close).collect()
 }
 
 /// Returns the records that repeat, in the log `own`, what the log `later` has changed since the two diverged.
@@ -87,34 +127,34 @@ pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
         let missing = records.iter().skip(usize::from(has_tracked)).flatten().filter(|_| !has_set);
         changes.extend(missing.map(|&record| record.clone()));
     }
-    for topic in own.catalog.topics().filter(|topic| !topic.is_internal()) {
-        let Some(target) = later.catalog.by_id(topic.id) else { continue };
-        let is_later = |key: &String| {
-            let setting = (topic.id, key.clone());
-            later.settings.contains(&setting) && !own.settings.contains(&setting)
-        };
-        let kept = topic.configs.iter().filter(|(key, _)| !is_later(key));
-        let merged = kept.chain(target.configs.iter().filter(|(key, _)| is_later(key)));
-        let mut merged: BTreeMap<_, _> = merged.map(|(key, value)| (key.clone(), value.clone())).collect();
-        // It was undeleted under another name, whose ACLs apply to its later records.
-        if target.name != topic.name && later.deleted.contains(&topic.id) && !own.deleted.contains(&topic.id)
-        {
-            originals::inherit(&mut merged, &target.name);
-        }
-        // The adopted denials may add the same names, which this must not take out again.
-        if !own.settings.contains(&(topic.id, ACL_INHERIT_FROM.to_owned())) {
-            target
-                .originals()
-                .filter(|&it| it != topic.name)
-                .for_each(|it| originals::inherit(&mut merged, it));
-        }
-        if merged != topic.configs {
-            let configs = merged.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
-            changes.push(Record::AlterTopic { id: topic.id, configs });
-        }
-    }
+    let topics = own.catalog.stored_topics().filter(|topic| !topic.is_internal());
+    changes.extend(topics.filter_map(|topic| missing_settings(&own, &later, topic)));
     changes.extend(grants);
     changes
+}
+
+/// Returns the change that gives one of the topics of `own` its later settings, and all names whose ACLs protect its later records.
+fn missing_settings(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> Option<Record> {
+    let Some(target) = later.catalog.by_id(topic.id) else {
+        let was_in_use = own.catalog.visible(topic.id).is_some() || later.undeleted.contains(&topic.id);
+        if !was_in_use || !later.deleted.contains(&topic.id) {
+            return None;
+        }
+        // Nothing has kept the ACLs of its later records since it was purged.
+        let purged = later.catalog.purged_name(&own.catalog, topic);
+        let names = later.catalog.later_names(topic).into_iter().chain(purged.as_deref());
+        return own.alter(topic, topic.configs.clone(), names);
+    };
+    let is_later = |key: &String| {
+        let setting = (topic.id, key.clone());
+        later.settings.contains(&setting) && !own.settings.contains(&setting)
+    };
+    let kept = topic.configs.iter().filter(|(key, _)| !is_later(key));
+    let merged = kept.chain(target.configs.iter().filter(|(key, _)| is_later(key)));
+    let merged = merged.map(|(key, value)| (key.clone(), value.clone())).collect();
+    let kept = topic.originals().filter(|&name| !later.released.contains(&(topic.id, name.to_owned())));
+    // It may have been undeleted under another name.
+    own.alter(topic, merged, kept.chain(target.originals()).chain([&*target.name]))
 }
 
 /// Returns the changes that switch on the inheritance of ACLs or the encryption of topics. Neither is switched off, because that would also
@@ -205,7 +245,7 @@ fn tracking<'a>(mirrors: &'a Mirrors, acls: &'a [Acl]) -> impl Iterator<Item = R
 mod tests {
     use ringmain_access::permissions::{Kind, Operation};
     use ringmain_access::users::{Secret, User};
-    use ringmain_wire::ids::{ProducerId, TimestampMs};
+    use ringmain_wire::ids::ProducerId;
     use ringmain_wire::native::mirror::MirrorSpec;
 
     use super::*;
@@ -306,7 +346,30 @@ mod tests {
         let own = [created(), alter(&[acl("orders", false)], &[])];
         let opened = alter(&[acl("*", true), acl("other", true)], &[acl("orders", false)]);
         let later = [&own[..], &[Record::DeleteTopic { id: ORDERS }, opened]].concat();
-        assert_eq!(missing_changes(&own, &later), [alter(&[acl("*", true), acl("other", true)], &[])]);
+        let closed = |name: &str| {
+            let configs = configs(&format!("{name} retention.bytes=5 retention.ms=5"));
+            Record::AlterTopic { id: ORDERS, configs }
+        };
+        let changes = [
+            closed(&format!("acl.inherit.from=orders.{ORDERS}.__purged")),
+            alter(&[acl("*", true), acl("other", true)], &[]),
+        ];
+        assert_eq!(missing_changes(&own, &later), changes);
+        let opened = [&own[..], &changes, &[closed("")]].concat();
+        assert_eq!(missing_changes(&opened, &later), []);
+
+        let closing = close_topics(&own, TimestampMs(7));
+        assert_eq!(closing, [closed("acl.inherit.from=orders.7.__purged")]);
+        let opened = [&own[..], &closing, &[closed("")]].concat();
+        assert_eq!([7, 8].map(|at| close_topics(&opened, TimestampMs(at)).len()), [0, 1]);
+    }
+
+    #[test]
+    fn originals_that_both_histories_have_added_are_merged() {
+        let inherit =
+            |names| Record::AlterTopic { id: ORDERS, configs: configs(&format!("acl.inherit.from={names}")) };
+        let changes = missing_changes(&[created(), inherit("own")], &[created(), inherit("later")]);
+        assert_eq!(changes, [inherit("later,own")]);
     }
 
     #[test]
@@ -317,7 +380,11 @@ mod tests {
         ];
         let later = [&[created()][..], &renamed.map(Record::Storage)].concat();
         let configs = configs("acl.inherit.from=hr retention.bytes=5 retention.ms=5");
-        assert_eq!(missing_changes(&[created()], &later), [Record::AlterTopic { id: ORDERS, configs }]);
+        let changes = [Record::AlterTopic { id: ORDERS, configs }];
+        assert_eq!(missing_changes(&later[..1], &later), changes);
+        assert_eq!(missing_changes(&later[..2], &later), changes, "it is in the trash here");
+        let purged = [&later[..], &[Record::DeleteTopic { id: ORDERS }]].concat();
+        assert_eq!(missing_changes(&later[..2], &purged), changes);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use ringmain_wire::native::permissions::AclEntry;
 use crate::catalog::{Catalog, Topic};
 use crate::mirror::{Mirror, Mirrors, PurgedTopic};
 use crate::mirror_updates::SourceAccessChange;
+use crate::storage::ClusterRestore;
 
 const PURGED_MAX: usize = 1_000;
 
@@ -245,14 +246,33 @@ impl Catalog {
         })
     }
 
-    /// Returns the name that keeps a purged topic of `backup` closed. Nothing has kept its ACLs since: they may have lost denials, or be
-    /// meant for a later topic. A cluster without ACLs needs none, unless a mirror may bring some. It has the topic's id, so that a grant
-    /// on it opens no namesake, here or on a standby.
-    pub fn purged_name(&self, backup: &Self, topic: &Topic) -> Option<String> {
-        let has_acls = |it: &&Self| it.permissions().count() > 0 || !it.mirrors().by_name.is_empty();
-        (self.by_id(topic.id).is_none() && [self, backup].iter().any(has_acls))
-            .then(|| format!("{}.{}{PURGED_SUFFIX}", topic.name, topic.id))
+    /// Returns whether the cluster has ACLs, or a mirror that may bring some.
+    pub(crate) fn has_acls(&self) -> bool {
+        self.permissions().count() > 0 || !self.mirrors().by_name.is_empty()
     }
+
+    /// Returns the name that keeps a topic of `backup` closed if it is purged here. Nothing has kept its ACLs since: they may have lost
+    /// denials, or be meant for a later topic.
+    pub fn purged_name(&self, backup: &Self, topic: &Topic) -> Option<String> {
+        (self.by_id(topic.id).is_none() && (self.has_acls() || backup.has_acls()))
+            .then(|| closing_name(topic))
+    }
+
+    /// Like [`purged_name`](Self::purged_name), but also if `backup` has other ACLs and continues this cluster's history in another way.
+    pub fn name_for_unknown_acls(&self, backup: &Self, topic: &Topic) -> Option<String> {
+        let (own, other) = (&self.storage.tokens, &backup.storage.tokens);
+        // A restored cluster has its source's topics and ACLs, but not its tokens.
+        let is_related =
+            self.storage.restore == ClusterRestore::None || other.iter().any(|it| own.contains(it));
+        let has_diverged = is_related && other.iter().any(|it| !own.contains(it));
+        let differs = has_diverged && self.permissions().iter().ne(backup.permissions().iter());
+        self.purged_name(backup, topic).or_else(|| differs.then(|| closing_name(topic)))
+    }
+}
+
+/// Returns a name that no wildcard grants. It has the topic's id, so that a grant on it opens no namesake, here or on a standby.
+fn closing_name(topic: &Topic) -> String {
+    format!("{}.{}{PURGED_SUFFIX}", topic.name, topic.id)
 }
 
 #[cfg(test)]

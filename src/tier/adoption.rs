@@ -1,15 +1,16 @@
 //! Repeats the [changes of a later history](ringmain_metadata::adoption) before any of its records can be read.
 
 use futures_util::lock::Mutex;
-use ringmain_metadata::adoption::missing_changes;
+use ringmain_metadata::adoption::{close_topics, missing_changes};
 use ringmain_metadata::audit_text::Description;
-use ringmain_metadata::catalog::{Catalog, Record};
+use ringmain_metadata::catalog::{Catalog, Record, Topic};
+use ringmain_metadata::config::ACL_INHERIT_FROM;
+use ringmain_metadata::config::originals::PURGED_SUFFIX;
 use ringmain_metadata::controller::{AlterTopic, Command};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::batch::Batches;
-use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::cut::{self, Selected};
@@ -27,12 +28,11 @@ pub(crate) struct State {
 
 /// Has the controller repeat the changes in the bucket's latest backup, if that is known to continue this cluster's history.
 pub(crate) async fn adopt_changes(service: &Service, bucket: &Bucket) -> Result<()> {
-    let Some(at) = bucket.latest.as_ref().map(|cut| cut.at).filter(|_| bucket.is_ahead()) else {
-        return Ok(());
-    };
+    let Some(at) = bucket.latest_at else { return Ok(()) };
     // A backup from after a recovery is a copy's.
     let was_lost = service.node.catalog().layout().recoveries().iter().any(|recovery| at <= recovery.at);
-    let is_wanted = service.settings.adopts_later_records || was_lost;
+    // The snapshot of a running node knows the tokens of its later backups, and gets their records back without being asked to.
+    let is_wanted = !bucket.is_ahead() || service.settings.adopts_later_records || was_lost;
     if !is_wanted || service.node.role().await.level < Level::RESTORES {
         return Ok(());
     }
@@ -50,30 +50,52 @@ pub(crate) async fn adopt_changes(service: &Service, bucket: &Bucket) -> Result<
 /// Runs on the controller.
 pub(crate) async fn repeat_changes(service: &Service) -> Result<()> {
     let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
-    let Some(cut) = bucket.latest.clone().filter(|_| bucket.is_ahead()) else { return Ok(()) };
-    let time = cut::format_time(cut.at);
-    let backup = Selected { key: String::new(), cut, later_tokens: SortedSet::from_iter(bucket.lost_tokens) };
-    let mut later = Vec::new();
-    match cut_reader::visit_metadata(service.tier()?, &backup, |record| later.push(record)).await {
+    let Some(at) = bucket.latest_at else { return Ok(()) };
+    let (later, own) = (read_later_log(service, &bucket).await?, read_own_log(service).await?);
+    let changes = match &later {
+        Some(later) if own.starts_with(later) && !bucket.is_ahead() => return Ok(()),
+        Some(later) => missing_changes(&own, later),
+        // The other nodes have kept the metadata of the one that has lost records.
+        None if !bucket.is_ahead() && service.node.catalog().members().len() > 1 => return Ok(()),
         // The records would otherwise have to be given up.
-        Err(Error::Damaged(_)) => {
-            tracing::error!(
-                "the later backup of {time} has lost its metadata; repeat later changes of users, ACLs and topic settings"
-            );
-            return Ok(());
-        }
-        read => read?,
-    }
-    for change in missing_changes(&read_own_log(service).await?, &later) {
+        None => close_topics(&own, at),
+    };
+    for change in changes {
         let adoption = RestoreChange::Adopt(change.encode());
         let description = describe(&service.node.catalog(), change);
         service.submit_restore(adoption).await?;
         description.iter().for_each(|it| it.log_as("(adoption)", "changed"));
     }
-    tracing::warn!(
-        "users, ACLs and topic settings have the changes up to the backup of {time}; repeat those that were made after it"
-    );
+    let time = cut::format_time(at);
+    if later.is_some() {
+        tracing::warn!(
+            "users, ACLs and topic settings have the changes up to the backup of {time}; repeat those that were made after it"
+        );
+    } else {
+        tracing::error!(
+            "the later backup of {time} has lost its metadata; repeat later changes of users, ACLs and topic settings"
+        );
+    }
+    let is_closed = |topic: &&Topic| topic.originals().any(|name| name.ends_with(PURGED_SUFFIX));
+    let closed = service.node.catalog().topics().filter(is_closed).count();
+    if closed > 0 {
+        tracing::warn!(
+            "{closed} topics are closed to readers, because their ACLs may be outdated; check those, and take the name that ends with {PURGED_SUFFIX} out of each topic's {ACL_INHERIT_FROM}"
+        );
+    }
     Ok(())
+}
+
+/// Returns the metadata log of the latest backup, unless it is damaged.
+async fn read_later_log(service: &Service, bucket: &Bucket) -> Result<Option<Vec<Record>>> {
+    let Some(cut) = bucket.latest.clone() else { return Ok(None) };
+    let backup =
+        Selected { key: String::new(), cut, later_tokens: bucket.lost_tokens.iter().copied().collect() };
+    let mut log = Vec::new();
+    match cut_reader::visit_metadata(service.tier()?, &backup, |record| log.push(record)).await {
+        Err(Error::Damaged(_)) => Ok(None),
+        read => read.map(|()| Some(log)),
+    }
 }
 
 async fn read_own_log(service: &Service) -> Result<Vec<Record>> {

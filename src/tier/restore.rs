@@ -78,7 +78,9 @@ fn restored_topic(
         originals::inherit(&mut configs, later);
     }
     // A cluster's restore keeps the ids, and brings back the ACLs too.
-    if let Some(purged) = service.node.catalog().purged_name(backup, topic).filter(|_| id != topic.id) {
+    if let Some(purged) =
+        service.node.catalog().name_for_unknown_acls(backup, topic).filter(|_| id != topic.id)
+    {
         originals::inherit(&mut configs, &purged);
     }
     StorageChange::CreateRestored(RestoredTopic {
@@ -413,7 +415,7 @@ fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
     let purged = Vec::from_iter(topic.originals().filter(|it| it.ends_with(originals::PURGED_SUFFIX)));
     let closed = (!purged.is_empty()).then(|| {
         format!(
-            "the ACLs may have changed since the original of {name:?} was purged; check them and take these names out of its acl.inherit.from, or allow its readers `read` on exactly each: {}",
+            "the ACLs may have changed since the original of {name:?} was purged, or its backup is from another history; check them and take these names out of its acl.inherit.from, or allow its readers `read` on exactly each: {}",
             purged.join(", ")
         )
     });

@@ -147,6 +147,8 @@ pub(crate) async fn check_may_claim(service: &Service) -> Result<()> {
 pub(crate) struct Bucket {
     /// The latest cut, also with the `lost_tokens`, unless it has none or that is corrupt.
     pub(crate) latest: Option<Cut>,
+    /// Its time, even if it is corrupt.
+    pub(crate) latest_at: Option<TimestampMs>,
     /// The tokens of the prefix's owner, if that is this cluster as it was before it lost its latest metadata.
     pub(crate) lost_tokens: Vec<u64>,
 }
@@ -164,7 +166,7 @@ impl Bucket {
             },
             None => None,
         };
-        Ok(Self { latest, lost_tokens })
+        Ok(Self { latest, latest_at: backups.last_own().map(|last| last.at), lost_tokens })
     }
 
     /// Returns the tokens of the objects that a partition gets back.

@@ -2,18 +2,20 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use ringmain_client::blocking::Client;
-use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig, Start};
+use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig, Start, TimestampMs};
 use ringmain_server::serve::{Beside, LoopbackPorts};
 use ringmain_tier::settings::Settings;
+use rustix::process::Signal;
 
 use super::backups::{objects, problems, quiet, three_backups};
 use super::cluster::wait;
 use super::restores::run;
 use super::resumes::{self, copy_disk, empty_disk, move_prefix, recover};
-use super::tier::{create, delete_records, read, start, write};
-use super::{client_of, directory, mirror};
+use super::tier::{create, delete_records, files, read, start, write};
+use super::{client_of, copies, directory, mirror};
 
 #[test]
 fn a_backup_after_a_recovery_repairs_a_partition_that_has_not_changed() {
@@ -229,6 +231,84 @@ fn adopted_records_come_with_the_later_acls_and_settings() {
     wait(|| client.offset_of("orders", PartitionIndex(0), Start::End), Result::is_ok).unwrap();
     let [acls, topic] = show(&node);
     assert!(acls.contains("eve") && topic.contains("888888888"), "{acls} {topic}");
+    node.stop().unwrap();
+}
+
+/// Returns to a snapshot of a cluster with ACLs, after which `orders` got a denial, records and a backup. Returns that backup's time.
+fn deny_after_snapshot(directory: &Path) -> TimestampMs {
+    let [tier, data, snapshot] = ["tier", "data", "snapshot"].map(|name| directory.join(name));
+    let mut at = TimestampMs(0);
+    for (verb, offsets) in [("allow", 0..2), ("deny", 2..4)] {
+        let (node, client) = start(data.clone(), quiet(&tier));
+        if offsets.start == 0 {
+            create(&client, "orders", "retention.ms=-1");
+        }
+        assert!(
+            run(Some(node.native()), &format!("acl {verb} --user eve --operation read --topic orders")).0
+        );
+        write(&client, "orders", offsets);
+        client.back_up().unwrap();
+        at = client.list_backups().unwrap().into_iter().max().unwrap();
+        node.stop().unwrap();
+        if !snapshot.exists() {
+            copy_disk(&data, &snapshot);
+        }
+    }
+    at
+}
+
+fn is_closed(client: &Client, topic: &str) -> bool {
+    client.describe_topic(topic).unwrap().configs.iter().any(|entry| entry.value.contains(".__purged"))
+}
+
+#[test]
+fn records_that_are_adopted_without_their_acls_are_closed() {
+    let directory = directory();
+    deny_after_snapshot(directory.path());
+    let last = files(&directory.path().join("tier/cuts")).into_iter().max().unwrap();
+    fs::write(last, "damaged").unwrap();
+    let (node, client) = start_adopting(directory.path());
+    let end = || client.offset_of("orders", PartitionIndex(0), Start::End).ok();
+    assert_eq!(wait(end, Option::is_some).unwrap().get(), 4);
+    assert!(is_closed(&client, "orders"));
+    node.stop().unwrap();
+}
+
+#[test]
+fn the_snapshot_of_a_running_node_gets_the_later_acls_with_the_records() {
+    let bucket = directory();
+    let flags = format!("--tier file://{}", bucket.path().display());
+    let mut node = copies::start(&flags);
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    let [data, snapshot] = ["data", "snapshot"].map(|name| node.files.path().join(name));
+    node.signal(Signal::STOP);
+    // A file operation that was in flight may still remove a file.
+    let copy = || Command::new("cp").arg("-aT").args([&data, &snapshot]).status().unwrap().success();
+    wait(copy, |&is_copied| is_copied);
+    node.signal(Signal::CONT);
+    node.run("acl deny --user cy --operation read --topic payroll");
+    node.produce("payroll", "later");
+    node.run("backup now");
+    node.signal(Signal::STOP);
+    fs::rename(&data, node.files.path().join("lost")).unwrap();
+    fs::rename(&snapshot, &data).unwrap();
+    node.restart(&flags);
+    wait(
+        || node.run_as("root", "topic consume payroll -e"),
+        |read| read.as_ref().is_ok_and(|it| it.contains("later")),
+    )
+    .unwrap();
+    assert_eq!(copies::readers(&node, "payroll"), [""; 0]);
+}
+
+#[test]
+fn a_topic_that_is_restored_from_an_abandoned_history_with_other_acls_is_closed() {
+    let directory = directory();
+    let at = deny_after_snapshot(directory.path());
+    let (node, client) = start(directory.path().join("snapshot"), quiet(&directory.path().join("tier")));
+    wait(|| client.claim_tier(), Result::is_ok).unwrap();
+    client.restore_whole_topic("orders", "restored", Some(at)).unwrap();
+    assert!(is_closed(&client, "restored"));
     node.stop().unwrap();
 }
 
