@@ -132,7 +132,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("tier-backup", 300, &["tier", "backup"]).run_concurrently(),
     proof("mirror-regions", 300, &["mirror", "regions"]).run_concurrently(),
     proof("fuzz", 900, &["fuzz"]).at_low_priority(),
-    proof("commands", 300, &["commands"]).run_concurrently(),
+    proof("commands", 300, &["commands", "--busy"]).run_concurrently(),
     proof("fulldisk", 300, FULLDISK).run_concurrently(),
     proof("sim-replays", 300, SIM_REPLAYS).at_low_priority(),
     proof("rot", 300, ROT).run_concurrently(),
@@ -140,7 +140,8 @@ pub(crate) const STEPS: &[Step] = &[
     proof("interop-logins", 300, INTEROP_LOGINS).run_concurrently(),
     proof("partitions", 300, PARTITIONS).run_concurrently(),
     proof("bulk", 300, BULK).run_concurrently(),
-    // Runs alone: compaction has idle priority.
+    // These run alone: indexing and compaction have idle priority.
+    proof("commands-ordinary", 300, &["commands", "ordinary"]),
     proof("interop-compacted", 300, &["interop", "compacted", "--clients", "java,franz-go,librdkafka"]),
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },

@@ -12,10 +12,16 @@ use ringmain_tests::commands::{PROGRAM, bytes, mishaps, readme, restart};
 
 /// Tests the command line against real brokers, as users and scripts would run it.
 #[derive(Debug, Parser)]
-#[command(after_help = "Without a command: all of them, the bytes with fewer lines.")]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Without a command: all of them, the bytes with fewer lines."
+)]
 struct Arguments {
     #[command(subcommand)]
     trial: Option<Trial>,
+    /// Leave out `ordinary`, which waits for work at idle priority, and so needs an idle machine.
+    #[arg(long)]
+    busy: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -89,7 +95,7 @@ fn main() -> ExitCode {
             let confinement = Confinement { files, locked_kib, io_uring_error, refuse, ordinary };
             confined::run_program(&confinement, &words)
         }
-        _ => match try_all(Arguments::parse().trial) {
+        _ => match try_all(Arguments::parse()) {
             Ok(exit) => exit,
             Err(error) => {
                 eprintln!("{error}");
@@ -99,7 +105,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn try_all(trial: Option<Trial>) -> Result<ExitCode, CommandsError> {
+fn try_all(Arguments { trial, busy }: Arguments) -> Result<ExitCode, CommandsError> {
     let all = [
         Trial::Outputs { only: None, write: false },
         Trial::Bytes { lines: 50_000, seed: 1 },
@@ -109,7 +115,7 @@ fn try_all(trial: Option<Trial>) -> Result<ExitCode, CommandsError> {
         Trial::Ordinary { partitions: 1_000 },
     ];
     let trials = trial.map_or_else(|| Vec::from(all), |trial| vec![trial]);
-    for trial in trials {
+    for trial in trials.into_iter().filter(|trial| !(busy && matches!(trial, Trial::Ordinary { .. }))) {
         if !run(trial)? {
             return Ok(ExitCode::FAILURE);
         }
