@@ -36,6 +36,8 @@ struct Branch<'a> {
     overrides: SortedSet<Setting>,
     deleted: SortedSet<TopicId>,
     undeleted: SortedSet<TopicId>,
+    /// The denials that it had added for a topic when it deleted that, each with the name that it matched.
+    last_denials: Vec<(TopicId, &'a Acl, String)>,
 }
 
 impl<'a> Branch<'a> {
@@ -57,6 +59,13 @@ impl<'a> Branch<'a> {
                 Record::Settings(updates) => branch.overrides.extend(updates.iter().map(|it| it.setting)),
                 Record::DeleteTopic { id } | Record::Storage(StorageChange::Trash { id, .. }) => {
                     branch.deleted.insert(*id);
+                    let topic = branch.catalog.visible(*id);
+                    for name in topic.into_iter().flat_map(|it| it.originals().chain([&*it.name])) {
+                        let denials = branch.acls.iter().filter(|acl| {
+                            !acl.is_allowed && acl.is_for_topic(name) && branch.catalog.permissions().has(acl)
+                        });
+                        branch.last_denials.extend(denials.map(|&acl| (*id, acl, name.to_owned())));
+                    }
                 }
                 Record::Storage(StorageChange::Reveal { id, .. }) => _ = branch.undeleted.insert(*id),
                 Record::AlterTopic { id, configs } => {
@@ -202,6 +211,14 @@ fn missing_acls(own: &Branch<'_>, later: &Branch<'_>) -> (Vec<Record>, Vec<Recor
         }
     }
     after.extend(denials_to_keep(&before, &after, &deleted));
+    // A denial that was removed with its topic has protected the later records for as long as they could be read.
+    for (id, acl, name) in &later.last_denials {
+        let literal = Acl { name: name.clone(), is_prefix: false, ..(*acl).clone() };
+        let is_trashed = own.catalog.visible(*id).is_some() && later.catalog.trashed_at(*id).is_some();
+        if is_trashed && !later.catalog.permissions().has(acl) && !own.acls.contains(&literal) {
+            after.insert(literal);
+        }
+    }
     let changes = |is_grant: bool| {
         let add: Vec<Acl> =
             after.difference(&before).filter(|acl| acl.is_allowed == is_grant).cloned().collect();
@@ -362,6 +379,16 @@ mod tests {
         assert_eq!(closing, [closed("acl.inherit.from=orders.7.__purged")]);
         let opened = [&own[..], &closing, &[closed("")]].concat();
         assert_eq!([7, 8].map(|at| close_topics(&opened, TimestampMs(at)).len()), [0, 1]);
+    }
+
+    #[test]
+    fn a_later_denial_stays_if_it_was_removed_after_its_topic() {
+        let (denial, trash) =
+            ([acl("orders", false)], StorageChange::Trash { id: ORDERS, at: TimestampMs(1) });
+        let later = [created(), alter(&denial, &[]), Record::Storage(trash), alter(&[], &denial)];
+        assert_eq!(missing_changes(&later[..1], &later), [alter(&denial, &[])]);
+        let lifted = [created(), alter(&[acl("other", true)], &[]), alter(&denial, &[]), alter(&[], &denial)];
+        assert_eq!(missing_changes(&lifted, &later), []);
     }
 
     #[test]
