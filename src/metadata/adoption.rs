@@ -115,7 +115,7 @@ impl<'a> Branch<'a> {
 pub fn close_topics(own: &[Record], at: TimestampMs) -> Vec<Record> {
     let own = Branch::replay(own, 0);
     let close = |topic: &Topic| {
-        let name = format!("{}.{}{PURGED_SUFFIX}", topic.name, at.get());
+        let name = format!("{}.{}.{}{PURGED_SUFFIX}", topic.name, topic.id, at.get());
         own.alter(topic, topic.configs.clone(), [&*name])
     };
     let topics = own.catalog.stored_topics().filter(|it| !it.is_internal() && it.name != KEYS_TOPIC);
@@ -376,7 +376,7 @@ mod tests {
         assert_eq!(missing_changes(&opened, &later), []);
 
         let closing = close_topics(&own, TimestampMs(7));
-        assert_eq!(closing, [closed("acl.inherit.from=orders.7.__purged")]);
+        assert_eq!(closing, [closed(&format!("acl.inherit.from=orders.{ORDERS}.7.__purged"))]);
         let opened = [&own[..], &closing, &[closed("")]].concat();
         assert_eq!([7, 8].map(|at| close_topics(&opened, TimestampMs(at)).len()), [0, 1]);
     }
