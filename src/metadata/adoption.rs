@@ -11,7 +11,7 @@ use ringmain_wire::ids::{TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record, Topic};
-use crate::config::{ACL_INHERIT_FROM, originals};
+use crate::config::{ACL_INHERIT_FROM, READ_ONLY, originals};
 use crate::mirror::{MirrorChange, Mirrors};
 use crate::mirror_updates::MirrorUpdate;
 use crate::permissions::CHANGED_MAX;
@@ -36,6 +36,8 @@ struct Branch<'a> {
     overrides: SortedSet<Setting>,
     deleted: SortedSet<TopicId>,
     undeleted: SortedSet<TopicId>,
+    /// The names that it has given to encrypted topics.
+    encrypted: SortedSet<String>,
     /// The denials that it had added for a topic when it deleted that, each with the name that it matched.
     last_denials: Vec<(TopicId, &'a Acl, String)>,
 }
@@ -83,6 +85,11 @@ impl<'a> Branch<'a> {
                 _ => {}
             }
             branch.catalog.apply(record);
+            if let Record::CreateTopic { id, .. } | Record::Storage(StorageChange::Reveal { id, .. }) = record
+            {
+                let topic = branch.catalog.visible(*id).filter(|it| it.settings_in_force().is_encrypted);
+                branch.encrypted.extend(topic.map(|it| it.name.clone()));
+            }
         }
         branch
     }
@@ -122,12 +129,30 @@ pub fn close_topics(own: &[Record], at: TimestampMs) -> Vec<Record> {
     topics.filter(|_| own.catalog.has_acls()).filter_map(close).collect()
 }
 
+fn branches<'a>(own: &'a [Record], later: &'a [Record]) -> (Branch<'a>, Branch<'a>) {
+    let shared = own.iter().zip(later).take_while(|(own, later)| own == later).count();
+    (Branch::replay(own, shared), Branch::replay(later, shared))
+}
+
+/// Returns the names of the topics that [`missing_changes`] makes read-only, because their producers have come to expect encryption.
+pub fn plaintext_predecessors(own: &[Record], later: &[Record]) -> Vec<String> {
+    let (own, later) = branches(own, later);
+    let topics = own.catalog.topics().filter(|topic| is_plaintext_predecessor(&own, &later, topic));
+    topics.map(|topic| topic.name.clone()).collect()
+}
+
+fn is_plaintext_predecessor(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> bool {
+    later.encrypted.contains(&topic.name)
+        && own.catalog.visible(topic.id).is_some()
+        && !topic.settings_in_force().is_encrypted
+        && !own.settings.contains(&(topic.id, READ_ONLY.to_owned()))
+}
+
 /// Returns the records that repeat, in the log `own`, what the log `later` has changed since the two diverged.
 ///
 /// Whatever `own` has changed since then is more recent, and stays. So nothing is repeated twice.
 pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
-    let shared = own.iter().zip(later).take_while(|(own, later)| own == later).count();
-    let (own, later) = (Branch::replay(own, shared), Branch::replay(later, shared));
+    let (own, later) = branches(own, later);
     // No state in between allows more than the last one.
     let (mut changes, (revocations, grants)) = (missing_protection(&own, &later), missing_acls(&own, &later));
     changes.extend(revocations);
@@ -144,6 +169,7 @@ pub fn missing_changes(own: &[Record], later: &[Record]) -> Vec<Record> {
 
 /// Returns the change that gives one of the topics of `own` its later settings, and all names whose ACLs protect its later records.
 fn missing_settings(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> Option<Record> {
+    let stop = is_plaintext_predecessor(own, later, topic).then(|| (READ_ONLY.to_owned(), "true".to_owned()));
     let Some(target) = later.catalog.by_id(topic.id) else {
         let was_in_use = own.catalog.visible(topic.id).is_some() || later.undeleted.contains(&topic.id);
         if !was_in_use || !later.deleted.contains(&topic.id) {
@@ -152,7 +178,7 @@ fn missing_settings(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> Opti
         // Nothing has kept the ACLs of its later records since it was purged.
         let purged = later.catalog.purged_name(&own.catalog, topic);
         let names = later.catalog.later_names(topic).into_iter().chain(purged.as_deref());
-        return own.alter(topic, topic.configs.clone(), names);
+        return own.alter(topic, topic.configs.clone().into_iter().chain(stop).collect(), names);
     };
     let is_later = |key: &String| {
         let setting = (topic.id, key.clone());
@@ -160,7 +186,7 @@ fn missing_settings(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> Opti
     };
     let kept = topic.configs.iter().filter(|(key, _)| !is_later(key));
     let merged = kept.chain(target.configs.iter().filter(|(key, _)| is_later(key)));
-    let merged = merged.map(|(key, value)| (key.clone(), value.clone())).collect();
+    let merged = merged.map(|(key, value)| (key.clone(), value.clone())).chain(stop).collect();
     let kept = topic.originals().filter(|&name| !later.released.contains(&(topic.id, name.to_owned())));
     // It may have been undeleted under another name.
     own.alter(topic, merged, kept.chain(target.originals()).chain([&*target.name]))
@@ -379,6 +405,28 @@ mod tests {
         assert_eq!(closing, [closed(&format!("acl.inherit.from=orders.{ORDERS}.7.__purged"))]);
         let opened = [&own[..], &closing, &[closed("")]].concat();
         assert_eq!([7, 8].map(|at| close_topics(&opened, TimestampMs(at)).len()), [0, 1]);
+    }
+
+    #[test]
+    fn a_topic_whose_successor_was_encrypted_takes_no_plaintext() {
+        let successor = Record::CreateTopic {
+            id: TopicId([2; 16]),
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: configs("encryption=on"),
+            assignment: None,
+        };
+        let settings = |text| Record::AlterTopic { id: ORDERS, configs: configs(text) };
+        let stop = settings("read.only=true retention.bytes=5 retention.ms=5");
+        let trash = Record::Storage(StorageChange::Trash { id: ORDERS, at: TimestampMs(1) });
+        for deletion in [Record::DeleteTopic { id: ORDERS }, trash] {
+            let later = [created(), deletion, successor.clone()];
+            assert_eq!(missing_changes(&later[..1], &later), core::slice::from_ref(&stop));
+            assert_eq!(plaintext_predecessors(&later[..1], &later), ["orders"]);
+            let reopened = [created(), stop.clone(), settings("retention.ms=5")];
+            assert_eq!(missing_changes(&reopened, &later), []);
+        }
     }
 
     #[test]

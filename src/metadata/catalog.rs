@@ -55,6 +55,8 @@ pub struct Topic {
     settings: SettingsInForce,
     /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
+    /// It accepts dead letters, or once did.
+    pub(super) may_have_letters: bool,
     /// It has gained originals after records were copied from it.
     pub(super) has_later_originals: bool,
     /// Its name had a deny ACL when it also came to protect the records of another topic.
@@ -131,6 +133,7 @@ impl Topic {
     fn configure(&mut self, configs: &[ConfigEntry]) {
         self.configs = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
         self.settings = SettingsInForce::of(&self.configs);
+        self.may_have_letters |= self.settings.accepts_dead_letters;
         self.has_group_changes = false;
         self.share_groups.clear();
         self.parse_share_groups(configs);
@@ -305,6 +308,7 @@ impl Catalog {
                     configs: BTreeMap::new(),
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
+                    may_have_letters: false,
                     has_later_originals: false,
                     // A mirror that copies ACLs keeps the copies of an earlier topic closed under a qualified name.
                     has_reused_name: self.denies_copies(name)

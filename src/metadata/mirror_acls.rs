@@ -258,20 +258,16 @@ impl Catalog {
             .then(|| closing_name(topic))
     }
 
-    /// Like [`purged_name`](Self::purged_name), but also if `backup` has other ACLs and continues this cluster's history in another way.
-    pub fn name_for_unknown_acls(&self, backup: &Self, topic: &Topic) -> Option<String> {
-        let (own, other) = (&self.storage.tokens, &backup.storage.tokens);
-        // A restored cluster has its source's topics and ACLs, but not its tokens.
-        let is_related =
-            self.storage.restore == ClusterRestore::None || other.iter().any(|it| own.contains(it));
-        let has_diverged = is_related && other.iter().any(|it| !own.contains(it));
-        let differs = has_diverged && self.permissions().iter().ne(backup.permissions().iter());
-        self.purged_name(backup, topic).or_else(|| differs.then(|| closing_name(topic)))
+    /// Returns whether `backup` has other ACLs, and is of this cluster. One that was restored from it has its ACLs, but not its tokens.
+    pub fn has_other_acls_than(&self, backup: &Self) -> bool {
+        let is_related = self.storage.restore == ClusterRestore::None
+            || backup.storage.tokens.iter().any(|it| self.storage.tokens.contains(it));
+        is_related && self.permissions().iter().ne(backup.permissions().iter())
     }
 }
 
 /// Returns a name that no wildcard grants. It has the topic's id, so that a grant on it opens no namesake, here or on a standby.
-fn closing_name(topic: &Topic) -> String {
+pub fn closing_name(topic: &Topic) -> String {
     format!("{}.{}{PURGED_SUFFIX}", topic.name, topic.id)
 }
 

@@ -47,6 +47,8 @@ pub enum RestoreChange {
     ReplaceDisk { node: NodeId, disk: u64, at: TimestampMs },
     /// Records topics whose names also protected the records of earlier topics in the cluster of a backup.
     RememberReusedNames(Vec<TopicId>),
+    /// Records that the topics of these partitions inherit the ACLs of all dead letters that older releases have written to them.
+    SetLettersExamined(Vec<PartitionId>),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -86,6 +88,8 @@ pub struct Restores {
     pub resuming: SortedMap<PartitionId, Resume>,
     /// See [`RestoreChange::SetUncompared`].
     pub uncompared: SortedMap<PartitionId, Offset>,
+    /// See [`RestoreChange::SetLettersExamined`].
+    pub examined_letters: SortedSet<PartitionId>,
     holds: SortedMap<TopicId, TimestampMs>,
     reserved_ends: SortedMap<PartitionId, Offset>,
     resumed: SortedMap<PartitionId, Vec<Resumed>>,
@@ -148,6 +152,7 @@ impl Restores {
         self.resumed.retain(|id, _| id.topic != topic);
         self.disks.retain(|id, _| id.topic != topic);
         self.uncompared.retain(|id, _| id.topic != topic);
+        self.examined_letters.retain(|id| id.topic != topic);
     }
 
     fn apply(&mut self, change: &RestoreChange) {
@@ -168,6 +173,7 @@ impl Restores {
             RestoreChange::HoldRetention(ref holds) => self.holds.extend(holds.iter().copied()),
             RestoreChange::BeginResume { partition, plan, at } => {
                 self.resuming.insert(partition, plan);
+                self.examined_letters.remove(&partition);
                 self.last_resumed_at = self.last_resumed_at.max(Some(at));
                 self.resumed.entry(partition).or_default().push(Resumed {
                     at,
@@ -190,6 +196,7 @@ impl Restores {
             RestoreChange::RememberEncrypted(_)
             | RestoreChange::RememberReusedNames(_)
             | RestoreChange::Adopt(_) => {}
+            RestoreChange::SetLettersExamined(ref ids) => self.examined_letters.extend(ids.iter().copied()),
             RestoreChange::SetUncompared(ref ends) => {
                 for &(id, end) in ends {
                     self.uncompared.remove(&id);
@@ -315,6 +322,12 @@ pub(crate) fn decide(
         RestoreChange::HoldRetention(holds) => {
             holds.retain(|&(topic, _)| catalog.by_id(topic).is_some());
             !holds.is_empty()
+        }
+        RestoreChange::SetLettersExamined(ids) => {
+            ids.retain(|id| {
+                catalog.topic_of(*id).is_some() && !catalog.restores.examined_letters.contains(id)
+            });
+            !ids.is_empty()
         }
         RestoreChange::EndResume { partition, .. } => catalog.restores.resuming.contains_key(partition),
         RestoreChange::ReserveOffsets { partition, end } => {

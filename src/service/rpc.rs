@@ -66,7 +66,10 @@ pub enum Rpc {
     /// `Result<StorageResponse, String>`, from the controller.
     CreateMirror(Box<CreateMirrorRequest>),
     /// `Result<(), String>`, from the controller, once it has repeated the changes of the prefix's later history.
-    AdoptChanges,
+    AdoptChanges {
+        /// The records were lost with a disk that the other nodes have outlived, and so the metadata is complete.
+        has_lost_disk: bool,
+    },
     /// Like [`Self::Commit`], and drops the other offsets that the groups have been given in these topics.
     ReplaceOffsets(Box<(Vec<GroupOffsets>, Vec<TopicId>)>),
     /// `Vec<PartitionId>`: the mirrored partitions that the node leads, and knows to be a prefix of those of the cluster with this id.

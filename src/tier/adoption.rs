@@ -1,13 +1,14 @@
 //! Repeats the [changes of a later history](ringmain_metadata::adoption) before any of its records can be read.
 
 use futures_util::lock::Mutex;
-use ringmain_metadata::adoption::{close_topics, missing_changes};
+use ringmain_metadata::adoption::{close_topics, missing_changes, plaintext_predecessors};
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, Record, Topic};
-use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_metadata::config::originals::PURGED_SUFFIX;
+use ringmain_metadata::config::{ACL_INHERIT_FROM, READ_ONLY};
 use ringmain_metadata::controller::{AlterTopic, Command};
 use ringmain_metadata::level::Level;
+use ringmain_metadata::mirror_acls;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::batch::Batches;
@@ -22,12 +23,12 @@ use crate::{cut_reader, upload};
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// The time of the last backup whose changes this node has seen repeated.
-    adopted: Mutex<Option<TimestampMs>>,
+    /// The time of the last backup whose changes this node has seen repeated, and whether it doubted the metadata then.
+    adopted: Mutex<Option<(TimestampMs, bool)>>,
 }
 
 /// Has the controller repeat the changes in the bucket's latest backup, if that is known to continue this cluster's history.
-pub(crate) async fn adopt_changes(service: &Service, bucket: &Bucket) -> Result<()> {
+pub(crate) async fn adopt_changes(service: &Service, bucket: &Bucket, has_lost_disk: bool) -> Result<()> {
     let Some(at) = bucket.latest_at else { return Ok(()) };
     // A backup from after a recovery is a copy's.
     let was_lost = service.node.catalog().layout().recoveries().iter().any(|recovery| at <= recovery.at);
@@ -37,34 +38,40 @@ pub(crate) async fn adopt_changes(service: &Service, bucket: &Bucket) -> Result<
         return Ok(());
     }
     let mut adopted = service.adoption.adopted.lock().await;
-    if *adopted < Some(at) {
-        match rpc::forward_to_controller(&service.node, &Rpc::AdoptChanges).await {
+    let has_lost_disk = has_lost_disk && !was_lost;
+    if *adopted < Some((at, !has_lost_disk)) {
+        match rpc::forward_to_controller(&service.node, &Rpc::AdoptChanges { has_lost_disk }).await {
             Some(result) => result.map_err(|refusal| Error::Retry(refusal.message))?,
-            None => repeat_changes(service).await?,
+            None => repeat_changes(service, has_lost_disk).await?,
         }
-        *adopted = Some(at);
+        *adopted = Some((at, !has_lost_disk));
     }
     Ok(())
 }
 
 /// Runs on the controller.
-pub(crate) async fn repeat_changes(service: &Service) -> Result<()> {
+pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Result<()> {
     let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
     let Some(at) = bucket.latest_at else { return Ok(()) };
     let (later, own) = (read_later_log(service, &bucket).await?, read_own_log(service).await?);
     let changes = match &later {
         Some(later) if own.starts_with(later) && !bucket.is_ahead() => return Ok(()),
         Some(later) => missing_changes(&own, later),
-        // The other nodes have kept the metadata of the one that has lost records.
-        None if !bucket.is_ahead() && service.node.catalog().members().len() > 1 => return Ok(()),
+        None if has_lost_disk && !bucket.is_ahead() => return Ok(()),
         // The records would otherwise have to be given up.
         None => close_topics(&own, at),
     };
+    let stopped = later.as_ref().map(|later| plaintext_predecessors(&own, later)).unwrap_or_default();
     for change in changes {
         let adoption = RestoreChange::Adopt(change.encode());
         let description = describe(&service.node.catalog(), change);
         service.submit_restore(adoption).await?;
         description.iter().for_each(|it| it.log_as("(adoption)", "changed"));
+    }
+    for name in stopped {
+        tracing::warn!(
+            "topic {name:?} is read-only, because an encrypted one had replaced it; delete it, or unset {READ_ONLY} to go on in plaintext"
+        );
     }
     let time = cut::format_time(at);
     if later.is_some() {
@@ -84,6 +91,23 @@ pub(crate) async fn repeat_changes(service: &Service) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Returns the name that keeps a topic of a backup closed, if this cluster may not know the ACLs of its records.
+pub(crate) async fn closing_name(
+    service: &Service,
+    backup: &Selected,
+    catalog: &Catalog,
+    topic: &Topic,
+) -> Result<Option<String>> {
+    let purged = service.node.catalog().purged_name(catalog, topic);
+    if purged.is_some() || !service.node.catalog().has_other_acls_than(catalog) {
+        return Ok(purged);
+    }
+    let mut log = Vec::new();
+    cut_reader::visit_metadata(service.tier()?, backup, |record| log.push(record)).await?;
+    let is_abandoned = !read_own_log(service).await?.starts_with(&log);
+    Ok(is_abandoned.then(|| mirror_acls::closing_name(topic)))
 }
 
 /// Returns the metadata log of the latest backup, unless it is damaged.

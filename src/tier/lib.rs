@@ -12,7 +12,7 @@
 //!
 //! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
 //! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair`, `incomplete`, `resume`
-//! and `rollback`. On a node without a bucket the service runs no task, and only responds to requests.
+//! and `rollback`. On a node without a bucket the service runs only `resume` and `dead_letters`, and responds to requests.
 
 pub mod bucket;
 pub mod cut;
@@ -30,6 +30,7 @@ mod check;
 mod cleanup;
 mod convert;
 mod cut_reader;
+mod dead_letters;
 mod fill;
 mod freeze;
 mod incomplete;

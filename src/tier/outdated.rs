@@ -63,7 +63,7 @@ async fn examine(service: &Service) -> Result<()> {
         return Ok(());
     }
     // This comes first, because a new retention.ms ends a hold. If it fails, the records need their protection all the more.
-    let adopted = adoption::adopt_changes(service, &bucket).await;
+    let adopted = adoption::adopt_changes(service, &bucket, false).await;
     if service.may_be_outdated()
         || service.settings.adopts_later_records
         || !service.node.catalog().layout().recoveries().is_empty()

@@ -29,7 +29,7 @@ use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::{cut, cut_reader};
+use crate::{adoption, cut, cut_reader};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A restored cluster allocates producer ids from this far above those in the backup, because survivors have later ones.
@@ -54,6 +54,7 @@ fn restored_topic(
     id: TopicId,
     name: &str,
     cut: &str,
+    closing_name: Option<String>,
 ) -> StorageChange {
     let mut configs = topic.configs.clone();
     if name != topic.name {
@@ -77,12 +78,7 @@ fn restored_topic(
     {
         originals::inherit(&mut configs, later);
     }
-    // A cluster's restore keeps the ids, and brings back the ACLs too.
-    if let Some(purged) =
-        service.node.catalog().name_for_unknown_acls(backup, topic).filter(|_| id != topic.id)
-    {
-        originals::inherit(&mut configs, &purged);
-    }
+    closing_name.into_iter().for_each(|name| originals::inherit(&mut configs, &name));
     StorageChange::CreateRestored(RestoredTopic {
         id,
         name: name.to_owned(),
@@ -209,7 +205,7 @@ async fn drive_cluster_restore(
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
     cut.warnings.iter().for_each(|warning| tracing::warn!("the backup of {time} has a limit: {warning}"));
     for topic in &topics {
-        service.submit(restored_topic(service, &catalog, topic, topic.id, &topic.name, &key)).await?;
+        service.submit(restored_topic(service, &catalog, topic, topic.id, &topic.name, &key, None)).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
     changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
@@ -259,6 +255,9 @@ async fn drive_cluster_restore(
     }
     for topics in Vec::from_iter(catalog.topics_with_reused_names()).chunks(TOPICS_MAX) {
         service.submit_restore(RestoreChange::RememberReusedNames(topics.to_vec())).await?;
+    }
+    for ids in Vec::from_iter(catalog.restores().examined_letters.iter().copied()).chunks(TOPICS_MAX) {
+        service.submit_restore(RestoreChange::SetLettersExamined(ids.to_vec())).await?;
     }
     for name in replaced {
         let state = if catalog.users().get(&name).is_some() {
@@ -543,7 +542,8 @@ pub(crate) async fn restore_topic(
         check_present(&cut, &backup.catalog, source.partition_ids())?;
     }
     if running.is_none() {
-        let change = restored_topic(service, &backup.catalog, source, id, name, &key);
+        let closing_name = adoption::closing_name(service, &backup.selected, &backup.catalog, source).await?;
+        let change = restored_topic(service, &backup.catalog, source, id, name, &key, closing_name);
         let description = Command::Storage(change.clone()).describe(&service.node.catalog());
         service.submit(change).await?;
         description.into_iter().for_each(|it| it.log_as("(restore)", "changed"));

@@ -246,7 +246,7 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         }
         return Err(Error::Retry(AHEAD.to_owned()));
     }
-    adoption::adopt_changes(service, bucket).await?;
+    adoption::adopt_changes(service, bucket, has_lost_disk || is_recovered).await?;
     let has_level = service.node.role().await.level >= Level::RESTORES;
     let (begun, is_replicated, has_start, name) = {
         let catalog = service.node.catalog();

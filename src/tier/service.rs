@@ -31,8 +31,8 @@ use crate::settings::Settings;
 use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{
-    NO_TIER, admin, adoption, backup, check, cleanup, fill, freeze, leader, outdated, ownership, reader,
-    repair, restore, resume, rollback, scrub, starts, upload,
+    NO_TIER, admin, adoption, backup, check, cleanup, dead_letters, fill, freeze, leader, outdated,
+    ownership, reader, repair, restore, resume, rollback, scrub, starts, upload,
 };
 
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
@@ -163,7 +163,8 @@ impl Service {
                 ready();
                 pending().await
             };
-            let mut tasks = vec![restored.boxed_local(), never(resume::run(self))];
+            let mut tasks =
+                vec![restored.boxed_local(), never(resume::run(self)), never(dead_letters::run(self))];
             if self.source.is_none() {
                 tasks.push(restore::refuse_to_lack_source(self).boxed_local());
             }
@@ -288,8 +289,9 @@ impl Service {
                     self.check.handle_suspicion();
                     encode(&())
                 }
-                Rpc::AdoptChanges => {
-                    encode(&adoption::repeat_changes(self).await.map_err(|error| error.to_string()))
+                Rpc::AdoptChanges { has_lost_disk } => {
+                    let repeated = adoption::repeat_changes(self, has_lost_disk).await;
+                    encode(&repeated.map_err(|error| error.to_string()))
                 }
                 Rpc::TierEnds => encode(&leader::tier_ends(self)),
                 Rpc::Repair(request) => encode(&repair::handle_request(self, *request).await),

@@ -101,6 +101,53 @@ fn dead_letters_are_written_and_read_only_with_the_rights_for_both_topics() {
 }
 
 #[test]
+fn letters_of_an_older_release_are_protected_once() {
+    let mut node = Served::start("");
+    node.run(
+        "topic create payroll\ntopic create copy.dead --config errors.deadletterqueue.group.enable=true",
+    );
+    std::fs::write(node.files.path().join("record"), SECRET).unwrap();
+    let write_letter = |node: &Served, topic: &str, headers: &str| {
+        let mut command =
+            node.command(&format!("topic produce {topic} --header __dlq.errors.topic={headers}"));
+        command.envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
+        let record = std::fs::File::open(node.files.path().join("record")).unwrap();
+        assert!(command.stdin(record).output().unwrap().status.success());
+    };
+    write_letter(&node, "copy.dead", "named --header __dlq.errors.record.omitted=why");
+    write_letter(&node, "copy.dead", "not,valid");
+    write_letter(&node, "copy.dead", "payroll");
+    node.run(
+        "topic alter copy.dead --unset errors.deadletterqueue.group.enable
+         user create ann --password-file password
+         user create cy --password-file password
+         acl allow --user ann --operation read --topic copy.dead
+         acl allow --user cy --operation read --topic *",
+    );
+    node.wait_for_line(&["changed: topic \"copy.dead\" inherits the ACLs of \"payroll\"", "(dead letters)"]);
+    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
+    assert_eq!(node.log().matches("inherits the ACLs").count(), 1, "{}", node.log());
+
+    // Partitions are recorded as examined at the end of a round, and each later round begins with those that are not.
+    let examine_another = |node: &Served, name: &str| {
+        node.run(&format!("topic create {name}"));
+        write_letter(node, name, "payroll");
+        node.run(&format!("topic alter {name} --set errors.deadletterqueue.group.enable=true"));
+        node.wait_for_line(&[name, "inherits the ACLs"]);
+    };
+    examine_another(&node, "second.dead");
+    node.run("topic create forged.dead");
+    let forged = (0..=100).map(|number| serde_json::json!({ "headers": { "__dlq.errors.topic": format!("t{number}") }, "value": "x" }));
+    node.post("forged.dead", &forged.collect());
+    node.run("topic alter forged.dead --set errors.deadletterqueue.group.enable=true");
+    node.wait_for_line(&["forged.dead", "inherits the ACLs", ".__purged"]);
+    node.run("topic alter copy.dead --unset acl.inherit.from");
+    node.restart("");
+    ["third.dead", "fourth.dead"].into_iter().for_each(|name| examine_another(&node, name));
+    assert_eq!(readers(&node, "copy.dead"), ["ann", "cy"]);
+}
+
+#[test]
 fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() {
     let keys = directory();
     std::fs::write(keys.path().join("key"), KEY).unwrap();

@@ -117,9 +117,14 @@ impl Served {
     }
 
     pub(super) fn produce(&self, topic: &str, value: &str) {
+        self.post(topic, &serde_json::json!({ "value": value }));
+    }
+
+    /// Produces a record, or an array of them.
+    pub(super) fn post(&self, topic: &str, records: &serde_json::Value) {
         // root:pencil
         let headers = [("authorization", "Basic cm9vdDpwZW5jaWw="), ("content-type", "application/json")];
-        let body = serde_json::json!({ "value": value }).to_string();
+        let body = records.to_string();
         let response =
             self.http().send("POST", &format!("/v1/topics/{topic}/messages"), &headers, body.as_bytes());
         assert!(response.status < 300, "{}", response.text());

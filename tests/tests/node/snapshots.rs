@@ -11,10 +11,10 @@ use ringmain_tier::settings::Settings;
 use rustix::process::Signal;
 
 use super::backups::{objects, problems, quiet, three_backups};
-use super::cluster::wait;
+use super::cluster::{Cluster, wait};
 use super::restores::run;
 use super::resumes::{self, copy_disk, empty_disk, move_prefix, recover};
-use super::tier::{create, delete_records, files, read, start, write};
+use super::tier::{TIERED, create, delete_records, files, read, start, write};
 use super::{client_of, copies, directory, mirror};
 
 #[test]
@@ -309,7 +309,66 @@ fn a_topic_that_is_restored_from_an_abandoned_history_with_other_acls_is_closed(
     wait(|| client.claim_tier(), Result::is_ok).unwrap();
     client.restore_whole_topic("orders", "restored", Some(at)).unwrap();
     assert!(is_closed(&client, "restored"));
+    assert!(run(Some(node.native()), "acl deny --user bob --operation read --topic orders").0);
+    let before_snapshot = client.list_backups().unwrap().into_iter().min();
+    client.restore_whole_topic("orders", "earlier", before_snapshot).unwrap();
+    assert!(!is_closed(&client, "earlier"), "this history is the cluster's own");
     node.stop().unwrap();
+}
+
+/// Returns all nodes of a cluster to snapshots, after which `orders` got a denial, records and a backup, but the prefix no new token.
+fn return_cluster_to_before_denial(directory: &Path, nodes: &str, damages_backup: bool) -> Cluster {
+    let tier = directory.join("tier");
+    let mut cluster = resumes::start(&tier);
+    resumes::create(&cluster, "orders", nodes, TIERED);
+    let snapshot = |node: usize| directory.join(node.to_string());
+    for (verb, offsets) in [("allow", 0..2), ("deny", 2..4)] {
+        let acl = format!("acl {verb} --user eve --operation read --topic orders");
+        assert!(run(Some(cluster.native(0)), &acl).0);
+        write(&cluster.client(0), "orders", offsets);
+        cluster.client(0).back_up().unwrap();
+        for node in (0..3).filter(|&node| !snapshot(node).exists()) {
+            // The node is running, so the copy counts only if nothing has changed meanwhile.
+            let script = r#"rm -rf "$1" && cp -a "$0" "$1" && diff -rq "$0" "$1""#;
+            let copy = || {
+                Command::new("sh")
+                    .args(["-c", script])
+                    .arg(cluster.directory(node))
+                    .arg(snapshot(node))
+                    .output()
+            };
+            wait(|| copy().unwrap(), |output| output.status.success());
+        }
+    }
+    (0..3).for_each(|node| cluster.stop_node(node));
+    for node in 0..3 {
+        fs::remove_dir_all(cluster.directory(node)).unwrap();
+        copy_disk(&snapshot(node), cluster.directory(node));
+    }
+    if damages_backup {
+        fs::write(files(&tier.join("cuts")).into_iter().max().unwrap(), "damaged").unwrap();
+    }
+    cluster.start_all();
+    cluster
+}
+
+#[test]
+fn records_that_a_cluster_gets_back_without_their_acls_are_closed() {
+    let directory = directory();
+    let cluster = return_cluster_to_before_denial(directory.path(), "3", true);
+    let end = || cluster.client(0).offset_of("orders", PartitionIndex(0), Start::End).ok();
+    wait(end, |end| end.is_some_and(|end| end.get() == 4));
+    assert!(is_closed(&cluster.client(0), "orders"));
+}
+
+#[test]
+fn a_history_that_is_abandoned_without_a_new_token_closes_restored_topics_too() {
+    let directory = directory();
+    let cluster = return_cluster_to_before_denial(directory.path(), "1:2:3", false);
+    let client = cluster.client(0);
+    let at = wait(|| client.list_backups().ok()?.into_iter().max(), Option::is_some);
+    client.restore_whole_topic("orders", "restored", at).unwrap();
+    assert!(is_closed(&client, "restored"));
 }
 
 #[test]
