@@ -88,3 +88,27 @@ fn disk_copies_stay_out_and_nodes_are_found_at_new_addresses() {
     }
     panic!("no seed has met {unmet:?}");
 }
+
+/// Makes a test of each of these [`cluster::checks`].
+macro_rules! checks {
+    ($($name:ident,)*) => {$(
+        #[test]
+        fn $name() {
+            cluster::checks::$name();
+        }
+    )*};
+}
+
+checks! {
+    a_node_with_an_empty_disk_permits_nothing_that_the_cluster_forbids,
+    a_node_that_was_away_serves_no_deleted_user,
+    a_node_without_auth_enforces_the_permissions_of_its_cluster,
+    a_reader_that_is_given_nothing_more_is_noticed_before_another_one_reads,
+    a_node_that_is_cut_off_gives_nobody_a_deleted_topic,
+    new_partitions_avoid_a_node_that_is_down_also_if_no_running_process_has_heard_it,
+    a_replaced_disk_is_repaired_whatever_throttle_a_move_has_and_is_reported_until_then,
+    a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_nothing_is_lost,
+    a_forwarding_node_throttles_a_spike_and_nothing_is_lost_when_it_is_killed,
+    by_default_a_bulk_load_keeps_its_rate_and_nothing_is_lost_when_its_leader_is_killed,
+    a_created_topic_that_is_missing_is_detected,
+}

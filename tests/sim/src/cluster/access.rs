@@ -208,23 +208,20 @@ impl World {
     }
 }
 
-#[cfg(test)]
-mod tests {
+#[doc(hidden)]
+pub(super) mod checks {
     use super::*;
     use crate::cluster::probes::assert_survives;
 
-    #[test]
-    fn a_node_with_an_empty_disk_permits_nothing_that_the_cluster_forbids() {
+    pub fn a_node_with_an_empty_disk_permits_nothing_that_the_cluster_forbids() {
         assert_survives(Fault::StartEmptyAndCutOff, REFUSED);
     }
 
-    #[test]
-    fn a_node_that_was_away_serves_no_deleted_user() {
+    pub fn a_node_that_was_away_serves_no_deleted_user() {
         assert_survives(Fault::DeleteUserWhileAway, USER_REFUSED);
     }
 
-    #[test]
-    fn a_node_without_auth_enforces_the_permissions_of_its_cluster() {
+    pub fn a_node_without_auth_enforces_the_permissions_of_its_cluster() {
         assert_survives(Fault::StartWithoutAuth, REFUSED);
     }
 }

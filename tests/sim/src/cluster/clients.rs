@@ -65,7 +65,6 @@ impl Client {
     }
 
     /// Creates a client that uses only `node` and has at most `buffer_bytes_max` bytes of records in flight.
-    #[cfg(test)]
     pub(super) fn through_node(index: usize, node: usize, seed: u64, buffer_bytes_max: usize) -> Self {
         let mut client = Self::of_node(index, node, seed);
         client.core.keep_to_one_node();
@@ -522,14 +521,11 @@ impl World {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use ringmain_client::ClientError;
-
+#[doc(hidden)]
+pub(super) mod checks {
     use super::*;
 
-    #[test]
-    fn a_reader_that_is_given_nothing_more_is_noticed_before_another_one_reads() {
+    pub fn a_reader_that_is_given_nothing_more_is_noticed_before_another_one_reads() {
         let mut world = World::new(0, None);
         world.plan.faults = vec![Fault::WallClockJump];
         world.begin();
@@ -537,7 +533,7 @@ mod tests {
             assert_eq!(world.go_on(), Ok(()));
         }
         let Client { core, consumer, .. } = &mut world.clients[READER];
-        let partition = core.partition(TOPIC, PartitionIndex(0)).unwrap();
+        let partition = core.partition(TOPIC, PartitionIndex(0)).expect("the reader has read it");
         core.unassign(*consumer, partition);
         let stuck = loop {
             if let Err(violation) = world.go_on() {
@@ -547,6 +543,13 @@ mod tests {
         };
         assert!(stuck.what.contains("partition 0 ends at"), "{stuck:?}");
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_client::ClientError;
+
+    use super::*;
 
     #[test]
     fn a_reader_may_be_reported_of_damage_where_disks_fail() {

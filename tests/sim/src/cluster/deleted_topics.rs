@@ -110,13 +110,12 @@ impl World {
     }
 }
 
-#[cfg(test)]
-mod tests {
+#[doc(hidden)]
+pub(super) mod checks {
     use super::*;
     use crate::cluster::probes::assert_survives;
 
-    #[test]
-    fn a_node_that_is_cut_off_gives_nobody_a_deleted_topic() {
+    pub fn a_node_that_is_cut_off_gives_nobody_a_deleted_topic() {
         assert_survives(Fault::DeleteBehindCut, CHECKED);
     }
 }

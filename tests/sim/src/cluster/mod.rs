@@ -13,6 +13,7 @@
 mod access;
 mod agreement;
 mod arrival;
+pub mod checks;
 mod clients;
 pub mod command;
 mod compactions;
@@ -36,7 +37,7 @@ mod recovery;
 mod replacement;
 pub mod scenarios;
 mod shards;
-#[cfg(test)]
+#[doc(hidden)]
 mod spike;
 mod tier;
 mod topics;

@@ -164,13 +164,12 @@ fn check_placement(catalog: &Catalog, down: usize) -> Step {
     }
 }
 
-#[cfg(test)]
-mod tests {
+#[doc(hidden)]
+pub(super) mod checks {
     use super::*;
     use crate::cluster::{QUIET, finish};
 
-    #[test]
-    fn new_partitions_avoid_a_node_that_is_down_also_if_no_running_process_has_heard_it() {
+    pub fn new_partitions_avoid_a_node_that_is_down_also_if_no_running_process_has_heard_it() {
         for seed in 0..4 {
             let mut world = World::new(seed, None);
             (world.plan.faults, world.plan.active) = (vec![Fault::CreateWhileDown], DOWN_FOR);

@@ -219,7 +219,6 @@ impl World {
 }
 
 /// Runs clusters with only `fault` until the situation `checked` occurs. Panics if an invariant is violated first.
-#[cfg(test)]
 pub(super) fn assert_survives(fault: Fault, checked: &str) {
     let mut met = 0;
     for seed in 0..20 {

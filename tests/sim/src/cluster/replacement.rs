@@ -136,13 +136,12 @@ impl World {
     }
 }
 
-#[cfg(test)]
-mod tests {
+#[doc(hidden)]
+pub(super) mod checks {
     use super::*;
     use crate::cluster::finish;
 
-    #[test]
-    fn a_replaced_disk_is_repaired_whatever_throttle_a_move_has_and_is_reported_until_then() {
+    pub fn a_replaced_disk_is_repaired_whatever_throttle_a_move_has_and_is_reported_until_then() {
         let worlds = (0..).map(|seed| (seed, World::of_kind(seed, None, true)));
         let suitable = worlds.filter(|(_, world)| {
             world.plan.growth.is_some_and(|growth| growth.keeps_three && growth.nodes > NODES && !growth.aims)

@@ -125,8 +125,7 @@ impl Spike {
     }
 }
 
-#[test]
-fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_nothing_is_lost() {
+pub fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_nothing_is_lost() {
     let mut spike = Spike::begin(0, Some(LEADER));
     let unhindered = spike.push_back();
     spike.world.strike(Fault::Kill, LEADER, LEADER, ACTIVE);
@@ -136,8 +135,7 @@ fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_noth
     spike.evaluate();
 }
 
-#[test]
-fn a_forwarding_node_throttles_a_spike_and_nothing_is_lost_when_it_is_killed() {
+pub fn a_forwarding_node_throttles_a_spike_and_nothing_is_lost_when_it_is_killed() {
     let mut spike = Spike::begin(1, Some(FORWARDER));
     spike.push_back();
     spike.world.strike(Fault::Kill, FORWARDER, FORWARDER, SECOND / 2);
@@ -145,8 +143,7 @@ fn a_forwarding_node_throttles_a_spike_and_nothing_is_lost_when_it_is_killed() {
     spike.evaluate();
 }
 
-#[test]
-fn by_default_a_bulk_load_keeps_its_rate_and_nothing_is_lost_when_its_leader_is_killed() {
+pub fn by_default_a_bulk_load_keeps_its_rate_and_nothing_is_lost_when_its_leader_is_killed() {
     let rates = [Some(LEADER), None].map(|strict| {
         let mut spike = Spike::begin(2, strict);
         spike.buy(SECOND / 4);

@@ -178,10 +178,25 @@ impl World {
     }
 }
 
+#[doc(hidden)]
+pub(super) mod checks {
+    use super::*;
+    use crate::cluster::plan::Fault;
+
+    pub fn a_created_topic_that_is_missing_is_detected() {
+        let mut world = World::new(0, None);
+        world.plan.faults = vec![Fault::WallClockJump];
+        // Remove the operator, so that no client touches the topic.
+        world.clients.truncate(CLIENTS);
+        world.topics.push(Fate::There(TopicId([7; 16])));
+        let missed = world.run().expect_err("the topic is missing");
+        assert!(missed.what.contains("has another topic 0"), "{missed:?}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::plan::Fault;
 
     #[test]
     fn partitions_are_found_by_their_numbers() {
@@ -189,16 +204,5 @@ mod tests {
             let (topic, index) = position_of(partition);
             assert_eq!(partition_of(&topic, index), partition, "{topic}");
         }
-    }
-
-    #[test]
-    fn a_created_topic_that_is_missing_is_detected() {
-        let mut world = World::new(0, None);
-        world.plan.faults = vec![Fault::WallClockJump];
-        // Remove the operator, so that no client touches the topic.
-        world.clients.truncate(CLIENTS);
-        world.topics.push(Fate::There(TopicId([7; 16])));
-        let missed = world.run().unwrap_err();
-        assert!(missed.what.contains("has another topic 0"), "{missed:?}");
     }
 }
