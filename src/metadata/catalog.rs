@@ -55,8 +55,10 @@ pub struct Topic {
     settings: SettingsInForce,
     /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
-    /// It accepts dead letters, or once did.
-    pub(super) may_have_letters: bool,
+    /// See [`crate::old_letters`].
+    pub(super) may_have_old_letters: bool,
+    /// A restore or a mirror has created it.
+    pub(super) is_imported: bool,
     /// It has gained originals after records were copied from it.
     pub(super) has_later_originals: bool,
     /// Its name had a deny ACL when it also came to protect the records of another topic.
@@ -133,7 +135,6 @@ impl Topic {
     fn configure(&mut self, configs: &[ConfigEntry]) {
         self.configs = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
         self.settings = SettingsInForce::of(&self.configs);
-        self.may_have_letters |= self.settings.accepts_dead_letters;
         self.has_group_changes = false;
         self.share_groups.clear();
         self.parse_share_groups(configs);
@@ -169,8 +170,12 @@ pub struct Catalog {
     deleted: VecDeque<TopicId>,
     /// The names of encrypted topics that were deleted for good and have had no successor, oldest first.
     pub(super) purged_encrypted: VecDeque<String>,
+    /// The last topics that were purged while release 0.3.0 could still restore them, with their names.
+    pub(super) early_purged: VecDeque<(TopicId, String)>,
     /// The topics that have or had originals.
     pub(super) copies: SortedSet<TopicId>,
+    /// The names of the topics that may have had [old letters](crate::old_letters), even if they are purged.
+    pub(super) old_letter_topics: SortedSet<String>,
     /// Oldest first.
     pub(super) later_names: VecDeque<LaterName>,
     producer_next: i64,
@@ -308,7 +313,8 @@ impl Catalog {
                     configs: BTreeMap::new(),
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
-                    may_have_letters: false,
+                    may_have_old_letters: false,
+                    is_imported: self.mirrors().topics.contains_key(id),
                     has_later_originals: false,
                     // A mirror that copies ACLs keeps the copies of an earlier topic closed under a qualified name.
                     has_reused_name: self.denies_copies(name)
@@ -332,6 +338,7 @@ impl Catalog {
                 self.names.insert(name.clone(), *id);
                 self.copies.extend(topic.originals().next().map(|_| *id));
                 self.topics.insert(*id, topic);
+                self.note_dead_letters(*id);
                 self.assign(*id, 0, assignment.clone());
             }
             Record::AddAssignedPartitions { topic, assignment } => {
@@ -359,6 +366,7 @@ impl Catalog {
                         self.storage.drop_starts(*id);
                     }
                 }
+                self.note_dead_letters(*id);
             }
             Record::AlterGroups { configs, .. } => {
                 let topic = self.names.get(OFFSETS_TOPIC).and_then(|id| self.topics.get_mut(id));

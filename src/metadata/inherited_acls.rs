@@ -3,7 +3,7 @@
 
 use ringmain_access::permissions::Acl;
 use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::{PartitionId, TopicId};
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
@@ -281,18 +281,6 @@ impl Catalog {
             !backup.by_name(name).is_some_and(is_same)
         };
         topic.originals().filter(is_displaced).map(qualified).collect()
-    }
-
-    /// Returns the partitions that may have dead letters whose ACLs they do not inherit. A mirrored topic inherits what its source does.
-    pub fn unexamined_letters(&self) -> Vec<PartitionId> {
-        let has_acls = self.permissions().count() > 0;
-        let topics = self
-            .topics()
-            .filter(|it| has_acls && it.may_have_letters && self.mirrors().unpromoted(it.id).is_none());
-        topics
-            .flat_map(Topic::partition_ids)
-            .filter(|id| !self.restores().examined_letters.contains(id))
-            .collect()
     }
 
     /// Returns whether copies of records are protected by the ACLs of their originals.

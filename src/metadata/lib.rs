@@ -25,6 +25,7 @@ pub mod mirror_acls;
 pub mod mirror_pattern;
 pub mod mirror_updates;
 pub mod offsets_topic;
+pub mod old_letters;
 pub mod permissions;
 pub mod quotas;
 pub mod record;

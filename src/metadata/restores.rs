@@ -49,6 +49,8 @@ pub enum RestoreChange {
     RememberReusedNames(Vec<TopicId>),
     /// Records that the topics of these partitions inherit the ACLs of all dead letters that older releases have written to them.
     SetLettersExamined(Vec<PartitionId>),
+    /// Records that a topic, which is about to be restored, may have such letters.
+    RememberOldLetters(TopicId),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -89,7 +91,9 @@ pub struct Restores {
     /// See [`RestoreChange::SetUncompared`].
     pub uncompared: SortedMap<PartitionId, Offset>,
     /// See [`RestoreChange::SetLettersExamined`].
-    pub examined_letters: SortedSet<PartitionId>,
+    pub(crate) examined_letters: SortedSet<PartitionId>,
+    /// See [`RestoreChange::RememberOldLetters`].
+    pub(crate) old_letters: SortedSet<TopicId>,
     holds: SortedMap<TopicId, TimestampMs>,
     reserved_ends: SortedMap<PartitionId, Offset>,
     resumed: SortedMap<PartitionId, Vec<Resumed>>,
@@ -152,6 +156,7 @@ impl Restores {
         self.resumed.retain(|id, _| id.topic != topic);
         self.disks.retain(|id, _| id.topic != topic);
         self.uncompared.retain(|id, _| id.topic != topic);
+        self.old_letters.remove(&topic);
         self.examined_letters.retain(|id| id.topic != topic);
     }
 
@@ -196,6 +201,7 @@ impl Restores {
             RestoreChange::RememberEncrypted(_)
             | RestoreChange::RememberReusedNames(_)
             | RestoreChange::Adopt(_) => {}
+            RestoreChange::RememberOldLetters(topic) => drop(self.old_letters.insert(topic)),
             RestoreChange::SetLettersExamined(ref ids) => self.examined_letters.extend(ids.iter().copied()),
             RestoreChange::SetUncompared(ref ends) => {
                 for &(id, end) in ends {
@@ -313,6 +319,7 @@ pub(crate) fn decide(
         RestoreChange::AcceptGaps(_)
         | RestoreChange::RememberEncrypted(_)
         | RestoreChange::RememberReusedNames(_)
+        | RestoreChange::RememberOldLetters(_)
         | RestoreChange::ReplaceDisk { .. }
         | RestoreChange::SetUncompared(_) => true,
         RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {

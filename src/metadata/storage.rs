@@ -253,11 +253,13 @@ impl Catalog {
                 let RestoredTopic { id, name, partitions, replication_factor, mut configs, source } =
                     restored;
                 // Release 0.3.0 logged no originals.
-                if let Some(original) = self.by_id(source.topic).filter(|original| original.name != name)
+                let purged =
+                    || self.early_purged.iter().find(|(id, _)| *id == source.topic).map(|(_, name)| name);
+                let original = self.by_id(source.topic).map(|it| &it.name).or_else(purged);
+                if let Some(original) = original.filter(|&original| *original != name)
                     && configs.iter().all(|entry| entry.key != ACL_INHERIT_FROM)
                 {
-                    configs
-                        .push(ConfigEntry { key: ACL_INHERIT_FROM.to_owned(), value: original.name.clone() });
+                    configs.push(ConfigEntry { key: ACL_INHERIT_FROM.to_owned(), value: original.clone() });
                 }
                 // The controller has checked that the name is free.
                 let changes = self.apply(&Record::CreateTopic {
@@ -268,6 +270,7 @@ impl Catalog {
                     configs,
                     assignment: None,
                 });
+                self.topics.entry(id).and_modify(|topic| topic.is_imported = true);
                 self.hide(id, Hidden::Restoring(source));
                 return changes;
             }
@@ -302,14 +305,19 @@ mod tests {
             configs: Vec::new(),
             assignment: None,
         });
-        catalog.apply_storage(StorageChange::CreateRestored(RestoredTopic {
-            id,
-            name: "copy".to_owned(),
-            partitions: 1,
-            replication_factor: 1,
-            configs: Vec::new(),
-            source: RestoreSource { cut: String::new(), topic: original },
-        }));
-        assert_eq!(Vec::from_iter(catalog.by_id(id).unwrap().originals()), ["payroll"]);
+        catalog.apply_storage(StorageChange::Claim { token: 1, url: String::new() });
+        let mut purged = catalog.clone();
+        purged.apply(&Record::DeleteTopic { id: original });
+        for mut catalog in [catalog, purged] {
+            catalog.apply_storage(StorageChange::CreateRestored(RestoredTopic {
+                id,
+                name: "copy".to_owned(),
+                partitions: 1,
+                replication_factor: 1,
+                configs: Vec::new(),
+                source: RestoreSource { cut: String::new(), topic: original },
+            }));
+            assert_eq!(Vec::from_iter(catalog.by_id(id).unwrap().originals()), ["payroll"]);
+        }
     }
 }

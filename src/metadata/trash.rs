@@ -11,6 +11,7 @@ use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
 use crate::catalog::{Catalog, LaterName, Record, Topic};
 use crate::controller::storage::check_free;
 use crate::controller::{Decided, Refusal};
+use crate::level::Level;
 use crate::mirror::MirrorChange;
 use crate::storage::{Hidden, StorageChange};
 
@@ -29,6 +30,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLE_DELAY: Duration = Duration::from_secs(12);
 /// The number of names of purged encrypted topics that are remembered.
 const PURGED_ENCRYPTED_MAX: usize = 10_000;
+const EARLY_PURGED_MAX: usize = 10_000;
 
 /// A setting with which a mirror asks any topic of its source for [`Catalog::former_encrypted_names`]. It is only returned if a request
 /// names it, once for each name.
@@ -98,6 +100,10 @@ impl Catalog {
         let names: Vec<String> =
             encrypted_names(topic).filter(|name| self.by_name(name).is_none()).map(str::to_owned).collect();
         self.remember_encrypted(names);
+        if self.level() < Level::COPIES && self.storage.claim.is_some() {
+            self.early_purged.drain(..self.early_purged.len().saturating_sub(EARLY_PURGED_MAX));
+            self.early_purged.push_back((topic.id, topic.name.clone()));
+        }
         self.remember_names(topic.originals().map(|name| LaterName {
             topic: topic.id,
             former: Some(topic.name.clone()),

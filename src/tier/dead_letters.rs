@@ -1,7 +1,4 @@
-//! Has each dead-letter topic inherit the ACLs of the letters that release 0.3.0, or a cluster with such a node, has written without that.
-//!
-//! Each partition's leader reads it once. The metadata record that says so excludes older nodes, so all later letters are protected before
-//! they are written.
+//! Examines the [old dead letters](ringmain_metadata::old_letters) in the partitions that this node leads, locally and in the tier.
 
 use core::convert::Infallible;
 use core::ops::Range;
@@ -10,15 +7,18 @@ use core::time::Duration;
 use bytes::Bytes;
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::config::ACL_INHERIT_FROM;
+use ringmain_metadata::config::originals::PURGED_SUFFIX;
 use ringmain_metadata::controller::{Command, check_name};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror_acls::closing_name;
+use ringmain_metadata::old_letters::LetterSource;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::compute;
 use ringmain_service::port::{Request, Status};
 use ringmain_wire::batch::{Batches, Record, RecordReader};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::dead_letter;
 
 use crate::port::Response;
@@ -29,11 +29,10 @@ use crate::{reader, upload};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 const PARTITIONS_PER_RECORD: usize = 4_096;
-/// Any producer can write headers that name topics, but the size of a topic's settings is limited.
-const ORIGINALS_MAX: usize = 100;
-
-/// The name of a letter's topic, and its id unless release 0.3.0 has written the letter.
-type Source = (String, Option<String>);
+/// Apache Kafka's letters have the same headers, but other texts than these. They keep the rights that they had there.
+const MESSAGES: [&str; 2] = ["a worker rejected the record", "the record reached the delivery limit"];
+/// The most reads of one partition in a round.
+const READS_MAX: usize = 256;
 
 struct Scan {
     left: Range<Offset>,
@@ -49,36 +48,46 @@ pub(crate) async fn run(service: &Service) -> Infallible {
             let ids = SortedSet::from_iter(&pending);
             scans.retain(|id, _| ids.contains(id));
         }
-        if !pending.is_empty() {
-            examine(service, &pending, &mut scans).await;
-        }
+        let left = if pending.is_empty() { 0 } else { examine(service, &pending, &mut scans).await };
+        service.stats.unexamined_letters.set(if service.node.catalog().inherits_acls() {
+            left as u64
+        } else {
+            0
+        });
     }
 }
 
-/// Continues the scans of those of `partitions` that this node leads.
-async fn examine(service: &Service, partitions: &[PartitionId], scans: &mut SortedMap<PartitionId, Scan>) {
+/// Continues the scans of those of `partitions` that this node leads. Returns how many are not complete.
+async fn examine(
+    service: &Service,
+    partitions: &[PartitionId],
+    scans: &mut SortedMap<PartitionId, Scan>,
+) -> usize {
     let role = service.node.role().await;
     if role.level < Level::COPIES || role.controller.is_none() {
-        return;
+        return 0;
     }
-    let mut done = Vec::new();
-    for status in service.node.all_statuses(partitions).await.into_iter().filter(|it| !it.awaits_resume) {
+    let (statuses, mut done) = (service.node.all_statuses(partitions).await, Vec::new());
+    for &status in statuses.iter().filter(|it| !it.awaits_resume) {
         let id = status.partition;
         let scan = scans.entry(id).or_insert(Scan { left: Offset::ZERO..status.end, has_failed: false });
         match continue_scan(service, status, &mut scan.left).await {
             Ok(()) => done.extend(scan.left.is_empty().then_some(id)),
             Err(_) if core::mem::replace(&mut scan.has_failed, true) => {}
             Err(error) => tracing::warn!(
-                "the dead letters in {} may lack the ACLs of their topics until they have been read: {error}",
+                "readers of {} wait until its older dead letters have been examined: {error}",
                 service.node.catalog().name_of(id)
             ),
         }
     }
+    let mut left = statuses.len();
     for page in done.chunks(PARTITIONS_PER_RECORD) {
-        if let Err(error) = service.submit_restore(RestoreChange::SetLettersExamined(page.to_vec())).await {
-            tracing::debug!("the examination of dead letters is recorded later: {error}");
+        match service.submit_restore(RestoreChange::SetLettersExamined(page.to_vec())).await {
+            Ok(()) => left -= page.len(),
+            Err(error) => tracing::debug!("the examination of dead letters is recorded later: {error}"),
         }
     }
+    left
 }
 
 /// Protects the letters among `left` as far as they are stable.
@@ -86,14 +95,14 @@ async fn continue_scan(service: &Service, status: Status, left: &mut Range<Offse
     let id = status.partition;
     let start = service.node.catalog().storage().start(id, status.log_start);
     *left = left.start.max(start)..left.end.min(status.end);
-    while left.start < left.end.min(status.stable_end) {
+    for _ in 0..READS_MAX {
+        if left.start >= left.end.min(status.stable_end) {
+            break;
+        }
         let (mut pieces, next) = match read(service, status, left.start).await {
             Err(Error::Damaged(problem)) => {
                 inherit(service, id, None).await?;
-                let name = service.node.catalog().name_of(id);
-                tracing::error!(
-                    "the topic of {name} is closed to readers, because the ACLs of its dead letters are unknown: {problem}"
-                );
+                tracing::error!("{} is damaged: {problem}", service.node.catalog().name_of(id));
                 left.start = left.end;
                 break;
             }
@@ -125,7 +134,7 @@ async fn read(service: &Service, status: Status, offset: Offset) -> Result<(Vec<
 }
 
 /// Returns the topics whose records are in these letters. A batch that cannot be decoded is not from a queue.
-fn sources(batches: &[u8]) -> SortedSet<Source> {
+fn sources(batches: &[u8]) -> SortedSet<LetterSource> {
     let source = |record: Record<'_>| {
         let headers = Vec::from_iter(record.headers);
         let text = |key: &str| {
@@ -133,7 +142,9 @@ fn sources(batches: &[u8]) -> SortedSet<Source> {
             Some(String::from_utf8_lossy(value.unwrap_or_default()).into_owned())
         };
         let name = text(dead_letter::TOPIC).filter(|name| check_name(name).is_ok())?;
-        text(dead_letter::OMITTED).is_none().then(|| (name, text(dead_letter::TOPIC_ID)))
+        let is_own = text(dead_letter::MESSAGE).is_some_and(|it| MESSAGES.contains(&&*it));
+        (is_own && text(dead_letter::OMITTED).is_none())
+            .then(|| LetterSource { name, id: text(dead_letter::TOPIC_ID) })
     };
     let mut sources = SortedSet::new();
     for (_, batch) in Batches::new(batches).map_while(Result::ok) {
@@ -144,38 +155,42 @@ fn sources(batches: &[u8]) -> SortedSet<Source> {
     sources
 }
 
-/// Returns the names whose ACLs protect the letters of `sources` in `target`.
-fn originals(catalog: &Catalog, target: &Topic, sources: SortedSet<Source>) -> SortedSet<String> {
-    let mirrors = catalog.mirrors();
-    let mirror = mirrors.topics.get(&target.id).and_then(|it| mirrors.by_name.get(&it.mirror));
-    let original = |(name, id): Source| match (mirror, id) {
-        (None, _) => Some(name),
-        (Some(mirror), None) => Some([&*mirror.options.prefix, &name].concat()),
-        // The letters of the mirror's source have come with their ACLs.
-        (Some(_), Some(id)) => catalog.stored_topics().any(|it| it.id.to_string() == id).then_some(name),
-    };
-    sources.into_iter().filter_map(original).collect()
-}
-
-/// Has a partition's topic inherit from `sources`, or closes it to readers if those are unknown.
-async fn inherit(service: &Service, id: PartitionId, sources: Option<SortedSet<Source>>) -> Result<()> {
-    let (alter, line) = {
+/// Has a partition's topic inherit from the `sources` of its letters, or closes it to readers if those are unknown.
+async fn inherit(service: &Service, id: PartitionId, sources: Option<SortedSet<LetterSource>>) -> Result<()> {
+    let (alter, names) = {
         let catalog = service.node.catalog();
         let target = catalog.visible_topic_of(id).ok_or_else(upload::deposed)?;
-        let is_new = |name: &String| *name != target.name && target.originals().all(|it| it != name);
-        let names =
-            sources.map(|it| Vec::from_iter(originals(&catalog, target, it).into_iter().filter(is_new)));
-        let names =
-            names.filter(|it| it.is_empty() || it.len() + target.originals().count() <= ORIGINALS_MAX);
-        let names =
-            names.unwrap_or_else(|| Vec::from_iter(Some(closing_name(target)).filter(is_new))).join(",");
+        let names = sources
+            .map_or_else(|| closing_name(target), |it| catalog.originals_of_letters(target, &it).join(","));
         if names.is_empty() {
             return Ok(());
         }
-        let line = format!("topic {:?} inherits the ACLs of {names:?}", target.name);
-        (target.inherit(names), line)
+        (target.inherit(names.clone()), names)
     };
+    let topic = alter.name.clone();
     service.submit_command(Command::Alter(alter)).await?;
-    Description::new(line).log_as("(dead letters)", "changed");
+    Description::new(format!("topic {topic:?} inherits the ACLs of {names:?}"))
+        .log_as("(dead letters)", "changed");
+    if names.ends_with(PURGED_SUFFIX) {
+        tracing::warn!(
+            "topic {topic:?} is closed to readers, because its older dead letters do not show which ACLs protect them; add their topics to its {ACL_INHERIT_FROM}, and take out the name that ends with {PURGED_SUFFIX}"
+        );
+    }
+    Ok(())
+}
+
+/// Has the topic that is restored as `id` examined, if `source` had not been in its `backup`.
+pub(crate) async fn prepare_restore(
+    service: &Service,
+    backup: &Catalog,
+    source: &Topic,
+    id: TopicId,
+) -> Result<()> {
+    // The catalog of a cluster with older nodes suspects every topic that accepts letters.
+    if source.partition_ids().any(|it| backup.has_old_letters(source, it))
+        && (!source.accepts_dead_letters() || service.node.role().await.level >= Level::COPIES)
+    {
+        service.submit_restore(RestoreChange::RememberOldLetters(id)).await?;
+    }
     Ok(())
 }

@@ -29,7 +29,7 @@ use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::{adoption, cut, cut_reader};
+use crate::{adoption, cut, cut_reader, dead_letters};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A restored cluster allocates producer ids from this far above those in the backup, because survivors have later ones.
@@ -205,6 +205,7 @@ async fn drive_cluster_restore(
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
     cut.warnings.iter().for_each(|warning| tracing::warn!("the backup of {time} has a limit: {warning}"));
     for topic in &topics {
+        dead_letters::prepare_restore(service, &catalog, topic, topic.id).await?;
         service.submit(restored_topic(service, &catalog, topic, topic.id, &topic.name, &key, None)).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
@@ -255,9 +256,6 @@ async fn drive_cluster_restore(
     }
     for topics in Vec::from_iter(catalog.topics_with_reused_names()).chunks(TOPICS_MAX) {
         service.submit_restore(RestoreChange::RememberReusedNames(topics.to_vec())).await?;
-    }
-    for ids in Vec::from_iter(catalog.restores().examined_letters.iter().copied()).chunks(TOPICS_MAX) {
-        service.submit_restore(RestoreChange::SetLettersExamined(ids.to_vec())).await?;
     }
     for name in replaced {
         let state = if catalog.users().get(&name).is_some() {
@@ -542,6 +540,7 @@ pub(crate) async fn restore_topic(
         check_present(&cut, &backup.catalog, source.partition_ids())?;
     }
     if running.is_none() {
+        dead_letters::prepare_restore(service, &backup.catalog, source, id).await?;
         let closing_name = adoption::closing_name(service, &backup.selected, &backup.catalog, source).await?;
         let change = restored_topic(service, &backup.catalog, source, id, name, &key, closing_name);
         let description = Command::Storage(change.clone()).describe(&service.node.catalog());

@@ -2,6 +2,7 @@
 
 use crate::tier::reads;
 use bytes::Bytes;
+use ringmain_metadata::level::Level;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Read, keyring};
@@ -88,8 +89,11 @@ impl ShardState {
     /// Returns the partition if the client may read it at the requested offset (KIP-320).
     pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
         let id = part.partition;
-        self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
-        if self.awaits_founder() {
+        let topic = self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
+        let awaits_acls = self.catalog.has_unexamined_letters(topic, id)
+            && self.catalog.inherits_acls()
+            && self.metadata_level() >= Level::COPIES;
+        if awaits_acls || self.awaits_founder() {
             return Err(Reason::NotLeader);
         }
         let partition = self.store.partition(id).ok_or_else(|| self.missing_partition_error(id))?;

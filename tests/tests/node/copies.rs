@@ -2,6 +2,7 @@
 
 use ringmain_access::tokens::testing::Signer;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic};
+use serde_json::json;
 
 use super::cluster::wait;
 use super::providers::{flags_for, log_in};
@@ -101,49 +102,37 @@ fn dead_letters_are_written_and_read_only_with_the_rights_for_both_topics() {
 }
 
 #[test]
-fn letters_of_an_older_release_are_protected_once() {
-    let mut node = Served::start("");
+fn letters_of_an_older_release_are_protected_once_and_before_anybody_reads_them() {
+    let bucket = directory();
+    let flags = format!("--tier file://{}", bucket.path().display());
+    let mut node = Served::start(&flags);
+    let (enable, name) = ("errors.deadletterqueue.group.enable", "__dlq.errors.topic");
+    node.run(&format!(
+        "topic create copy.dead --config {enable}=true\ntopic alter copy.dead --unset {enable}"
+    ));
+    let letter = |topic, message| json!({ name: topic, "__dlq.errors.message": message });
+    let [mut omitted, invalid, valid] =
+        ["named", "not,valid", "payroll"].map(|it| letter(it, "a worker rejected the record"));
+    omitted["__dlq.errors.record.omitted"] = json!("why");
+    for headers in [omitted, invalid, letter("of-kafka", "rejected"), valid] {
+        node.post("copy.dead", &json!({ "value": SECRET, "headers": headers }));
+    }
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
     node.run(
-        "topic create payroll\ntopic create copy.dead --config errors.deadletterqueue.group.enable=true",
-    );
-    std::fs::write(node.files.path().join("record"), SECRET).unwrap();
-    let write_letter = |node: &Served, topic: &str, headers: &str| {
-        let mut command =
-            node.command(&format!("topic produce {topic} --header __dlq.errors.topic={headers}"));
-        command.envs([("RINGMAIN_USER", "root"), ("RINGMAIN_PASSWORD_FILE", "password")]);
-        let record = std::fs::File::open(node.files.path().join("record")).unwrap();
-        assert!(command.stdin(record).output().unwrap().status.success());
-    };
-    write_letter(&node, "copy.dead", "named --header __dlq.errors.record.omitted=why");
-    write_letter(&node, "copy.dead", "not,valid");
-    write_letter(&node, "copy.dead", "payroll");
-    node.run(
-        "topic alter copy.dead --unset errors.deadletterqueue.group.enable
+        "backup restore copy.dead --as restored
          user create ann --password-file password
          user create cy --password-file password
-         acl allow --user ann --operation read --topic copy.dead
-         acl allow --user cy --operation read --topic *",
+         acl allow --user ann --operation read --topic copy.dead",
     );
-    node.wait_for_line(&["changed: topic \"copy.dead\" inherits the ACLs of \"payroll\"", "(dead letters)"]);
+    assert_denied(&node, "ann", "topic consume copy.dead -e");
+    node.run("acl allow --user cy --operation read --topic *");
     assert_eq!(readers(&node, "copy.dead"), ["cy"]);
-    assert_eq!(node.log().matches("inherits the ACLs").count(), 1, "{}", node.log());
+    node.wait_for_line(&["changed: topic \"copy.dead\" inherits the ACLs of \"payroll\"", "(dead letters)"]);
+    assert_eq!(readers(&node, "restored"), [""; 0]);
+    node.wait_for_line(&["topic \"restored\" is closed to readers"]);
 
-    // Partitions are recorded as examined at the end of a round, and each later round begins with those that are not.
-    let examine_another = |node: &Served, name: &str| {
-        node.run(&format!("topic create {name}"));
-        write_letter(node, name, "payroll");
-        node.run(&format!("topic alter {name} --set errors.deadletterqueue.group.enable=true"));
-        node.wait_for_line(&[name, "inherits the ACLs"]);
-    };
-    examine_another(&node, "second.dead");
-    node.run("topic create forged.dead");
-    let forged = (0..=100).map(|number| serde_json::json!({ "headers": { "__dlq.errors.topic": format!("t{number}") }, "value": "x" }));
-    node.post("forged.dead", &forged.collect());
-    node.run("topic alter forged.dead --set errors.deadletterqueue.group.enable=true");
-    node.wait_for_line(&["forged.dead", "inherits the ACLs", ".__purged"]);
     node.run("topic alter copy.dead --unset acl.inherit.from");
-    node.restart("");
-    ["third.dead", "fourth.dead"].into_iter().for_each(|name| examine_another(&node, name));
+    node.restart(&flags);
     assert_eq!(readers(&node, "copy.dead"), ["ann", "cy"]);
 }
 

@@ -120,11 +120,10 @@ impl Served {
         self.post(topic, &serde_json::json!({ "value": value }));
     }
 
-    /// Produces a record, or an array of them.
-    pub(super) fn post(&self, topic: &str, records: &serde_json::Value) {
+    pub(super) fn post(&self, topic: &str, record: &serde_json::Value) {
         // root:pencil
         let headers = [("authorization", "Basic cm9vdDpwZW5jaWw="), ("content-type", "application/json")];
-        let body = records.to_string();
+        let body = record.to_string();
         let response =
             self.http().send("POST", &format!("/v1/topics/{topic}/messages"), &headers, body.as_bytes());
         assert!(response.status < 300, "{}", response.text());
