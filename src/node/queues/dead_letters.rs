@@ -62,8 +62,10 @@ impl Queues {
             return None;
         }
         self.protected.retain(|&(source, target)| catalog.by_id(source).and(catalog.by_id(target)).is_some());
-        let line = (!target.inherits_from(source))
-            .then(|| format!("topic {:?} inherits the ACLs of {:?}", target.name, source.name));
+        let line = (!target.inherits_from(source)).then(|| {
+            let names = Vec::from_iter(source.originals().chain([&*source.name])).join(",");
+            format!("topic {:?} inherits the ACLs of {names:?}", target.name)
+        });
         Some((Command::Alter(target.inherit_from(source)), Waiting::DeadLetters(Box::new((letters, line)))))
     }
 
