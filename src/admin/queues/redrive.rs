@@ -51,6 +51,26 @@ impl Topic {
     fn originals(&self) -> impl Iterator<Item = &str> {
         originals::names(self.settings.get(ACL_INHERIT_FROM))
     }
+
+    async fn describe_originals(&self, client: &Client) -> Result<Sources, ClientError> {
+        let mut sources = Sources::new();
+        for name in self.originals() {
+            let topic = match Self::describe(client, name).await {
+                Err(error)
+                    if error.code() == ErrorCode::UnknownTopicOrPartition || error.is_not_permitted() =>
+                {
+                    None
+                }
+                topic => Some(topic?),
+            };
+            sources.insert(name.to_owned(), topic);
+        }
+        Ok(sources)
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.settings.get(ENCRYPTION).is_some_and(|it| it == "on")
+    }
 }
 
 /// The letters to send back.
@@ -100,16 +120,12 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     let limit = |topic: &Topic| topic.settings.get("max.message.bytes")?.parse::<usize>().ok();
     // A batch that is closed at this size fits every topic, whatever its framing adds.
     let batch_bytes = targets.values().filter_map(limit).map(|it| it / 2).fold(BATCH_BYTES_MAX, usize::min);
-    let mut sources = Sources::new();
-    for name in Topic::describe(client, request.dead_letter_topic).await?.originals() {
-        let topic = match Topic::describe(client, name).await {
-            Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition || error.is_not_permitted() => {
-                None
-            }
-            topic => Some(topic?),
-        };
-        sources.insert(name.to_owned(), topic);
-    }
+    let letters_topic = Topic::describe(client, request.dead_letter_topic).await?;
+    let sources = letters_topic.describe_originals(client).await?;
+    let former_names = match request.topic.and_then(|name| targets.get(name)) {
+        Some(topic) => topic.describe_originals(client).await?,
+        None => Sources::new(),
+    };
     let only_group = request.only_this_queue.then_some(request.group);
     let journal = journal_of(request.dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
@@ -163,6 +179,10 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         let mut prefixes = Vec::new();
         if let Some((name, _)) = targets.iter().find(|(_, topic)| Some(&topic.id) == topic_id.as_ref()) {
             origin.topic.clone_from(name);
+        } else if let (None, Some(None), Some(name)) =
+            (&topic_id, former_names.get(&origin.topic), request.topic)
+        {
+            name.clone_into(&mut origin.topic);
         } else if sources
             .get(&origin.topic)
             .and_then(Option::as_ref)
@@ -175,7 +195,9 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             report.already_sent += 1;
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
-        } else if let Some(why) = obstacle(&letter, (&origin, &prefixes), (&sources, &targets), request) {
+        } else if let Some(why) =
+            obstacle(&letter, (&origin, &prefixes), (&letters_topic, &sources, &targets), request)
+        {
             report.skipped += 1;
             if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
                 let (partition, offset) = (origin.partition.get(), origin.offset.get());
@@ -307,6 +329,15 @@ fn may_lack_later_acls(
     })
 }
 
+/// Returns a setting of the dead-letter topic that `target` lacks. The letters of release 0.3.0 do not say whether their topic had it.
+fn possibly_lost(letters_topic: &Topic, target: &Topic, targets: &Targets) -> Option<String> {
+    if letters_topic.is_encrypted() && !target.is_encrypted() {
+        return Some(format!("{ENCRYPTION}=on"));
+    }
+    let is_lacking = |name: &&str| !targets.contains_key(*name) && target.originals().all(|it| it != *name);
+    letters_topic.originals().find(is_lacking).map(|name| format!("{ACL_INHERIT_FROM}={name}"))
+}
+
 async fn read(client: &Client, topic: &str, from: Start) -> Result<Records, ClientError> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_range(topic, from..Start::End).await?;
@@ -332,7 +363,7 @@ fn header(letter: &Record, name: &str) -> Option<String> {
 fn obstacle(
     letter: &Record,
     (origin, prefixes): (&Provenance, &[&str]),
-    (sources, targets): (&Sources, &Targets),
+    (letters_topic, sources, targets): (&Topic, &Sources, &Targets),
     request: &Redrive<'_>,
 ) -> Option<String> {
     let header = |name| header(letter, name);
@@ -368,11 +399,12 @@ fn obstacle(
             "its topic may have been renamed to {source}; --unprotected sends it to this cluster's {}",
             origin.topic
         ))
-    } else if header(dead_letter::ENCRYPTED).is_some() && settings.get(ENCRYPTION).is_none_or(|it| it != "on")
-    {
+    } else if header(dead_letter::ENCRYPTED).is_some() && !target.is_encrypted() {
         Some(format!("it had {ENCRYPTION}=on, {NOT_SHOWN}"))
     } else if !originals::names(inherited.as_ref()).all(is_inherited) {
         inherited.map(|names| format!("it had {ACL_INHERIT_FROM}={names}, {NOT_SHOWN}"))
+    } else if let Some(setting) = possibly_lost(letters_topic, target, targets).filter(|_| id.is_none()) {
+        Some(format!("it may have had {setting}, {NOT_SHOWN}"))
     } else if id.as_ref() != Some(&target.id)
         && may_lack_later_acls(&origin.topic, id.as_ref(), inherited.as_ref(), sources)
     {

@@ -99,6 +99,7 @@ fn dead_letters_are_written_and_read_only_with_the_rights_for_both_topics() {
 
     node.run("group configure review --dead-letter-topic copy.again\ntopic consume copy.dead --queue review -n 1 --ack reject");
     assert_eq!(readers(&node, "copy.again"), ["cy"], "the letters of letters");
+    node.wait_for_line(&["changed: topic \"copy.again\" inherits the ACLs of \"payroll,copy.dead\""]);
 }
 
 #[test]
@@ -159,6 +160,37 @@ fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() 
     assert!(described.contains("encryption=on"), "{described}");
     node.wait_for_line(&["topic \"copy\" created", "acl.inherit.from=\"payroll\""]);
     assert_eq!(readers(&node, "copy"), ["cy"]);
+}
+
+#[test]
+fn letters_that_do_not_state_their_protection_are_redriven_with_that_of_their_dead_letter_topic() {
+    let keys = directory();
+    std::fs::write(keys.path().join("key"), KEY).unwrap();
+    let node = start(&format!("--master-key-file {}", keys.path().join("key").display()));
+    node.run("topic create dead --config encryption=on --config acl.inherit.from=jobs,payroll");
+    node.run("group configure q --dead-letter-topic dead");
+    let fields = [
+        ("topic", "jobs"),
+        ("partition", "0"),
+        ("offset", "0"),
+        ("group", "q"),
+        ("delivery.count", "1"),
+        ("message", "failed"),
+    ];
+    let headers = serde_json::Map::from_iter(
+        fields.map(|(name, value)| (format!("__dlq.errors.{name}"), value.into())),
+    );
+    node.post("dead", &json!({ "value": SECRET, "headers": headers }));
+    for (settings, lacking) in
+        [("", "encryption=on"), (" --config encryption=on", "acl.inherit.from=payroll")]
+    {
+        let report = node
+            .run(&format!("topic create jobs{settings}\ngroup redrive q --topic jobs\ntopic delete jobs"));
+        assert!(report.contains("sent 0") && report.contains(&format!("may have had {lacking}")), "{report}");
+    }
+    node.run("topic create renamed --config encryption=on --config acl.inherit.from=jobs,payroll");
+    let report = node.run("group redrive q --topic renamed");
+    assert!(report.contains("sent 1"), "{report}");
 }
 
 #[test]
