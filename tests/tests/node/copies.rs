@@ -189,6 +189,7 @@ fn letters_that_do_not_state_their_protection_are_redriven_with_that_of_their_de
         assert!(report.contains("sent 0") && report.contains(&format!("may have had {lacking}")), "{report}");
     }
     node.run("topic create renamed --config encryption=on --config acl.inherit.from=jobs,payroll");
+    node.run("topic alter dead --set acl.inherit.from=jobs,payroll,renamed");
     let report = node.run("group redrive q --topic renamed");
     assert!(report.contains("sent 1"), "{report}");
 }
