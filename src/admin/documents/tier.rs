@@ -218,7 +218,7 @@ pub(super) fn tier_problems(stats: &StatsResponse) -> impl Iterator<Item = Strin
             counted(gaps, "place")
         )
     });
-    let letters = counter(stats, "unexamined_letter_partitions").map(|partitions| {
+    let letters = Some(count("unexamined_letter_partitions")).filter(|&it| it > 0).map(|partitions| {
         format!(
             "readers of {} wait until older dead letters have been examined; if that lasts, see the log and `ringmain txn list`",
             counted(partitions, "partition")
