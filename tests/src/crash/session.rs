@@ -114,7 +114,7 @@ impl Session {
 
     fn read(&mut self) -> Result<(), SessionError> {
         let filled = self.received.len();
-        self.received.resize(filled + READ_BYTES, 0);
+        self.received.extend_from_slice(&[0; READ_BYTES]);
         let read = self.socket.read(&mut self.received[filled..]);
         self.received.truncate(filled + *read.as_ref().unwrap_or(&0));
         match read {

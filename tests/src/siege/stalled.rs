@@ -206,7 +206,7 @@ fn half_frame(topic: TopicId) -> Vec<u8> {
     let part = ProducePart { topic, partition: PartitionIndex(0), length };
     let request = ProduceRequest { acks: -1, timeout_ms: 30_000, parts: vec![part] };
     let mut bytes = frame::encode(Api::Produce.number(), false, 0, 1, &request, length).to_vec();
-    bytes.resize(FRAME_BYTES / 2, 0xa5);
+    bytes.extend_from_slice(&vec![0xa5; FRAME_BYTES / 2 - bytes.len()]);
     bytes
 }
 

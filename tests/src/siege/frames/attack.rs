@@ -118,7 +118,7 @@ impl Attack {
                 return Ok(End::Silent);
             }
             let filled = self.received.len();
-            self.received.resize(filled + READ_BYTES, 0);
+            self.received.extend_from_slice(&[0; READ_BYTES]);
             let read = self.socket.read(&mut self.received[filled..]);
             self.received.truncate(filled + *read.as_ref().unwrap_or(&0));
             match read {

@@ -113,7 +113,7 @@ fn oversized(mut bytes: Vec<u8>, dice: &mut Dice) -> Vec<u8> {
     let at = *dice.pick(&LENGTHS_AT);
     bytes[at..at + 4].copy_from_slice(&dice.pick(LENGTHS).to_le_bytes());
     let excess = dice.length(EXCESS_BYTES_MAX);
-    bytes.resize(bytes.len() + excess, dice.number() as u8);
+    bytes.extend_from_slice(&vec![dice.number() as u8; excess]);
     if dice.once_in(2) {
         frame_target::seal(&mut bytes);
     }
