@@ -98,9 +98,14 @@ impl Catalog {
         names.chain(self.trashed().map(|(_, topic)| &*topic.name)).collect()
     }
 
+    /// Returns whether a topic inherits the ACLs of a name.
+    pub fn has_copies(&self, name: &str) -> bool {
+        self.copies.iter().filter_map(|&id| self.by_id(id)).flat_map(Topic::originals).any(|it| it == name)
+    }
+
     /// Returns whether a deny ACL for a name protects copies.
     pub(crate) fn denies_copies(&self, name: &str) -> bool {
-        self.copies.iter().filter_map(|&id| self.by_id(id)).flat_map(Topic::originals).any(|it| it == name)
+        self.has_copies(name)
             && self.permissions().iter().any(|acl| !acl.is_allowed && acl.is_for_topic(name))
     }
 

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::TopicId;
+use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record};
-use crate::config::{SettingsInForce, has_encryption};
+use crate::config::{ACL_INHERIT_FROM, SettingsInForce, has_encryption};
 use crate::controller::{Decided, Refusal, check_name, nodes};
 use crate::level::Level;
 use crate::mirror::MirrorChange;
@@ -24,6 +25,29 @@ impl StorageChange {
             _ => false,
         }
     }
+
+    /// Refuses a copy of records while a node reads only `level`, and would not apply the ACLs of their original.
+    pub fn check_copy(&self, catalog: &Catalog, level: Level) -> Result<(), Refusal> {
+        if level >= Level::COPIES || catalog.permissions().count() == 0 || !self.creates_copy(catalog) {
+            return Ok(());
+        }
+        let message = "a node of an older release would serve these records without the ACLs of their original topic; \
+                       upgrade all nodes first";
+        Err(Refusal { reason: Reason::InvalidRequest, message: message.to_owned() })
+    }
+
+    /// Returns whether the change puts records under a name whose ACLs do not suffice to protect them.
+    fn creates_copy(&self, catalog: &Catalog) -> bool {
+        let inherits = |configs: &[ConfigEntry]| configs.iter().any(|entry| entry.key == ACL_INHERIT_FROM);
+        match self {
+            Self::Undelete { id, name } => catalog.by_id(*id).is_some_and(|topic| topic.name != *name),
+            Self::CreateRestored(topic) => inherits(&topic.configs),
+            Self::Mirror(change) => {
+                matches!(&**change, MirrorChange::Follow { new: Some(new), .. } if inherits(&new.configs))
+            }
+            _ => false,
+        }
+    }
 }
 
 pub(crate) fn decide(
@@ -34,6 +58,7 @@ pub(crate) fn decide(
     let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
     let storage = catalog.storage();
     let needed = if change.creates_encrypted_topic() { Level::SECURITY } else { Level::STORAGE };
+    change.check_copy(catalog, level)?;
     let change = match change {
         StorageChange::Undelete { id, name } => return trash::undelete(catalog, id, name),
         StorageChange::PurgeTrashed { id, at } => return trash::purge(catalog, id, at),

@@ -201,6 +201,12 @@ impl ShardHost {
         if matches!(command, Command::AlterQuota(_)) && self.state.metadata_level() < Level::QUOTAS {
             return self.send_decision(origin, Err(quotas::too_early()), effects);
         }
+        if let Command::Storage(change) = &command
+            && let Err(refusal) = change.check_copy(&self.state.catalog, self.state.metadata_level())
+        {
+            // An older controller would not check this.
+            return self.send_decision(origin, Err(refusal), effects);
+        }
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
         if matches!(command, Command::Settings(_)) && links.version(to.node) < Level::SETTINGS.protocol() {
             return self.send_decision(origin, Err(overrides::too_early()), effects);

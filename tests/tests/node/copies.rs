@@ -103,6 +103,16 @@ fn dead_letters_are_written_and_read_only_with_the_rights_for_both_topics() {
 }
 
 #[test]
+fn the_creator_of_a_namesake_cannot_change_the_readers_of_earlier_copies() {
+    let node = start("");
+    node.run("topic create copy-1\ntopic create dead --config acl.inherit.from=copy-1\ntopic delete copy-1");
+    assert_denied(&node, "bob", "topic create copy-1 --config acl.inherit.from=closed");
+    node.run_as("bob", "topic create copy-1").unwrap();
+    // Tools that copy topics also copy their settings.
+    node.run_as("bob", "topic create copy-2 --config acl.inherit.from=payroll").unwrap();
+}
+
+#[test]
 fn letters_of_an_older_release_are_protected_once_and_before_anybody_reads_them() {
     let bucket = directory();
     let flags = format!("--tier file://{}", bucket.path().display());

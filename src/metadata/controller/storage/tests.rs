@@ -1,5 +1,6 @@
 //! Tests of the metadata for the tier and for restores.
 
+use ringmain_access::permissions::{Acl, AlterAcls};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
@@ -206,4 +207,36 @@ fn a_mirror_creates_an_encrypted_topic_only_once_all_nodes_can_encrypt() {
     assert_eq!(request(&mut catalog, follow.clone()), Err(Reason::Unsupported));
     let change = decide(&catalog, follow, Level::SECURITY).unwrap().1.unwrap();
     assert_eq!((change.level(), change.encode()[2]), (Level::SECURITY, 2), "older releases reject version 2");
+}
+
+#[test]
+fn no_copy_is_made_while_a_node_would_ignore_the_acls_of_its_original() {
+    let (mut catalog, mirror) = (with_topic(&[]), "dr".to_owned());
+    let spec = MirrorSpec { name: mirror.clone(), ..MirrorSpec::default() };
+    let set =
+        MirrorChange::Set { spec, cluster: String::new(), scratch: None, producers_from: ProducerId(0) };
+    request(&mut catalog, StorageChange::Mirror(Box::new(set))).unwrap();
+    request(&mut catalog, StorageChange::Trash { id: TOPIC, at: TimestampMs(1) }).unwrap();
+    let changes = |name: &str, configs: &[(&str, &str)]| {
+        let (id, name, configs) = (TopicId([2; 16]), name.to_owned(), entries(configs));
+        let StorageChange::CreateRestored(topic) = restored(2, &name) else { unreachable!() };
+        let restored = RestoredTopic { configs: configs.clone(), ..topic };
+        let new = Some(NewTopic { name: name.clone(), partitions: 1, replication_factor: 1, configs });
+        let follow = MirrorChange::Follow { mirror: mirror.clone(), id, source: id, at: TimestampMs(0), new };
+        [
+            StorageChange::Undelete { id: TOPIC, name },
+            StorageChange::CreateRestored(restored),
+            StorageChange::Mirror(Box::new(follow)),
+        ]
+    };
+    let accepted = |catalog: &Catalog, changes: [StorageChange; 3], level| {
+        changes.map(|change| decide(catalog, change, level).is_ok())
+    };
+    let copies = || changes("copy", &[(ACL_INHERIT_FROM, "orders")]);
+    assert_eq!(accepted(&catalog, copies(), Level::SETTINGS), [true; 3], "there are no ACLs");
+    let add = vec![Acl::of_membership("ops", "ann")];
+    catalog.apply(&Record::AlterAcls(AlterAcls { add, ..AlterAcls::default() }));
+    assert_eq!(accepted(&catalog, copies(), Level::SETTINGS), [false; 3]);
+    assert_eq!(accepted(&catalog, changes("orders", &[]), Level::SETTINGS), [true; 3]);
+    assert_eq!(accepted(&catalog, copies(), Level::COPIES), [true; 3]);
 }

@@ -54,6 +54,13 @@ fn further_permissions<'a>(catalog: &'a Catalog, command: &'a Command) -> Vec<(O
         Command::Settings(updates) if updates.iter().any(Update::changes_rights) => {
             vec![(Operation::Alter, Resource::CLUSTER)]
         }
+        // The copies of an earlier topic would inherit these names too.
+        Command::Create(create)
+            if create.configs.iter().any(|it| it.key == ACL_INHERIT_FROM)
+                && catalog.has_copies(&create.name) =>
+        {
+            vec![(Operation::Alter, Resource::CLUSTER)]
+        }
         Command::Alter(alter) => {
             let keys = alter.set.iter().map(|entry| &entry.key).chain(&alter.unset);
             let groups = keys.filter_map(|key| group_of_key(&alter.name, key));
