@@ -96,6 +96,8 @@ pub(crate) const STEPS: &[Step] = &[
             "seeds",
             "--test",
             "failback",
+            "--test",
+            "snapshots",
             "--no-fail-fast",
         ],
     ),

@@ -190,6 +190,18 @@ impl fmt::Debug for Secret {
 }
 
 impl Users {
+    /// Returns what to [`set`](Self::set), in order, to create these users. It begins with one that is gone, which only brings the secret.
+    #[doc(hidden)]
+    pub fn steps(&self) -> impl Iterator<Item = (String, User)> {
+        let steps = self.by_name.iter().flat_map(|(name, user)| {
+            let mut earlier = user.clone();
+            let newest = self.newest.get(name).and_then(|mechanism| earlier.logins.remove(mechanism));
+            let earlier = (newest.is_some() && !earlier.logins.is_empty()).then_some(earlier);
+            earlier.into_iter().chain([user.clone()]).map(|user| (name.clone(), user))
+        });
+        [Default::default()].into_iter().chain(steps)
+    }
+
     /// Returns the user with this name.
     pub fn get(&self, name: &str) -> Option<&User> {
         self.by_name.get(name)

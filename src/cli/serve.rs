@@ -140,6 +140,9 @@ pub(super) struct ServeArguments {
     /// Whether log files full of large batches are kept as segments instead of being copied [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
     write_once: Option<String>,
+    /// Size of the metadata changes after which a snapshot replaces them; 0 takes none [default: 256KiB].
+    #[arg(long, value_name = "SIZE", value_parser = checked("storage.metadata_snapshot_bytes"))]
+    metadata_snapshot_bytes: Option<String>,
     /// The keys for topics with encryption=on, one per line, as `openssl rand -base64 32` prints them; the first encrypts.
     #[arg(long, value_name = "FILE", value_parser = checked(MASTER_KEY_FILE.name))]
     master_key_file: Option<String>,
@@ -228,6 +231,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format, log_level: &str) -
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     setup = setup.with_transaction_timeout_max(values.get(TIMEOUT_MAX.name, parse_timeout_max)?);
     setup = setup.with_trash(values.get("topics.trash", ringmain_commands::time::parse_duration)?);
+    setup = setup.with_metadata_snapshots(values.get("storage.metadata_snapshot_bytes", parse_size)?);
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();
         failure_of(&error)
@@ -328,6 +332,7 @@ impl ServeArguments {
             ("storage.group_size", &self.group_size),
             (MASTER_KEY_FILE.name, &self.master_key_file),
             ("storage.write_once", &self.write_once),
+            ("storage.metadata_snapshot_bytes", &self.metadata_snapshot_bytes),
             ("storage.hot_share", &self.hot_share),
             ("storage.scrub_rate", &self.scrub_rate),
             ("storage.scrub_every", &self.scrub_every),

@@ -1,5 +1,7 @@
 //! The `--auth` setting of each node, as recorded in the metadata log. The strictest one is the authentication mode of the whole cluster.
 
+use crate::record::Record;
+use crate::snapshot::format::stored_as;
 use ringmain_access::login::Demand;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
@@ -7,6 +9,11 @@ use ringmain_wire::ids::NodeId;
 /// The nodes whose setting is not `off`. A cluster without authentication has none, and so never writes the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuthSettings(pub(crate) SortedMap<NodeId, Demand>);
+
+stored_as!(AuthSettings, Record, |it| Record::Auth(it.clone()), |it| match it {
+    Record::Auth(auth) => Some(auth),
+    _ => None,
+});
 
 impl AuthSettings {
     /// Returns the authentication mode of the cluster.

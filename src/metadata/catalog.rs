@@ -28,6 +28,8 @@ use super::level::Level;
 use super::mirror_updates::MirrorUpdate;
 use super::restores::Restores;
 use super::runtime_settings::{Overrides, Setting};
+use super::snapshot::format::fields;
+use super::snapshot::{History, Loader};
 
 /// The default replication factor, if the cluster has that many nodes.
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
@@ -71,6 +73,14 @@ pub struct Topic {
     #[doc(hidden)]
     pub placements: Placements,
 }
+
+fields!(
+    Topic {
+        name, id, partitions, replication_factor, wants_replicas, configs, has_group_changes, may_have_old_letters, is_imported,
+        has_later_originals, has_reused_name, unrelated, placements; settings, share_groups
+    },
+    Topic::with_parsed_settings
+);
 
 impl Topic {
     /// Returns the ids of the topic's partitions, in index order.
@@ -132,6 +142,13 @@ impl Topic {
         self.placements.replicas(index)
     }
 
+    fn with_parsed_settings(mut self) -> Self {
+        let entry = |(key, value)| ConfigEntry { key, value };
+        let (configs, has_group_changes) = (core::mem::take(&mut self.configs), self.has_group_changes);
+        self.configure(&Vec::from_iter(configs.into_iter().map(entry)));
+        Self { has_group_changes, ..self }
+    }
+
     fn configure(&mut self, configs: &[ConfigEntry]) {
         self.configs = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
         self.settings = SettingsInForce::of(&self.configs);
@@ -160,6 +177,8 @@ pub(crate) struct LaterName {
     pub(crate) former: Option<String>,
     pub(crate) name: String,
 }
+
+fields!(LaterName { topic, former, name });
 
 /// All topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -192,7 +211,15 @@ pub struct Catalog {
     pub(super) restores: Restores,
     /// The highest level of all applied changes.
     level: Level,
+    pub(super) history: History,
+    /// Set while the log begins beyond what this catalog has applied, and its snapshot has not been read.
+    pub loader: Option<Loader>,
 }
+
+fields!(Catalog {
+    topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
+    users, permissions, quotas, auth, overrides, storage, restores, level, history; loader
+});
 
 impl Catalog {
     /// Looks up a topic by name.
@@ -301,6 +328,17 @@ impl Catalog {
 
     /// Applies a decided change. Changes to a deleted topic are ignored.
     pub fn apply(&mut self, change: &Record) -> PartitionChanges {
+        self.extend_history(change);
+        self.apply_effect(change)
+    }
+
+    /// Returns what the catalog remembers of its log.
+    pub const fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Applies a change that is in the log, or follows from one that is.
+    pub(super) fn apply_effect(&mut self, change: &Record) -> PartitionChanges {
         let mut changes = PartitionChanges::default();
         self.level = self.level.max(change.level());
         match change {
@@ -348,6 +386,7 @@ impl Catalog {
             }
             Record::Storage(change) => changes = self.apply_storage(change.clone()),
             Record::Restore(change) => self.apply_restore(change),
+            Record::Snapshot(_) => {}
             Record::Auth(auth) => self.auth = auth.clone(),
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),

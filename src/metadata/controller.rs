@@ -9,6 +9,7 @@ mod mirror;
 pub mod overrides;
 mod settings;
 pub(crate) mod storage;
+mod topic_ids;
 
 use std::collections::VecDeque;
 
@@ -32,6 +33,7 @@ use ringmain_access::users::AlterUser;
 use ringmain_wire::plural::{agreeing, counted};
 
 use self::settings::{alter, check_config, check_size, for_level, normalized, refuse_config};
+use self::topic_ids::TopicIds;
 use super::catalog::{Catalog, Record, Topic};
 use super::config;
 use super::layout::assignment::Assignment;
@@ -42,6 +44,7 @@ use crate::mirror_updates::MirrorUpdate;
 use crate::offsets_topic::offsets_topic;
 use crate::restores::{self, RestoreChange};
 use crate::runtime_settings::Update;
+use crate::snapshot::{self, Part};
 
 /// The maximum length of a topic name, as in Kafka.
 pub const NAME_BYTES_MAX: usize = 249;
@@ -90,6 +93,8 @@ pub enum Command {
     Restore(RestoreChange),
     /// Change a mirror in a way that [`StorageChange::Mirror`] lacks.
     Mirror(Box<MirrorUpdate>),
+    /// Logs a part of a snapshot that this node has taken.
+    Snapshot(Part),
 }
 
 impl Command {
@@ -107,7 +112,7 @@ impl Command {
             | Self::Settings(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
-            Self::AddPartitions(_) | Self::Delete(_) => false,
+            Self::AddPartitions(_) | Self::Delete(_) | Self::Snapshot(_) => false,
         }
     }
 
@@ -204,8 +209,7 @@ pub enum Step {
 pub struct Controller {
     queue: VecDeque<(Origin, Command)>,
     current: Option<InFlightChange>,
-    seed: u64,
-    ids_generated: u64,
+    topic_ids: TopicIds,
     /// The metadata log level that every node can read.
     level: Level,
     /// The nodes that may be unable to read layout changes.
@@ -232,8 +236,7 @@ impl Controller {
         Self {
             queue: VecDeque::new(),
             current: None,
-            seed,
-            ids_generated: 0,
+            topic_ids: TopicIds::new(seed),
             level: Level::NEWEST,
             outdated: Vec::new(),
             paused_until: None,
@@ -250,6 +253,11 @@ impl Controller {
     /// Returns whether no command is queued or in progress.
     pub fn is_idle(&self) -> bool {
         self.current.is_none() && self.queue.is_empty()
+    }
+
+    /// Returns whether a change is being logged or applied.
+    pub const fn is_changing(&self) -> bool {
+        self.current.is_some()
     }
 
     /// Returns when the next queued command can be decided: immediately, unless the controller is paused.
@@ -365,6 +373,7 @@ impl Controller {
             }
             Command::Mirror(change) => mirror::decide_update(catalog, change, self.level),
             Command::Restore(change) => restores::decide(catalog, change, self.level),
+            Command::Snapshot(part) => snapshot::decide(part, self.level),
             Command::Storage(change) => {
                 // A restore copies ciphertext, and so needs no key.
                 if matches!(change, StorageChange::Mirror(_)) && change.creates_encrypted_topic() {
@@ -456,7 +465,7 @@ impl Controller {
         if validate_only {
             return Ok((Decided::Valid, None));
         }
-        let id = self.make_topic_id();
+        let id = self.topic_ids.generate();
         let change = Record::CreateTopic { id, name, partitions, replication_factor, configs, assignment };
         Ok((Decided::Topic(id), Some(change)))
     }
@@ -465,29 +474,6 @@ impl Controller {
         let message = "encryption=on needs a key; start every node with the same --master-key-file";
         if self.has_master_key { Ok(()) } else { Err(refuse_config(message.to_owned())) }
     }
-
-    /// Generates a UUID (RFC 9562, version 4) that is as random as `seed`.
-    fn make_topic_id(&mut self) -> TopicId {
-        let mut id = [0; 16];
-        for half in id.chunks_exact_mut(8) {
-            self.ids_generated += 1;
-            half.copy_from_slice(
-                &mix(self.seed.wrapping_add(self.ids_generated.wrapping_mul(GOLDEN_GAMMA))).to_le_bytes(),
-            );
-        }
-        id[6] = id[6] & 0x0f | 0x40;
-        id[8] = id[8] & 0x3f | 0x80;
-        TopicId(id)
-    }
-}
-
-const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
-
-/// The output function of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).
-fn mix(state: u64) -> u64 {
-    let state = (state ^ state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let state = (state ^ state >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    state ^ state >> 31
 }
 
 fn add_partitions(

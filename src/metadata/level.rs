@@ -11,9 +11,13 @@ use ringmain_wire::peer::{
     USERS_VERSION, VERSION_MIN,
 };
 
+use crate::snapshot::format::stored_as;
+
 /// A level of the metadata log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(u8);
+
+stored_as!(Level, u8, |it| it.0, |it| Some(Level(it)).filter(|&it| it <= Level::NEWEST));
 
 /// For each level, the first version of the inter-node protocol that reads it.
 const FIRST_PROTOCOL_VERSIONS: [u16; 12] = [
@@ -61,6 +65,8 @@ impl Level {
     pub const RESTORES: Self = Self(11);
     /// Adds topics that inherit ACLs, the settings that apply only to the whole cluster, and further options of mirrors.
     pub const COPIES: Self = Self(11);
+    /// Adds snapshots of the metadata.
+    pub const SNAPSHOTS: Self = Self(11);
     /// The highest level that this release reads.
     pub const NEWEST: Self = Self::RESTORES;
 

@@ -33,6 +33,7 @@ pub mod restores;
 pub mod runtime_settings;
 pub mod share_settings;
 mod share_values;
+pub mod snapshot;
 pub mod storage;
 pub mod timestamps;
 pub mod trash;

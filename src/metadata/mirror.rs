@@ -23,6 +23,7 @@ use crate::config::READ_ONLY;
 use crate::decision::Refusal;
 use crate::mirror_acls::{AclState, CopiedAccess, SourceAccess};
 use crate::mirror_updates::StartKey;
+use crate::snapshot::format::fields;
 use crate::storage::ClusterRestore;
 
 /// The client id with which mirrors connect to their sources.
@@ -92,7 +93,23 @@ pub struct Mirrors {
     pub detached: SortedMap<TopicId, (String, TopicId)>,
     /// The latest of those that have been purged. Backups may still have their records.
     pub purged: VecDeque<PurgedTopic>,
+    /// The parts of a [restore](crate::mirror_updates::MirrorUpdate::Restore) so far.
+    pub(crate) restored_parts: Vec<u8>,
 }
+
+fields!(Mirrors {
+    left_users,
+    by_name,
+    before_promotion,
+    source_access,
+    topics,
+    copied_acls,
+    displaced,
+    promoted_denials,
+    detached,
+    purged,
+    restored_parts
+});
 
 /// A mirrored topic that has been purged.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +121,8 @@ pub struct PurgedTopic {
     /// Its name here, and then those that the source has given it.
     pub names: Vec<String>,
 }
+
+fields!(PurgedTopic { id, mirror, source, names });
 
 /// A mirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -143,6 +162,27 @@ pub struct Mirror {
     pub is_disconnected: bool,
 }
 
+fields!(Mirror {
+    spec,
+    cluster,
+    scratch,
+    is_promoted,
+    is_paused,
+    options,
+    acls,
+    has_only_drills,
+    later_topics,
+    quotas,
+    users,
+    former_users,
+    former_users_at_restore,
+    starts,
+    left_out,
+    returning,
+    deleted,
+    is_disconnected
+});
+
 impl Mirror {
     /// Returns the mirror without its lists.
     pub fn outline(&self) -> Self {
@@ -181,6 +221,18 @@ pub struct MirroredTopic {
     /// Since when a promotion may have made it read-only at the source.
     pub fenced_at: Option<TimestampMs>,
 }
+
+fields!(MirroredTopic {
+    mirror,
+    source,
+    state,
+    current_at,
+    is_first_copy,
+    stopped,
+    promoted,
+    starts,
+    fenced_at
+});
 
 impl Mirrors {
     /// Returns the first offset of a partition that its mirror copies.
@@ -286,7 +338,7 @@ impl Catalog {
                 }
                 (mirror.spec, mirror.cluster, mirror.scratch) = (spec, cluster, scratch);
                 mirror.is_paused = matches!(self.storage.restore, ClusterRestore::Running(_));
-                return self.apply(&Record::ProducerIds { next: producers_from });
+                return self.apply_effect(&Record::ProducerIds { next: producers_from });
             }
             MirrorChange::Follow { mirror, id, source, at, new } => {
                 let (state, stopped, promoted, fenced_at) = Default::default();
@@ -322,7 +374,7 @@ impl Catalog {
                     let namesakes: Vec<TopicId> =
                         self.trashed().filter(|(_, it)| it.name == name).map(|(_, it)| it.id).collect();
                     self.storage.mirrors.displaced.extend(namesakes);
-                    return self.apply(&Record::CreateTopic {
+                    return self.apply_effect(&Record::CreateTopic {
                         id,
                         name,
                         partitions,

@@ -11,6 +11,7 @@ use ringmain_wire::native::permissions::AclEntry;
 use crate::catalog::{Catalog, Topic};
 use crate::mirror::{Mirror, Mirrors, PurgedTopic};
 use crate::mirror_updates::SourceAccessChange;
+use crate::snapshot::format::{fields, stored_as};
 use crate::storage::ClusterRestore;
 
 const PURGED_MAX: usize = 1_000;
@@ -26,6 +27,10 @@ pub enum AclState {
     Removed,
 }
 
+stored_as!(AclState, u8, |&it| it as u8, |it| {
+    [AclState::Pending, AclState::Present, AclState::Removed].get(usize::from(it)).copied()
+});
+
 /// Who may read the source's topics, as far as a mirror that a drill has reversed has copied its revocations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceAccess {
@@ -40,6 +45,8 @@ pub struct SourceAccess {
     /// The denials that the mirror has added here, and the grants that it has removed.
     pub copied: SortedSet<Acl>,
 }
+
+fields!(SourceAccess { acls, topics, users, copied_users, copied });
 
 impl SourceAccess {
     pub(crate) fn apply(&mut self, change: SourceAccessChange) {
@@ -65,6 +72,8 @@ pub(crate) struct CopiedAccess {
     quotas: Quotas,
     users: SortedMap<String, Vec<String>>,
 }
+
+fields!(CopiedAccess { acls, has_only_drills, later_topics, quotas, users });
 
 impl CopiedAccess {
     pub(crate) fn of(mirror: &Mirror) -> Self {

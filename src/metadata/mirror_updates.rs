@@ -10,6 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, LaterName, PartitionChanges};
 use crate::config::originals::inherit;
 use crate::mirror::{Mirror, MirrorChange};
+use crate::snapshot::format::Field;
 
 /// A change to a mirror, or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -22,8 +23,8 @@ pub enum MirrorUpdate {
     TrackUser { mirror: String, user: String, fingerprints: Vec<String> },
     /// Keeps the drill's mirror `name` from reaching its source. If it does not exist, it gets the source of `of`, and no topics.
     Disconnect { of: String, name: String },
-    /// Adds to a restored mirror's [`later_topics`](Mirror::later_topics).
-    AddLaterTopics { mirror: String, topics: Vec<TopicId> },
+    /// A part of the `size` bytes that encode the mirrors of a backup. With the last part they replace all mirrors.
+    Restore { position: u64, size: u64, bytes: Vec<u8> },
     /// Pauses a mirror that may have been promoted in metadata that is lost.
     Pause(String),
     /// Adds to a mirror's [`left_out`](Mirror::left_out).
@@ -34,8 +35,6 @@ pub enum MirrorUpdate {
     TrackSource { mirror: String, change: SourceAccessChange },
     /// Adds to the [`detached`](crate::mirror::Mirrors::detached) topics: each with the id of its copy at the mirror's source.
     Detach { mirror: String, topics: Vec<(TopicId, TopicId)> },
-    /// Adds to a restored mirror's [`deleted`](Mirror::deleted) topics.
-    AddDeletedTopics { mirror: String, topics: Vec<(TopicId, TopicId)> },
     /// Takes a restored topic out of a mirror's [`later_topics`](Mirror::later_topics).
     RemoveLaterTopic { mirror: String, topic: TopicId },
 }
@@ -76,30 +75,6 @@ impl Definition {
     pub fn change(&self) -> MirrorChange {
         let Self { spec, cluster, scratch, producers_from, .. } = self.clone();
         MirrorChange::Set { spec, cluster, scratch, producers_from }
-    }
-}
-
-impl MirrorUpdate {
-    /// Prepares the update for a cluster that is being restored to `backup`. Returns false if it is not needed.
-    pub fn adapt_to_restore(&mut self, backup: &Catalog) -> bool {
-        if let Self::Set(definition) = self {
-            // A topic may have been deleted and copied in full since.
-            let is_in_force = |(key, starts): &(StartKey, Vec<Offset>)| {
-                let topic = backup.by_name(&key.0).and_then(|topic| backup.mirrors().topics.get(&topic.id));
-                topic.is_some_and(|topic| topic.starts == *starts)
-            };
-            definition.starts.retain(is_in_force);
-        }
-        !matches!(
-            self,
-            Self::Fence(..)
-                | Self::AddLaterTopics { .. }
-                | Self::RemoveLaterTopic { .. }
-                | Self::LeaveOut { .. }
-                | Self::Detach { .. }
-                | Self::AddDeletedTopics { .. }
-                | Self::Pause(_)
-        )
     }
 }
 
@@ -149,14 +124,17 @@ impl Catalog {
                 mirrors.left_users.values_mut().for_each(|left| drop(left.remove(&user)));
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.track_user(user, fingerprints));
             }
-            MirrorUpdate::AddLaterTopics { mirror, topics } => {
-                mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.later_topics.extend(topics));
+            MirrorUpdate::Restore { position, size, bytes } => {
+                mirrors.restored_parts.truncate(position as usize);
+                mirrors.restored_parts.extend(bytes);
+                if mirrors.restored_parts.len() as u64 == size
+                    && let Some(restored) = Field::decode(&mirrors.restored_parts)
+                {
+                    *mirrors = restored;
+                }
             }
             MirrorUpdate::RemoveLaterTopic { mirror, topic } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| _ = mirror.later_topics.remove(&topic));
-            }
-            MirrorUpdate::AddDeletedTopics { mirror, topics } => {
-                mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.deleted.extend(topics));
             }
             MirrorUpdate::LeaveOut { mirror, topics } => {
                 mirrors.by_name.entry(mirror).and_modify(|mirror| mirror.left_out.extend(topics));

@@ -23,6 +23,7 @@ use crate::level::Level;
 use crate::mirror_updates::MirrorUpdate;
 use crate::restores::RestoreChange;
 use crate::runtime_settings::Update;
+use crate::snapshot::Part;
 use crate::storage::StorageChange;
 
 /// A record of the metadata log: a change that the controller has decided on.
@@ -119,6 +120,8 @@ pub enum Record {
     Restore(RestoreChange),
     /// Changes a mirror in a way that [`StorageChange::Mirror`] lacks.
     Mirror(Box<MirrorUpdate>),
+    /// A part of a [snapshot](crate::snapshot).
+    Snapshot(Part),
 }
 
 /// The body of [`MEMBERS`].
@@ -187,6 +190,7 @@ formats! {
     ASSIGNED = [KINDS, 12, 1], ASSIGNMENTS;
     RESTORE = [KINDS, 13, 1], RESTORES;
     MIRROR = [KINDS, 14, 1], COPIES;
+    SNAPSHOT = [KINDS, 15, 1], SNAPSHOTS;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -257,6 +261,7 @@ impl Record {
             Self::Storage(_) => STORAGE,
             Self::Restore(_) => RESTORE,
             Self::Mirror(_) => MIRROR,
+            Self::Snapshot(_) => SNAPSHOT,
         }
     }
 
@@ -298,6 +303,7 @@ impl Record {
             Self::Storage(change) => archive(&change),
             Self::Restore(change) => archive(&change),
             Self::Mirror(change) => archive(&change),
+            Self::Snapshot(part) => archive(&part),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
                 archive(&MembersChange { cluster, founder, members })
@@ -335,6 +341,7 @@ impl Record {
             LAYOUT => Self::Layout(read(body)?),
             STORAGE | STORAGE_WITH_ENCRYPTION => Self::Storage(read(body)?),
             MIRROR => Self::Mirror(read(body)?),
+            SNAPSHOT => Self::Snapshot(read(body)?),
             RESTORE => Self::Restore(read(body)?),
             _ => read::<TopicRecord>(body)?.into(),
         })

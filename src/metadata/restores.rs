@@ -15,6 +15,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, Record, Topic};
 use crate::decision::{Decided, Refusal};
 use crate::level::Level;
+use crate::snapshot::format::fields;
 use crate::storage::{Hidden, StorageChange};
 
 /// How long after a partition has resumed a consumer may still commit for the records that were lost.
@@ -51,6 +52,8 @@ pub enum RestoreChange {
     SetLettersExamined(Vec<PartitionId>),
     /// Records that a topic, which is about to be restored, may have such letters.
     RememberOldLetters(TopicId),
+    /// The changes in the later backup of this time have been [adopted](crate::adoption).
+    SetAdopted(TimestampMs),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -71,6 +74,8 @@ pub struct Gap {
     pub is_acknowledged: bool,
 }
 
+fields!(Gap { offsets, is_acknowledged });
+
 /// An occasion on which a partition has resumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Resumed {
@@ -79,6 +84,8 @@ struct Resumed {
     /// The first epoch afterwards, once that is known.
     epoch: LeaderEpoch,
 }
+
+fields!(Resumed { at, end, epoch });
 
 /// The part of the [`Catalog`] that [`RestoreChange`]s build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -102,7 +109,25 @@ pub struct Restores {
     disks: SortedMap<PartitionId, ReplicaId>,
     /// See [`RestoreChange::ReplaceDisk`].
     empty_disks: SortedSet<ReplicaId>,
+    /// See [`RestoreChange::SetAdopted`].
+    pub adopted_at: Option<TimestampMs>,
 }
+
+fields!(Restores {
+    accepts_gaps,
+    gaps,
+    resuming,
+    uncompared,
+    examined_letters,
+    old_letters,
+    holds,
+    reserved_ends,
+    resumed,
+    last_resumed_at,
+    disks,
+    empty_disks,
+    adopted_at
+});
 
 impl Restores {
     /// Returns what an unreplicated partition adds to its node's leader epoch.
@@ -201,6 +226,7 @@ impl Restores {
             RestoreChange::RememberEncrypted(_)
             | RestoreChange::RememberReusedNames(_)
             | RestoreChange::Adopt(_) => {}
+            RestoreChange::SetAdopted(at) => self.adopted_at = Some(at),
             RestoreChange::RememberOldLetters(topic) => drop(self.old_letters.insert(topic)),
             RestoreChange::SetLettersExamined(ref ids) => self.examined_letters.extend(ids.iter().copied()),
             RestoreChange::SetUncompared(ref ends) => {
@@ -320,6 +346,7 @@ pub(crate) fn decide(
         | RestoreChange::RememberEncrypted(_)
         | RestoreChange::RememberReusedNames(_)
         | RestoreChange::RememberOldLetters(_)
+        | RestoreChange::SetAdopted(_)
         | RestoreChange::ReplaceDisk { .. }
         | RestoreChange::SetUncompared(_) => true,
         RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {

@@ -1,5 +1,7 @@
 //! Broker settings that can be overridden at runtime, for one node or for the whole cluster.
 
+use crate::record::Record;
+use crate::snapshot::format::stored_as;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::settings::SettingOverride;
@@ -149,6 +151,22 @@ impl Update {
 /// The overrides of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overrides(SortedMap<(Setting, Option<NodeId>), String>);
+
+stored_as!(
+    Overrides,
+    Vec<Record>,
+    |it| {
+        let update = |((setting, node), value)| Update { setting, node, value: Some(value) };
+        it.0.clone().into_iter().map(|entry| Record::Settings(vec![update(entry)])).collect()
+    },
+    |records| {
+        records.iter().try_fold(Overrides::default(), |mut overrides, record| {
+            let Record::Settings(updates) = record else { return None };
+            overrides.apply(updates);
+            Some(overrides)
+        })
+    }
+);
 
 impl Overrides {
     /// Returns the override that is set for exactly this node, or for the cluster.

@@ -10,6 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
+use crate::snapshot::format::{fields, stored_as};
 
 /// A change to [`Storage`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -123,6 +124,16 @@ pub enum Hidden {
     Restoring(RestoreSource),
 }
 
+stored_as!(
+    Hidden,
+    (Option<TimestampMs>, Option<RestoreSource>),
+    |it| match it {
+        Hidden::Trashed(at) => (Some(*at), None),
+        Hidden::Restoring(source) => (None, Some(source.clone())),
+    },
+    |(at, source)| at.map(Hidden::Trashed).or(source.map(Hidden::Restoring))
+);
+
 /// The state of the restore of a whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ClusterRestore {
@@ -134,6 +145,19 @@ pub enum ClusterRestore {
     /// The restore is complete.
     Done,
 }
+
+stored_as!(
+    ClusterRestore,
+    Option<Option<String>>,
+    |it| match it {
+        ClusterRestore::None => None,
+        ClusterRestore::Running(cut) => Some(Some(cut.clone())),
+        ClusterRestore::Done => Some(None),
+    },
+    |it| Some(
+        it.map_or(ClusterRestore::None, |cut| cut.map_or(ClusterRestore::Done, ClusterRestore::Running))
+    )
+);
 
 /// The part of the [`Catalog`] that [`StorageChange`]s build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -153,6 +177,8 @@ pub struct Storage {
     /// The mirrors of other clusters.
     pub mirrors: Mirrors,
 }
+
+fields!(Storage { hidden, tokens, former_tokens, claim, starts, restore, mirrors });
 
 impl Storage {
     /// Returns whether any partition of `topic` has records in the tier.
@@ -262,7 +288,7 @@ impl Catalog {
                     configs.push(ConfigEntry { key: ACL_INHERIT_FROM.to_owned(), value: original.clone() });
                 }
                 // The controller has checked that the name is free.
-                let changes = self.apply(&Record::CreateTopic {
+                let changes = self.apply_effect(&Record::CreateTopic {
                     id,
                     name,
                     partitions,

@@ -1,7 +1,7 @@
 //! Repeats the [changes of a later history](ringmain_metadata::adoption) before any of its records can be read.
 
 use futures_util::lock::Mutex;
-use ringmain_metadata::adoption::{close_topics, missing_changes, plaintext_predecessors};
+use ringmain_metadata::adoption::{Adoption, adopt, close_topics};
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, Record, Topic};
 use ringmain_metadata::config::originals::PURGED_SUFFIX;
@@ -10,9 +10,10 @@ use ringmain_metadata::controller::{AlterTopic, Command};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror_acls;
 use ringmain_metadata::restores::RestoreChange;
+use ringmain_metadata::snapshot::Log;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::batch::Batches;
-use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
+use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use crate::cut::{self, Selected};
 use crate::lineage::Backups;
@@ -53,34 +54,39 @@ pub(crate) async fn adopt_changes(service: &Service, bucket: &Bucket, has_lost_d
 pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Result<()> {
     let bucket = Bucket::read(service, &Backups::of_cluster(service).await?).await?;
     let Some(at) = bucket.latest_at else { return Ok(()) };
+    if service.node.catalog().restores().adopted_at == Some(at) {
+        return Ok(());
+    }
     let (later, own) = (read_later_log(service, &bucket).await?, read_own_log(service).await?);
-    let changes = match &later {
-        Some(later) if own.starts_with(later) && !bucket.is_ahead() => return Ok(()),
-        Some(later) => missing_changes(&own, later),
-        None if has_lost_disk && !bucket.is_ahead() => return Ok(()),
-        // The records would otherwise have to be given up.
-        None => close_topics(&own, at),
-    };
-    let stopped = later.as_ref().map(|later| plaintext_predecessors(&own, later)).unwrap_or_default();
+    let is_continued = |later: &Log| own.catalog().history().continues(later.catalog().history());
+    if !bucket.is_ahead() && later.as_ref().map_or(has_lost_disk, is_continued) {
+        return Ok(());
+    }
+    let adoption = later.and_then(|later| adopt(&own, &later));
+    let is_known = adoption.is_some();
+    // The records would otherwise have to be given up.
+    let closed = || Adoption { changes: close_topics(&own, at), ..Adoption::default() };
+    let Adoption { changes, plaintext_predecessors: stopped } = adoption.unwrap_or_else(closed);
     for change in changes {
         let adoption = RestoreChange::Adopt(change.encode());
         let description = describe(&service.node.catalog(), change);
         service.submit_restore(adoption).await?;
         description.iter().for_each(|it| it.log_as("(adoption)", "changed"));
     }
+    service.submit_restore(RestoreChange::SetAdopted(at)).await?;
     for name in stopped {
         tracing::warn!(
             "topic {name:?} is read-only, because an encrypted one had replaced it; delete it, or unset {READ_ONLY} to go on in plaintext"
         );
     }
     let time = cut::format_time(at);
-    if later.is_some() {
+    if is_known {
         tracing::warn!(
             "users, ACLs and topic settings have the changes up to the backup of {time}; repeat those that were made after it"
         );
     } else {
         tracing::error!(
-            "the later backup of {time} has lost its metadata; repeat later changes of users, ACLs and topic settings"
+            "the later backup of {time} has lost its metadata, or no longer shows what has changed; repeat later changes of users, ACLs and topic settings"
         );
     }
     let is_closed = |topic: &&Topic| topic.originals().any(|name| name.ends_with(PURGED_SUFFIX));
@@ -94,37 +100,26 @@ pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Re
 }
 
 /// Returns the name that keeps a topic of a backup closed, if this cluster may not know the ACLs of its records.
-pub(crate) async fn closing_name(
-    service: &Service,
-    backup: &Selected,
-    catalog: &Catalog,
-    topic: &Topic,
-) -> Result<Option<String>> {
-    let purged = service.node.catalog().purged_name(catalog, topic);
-    if purged.is_some() || !service.node.catalog().has_other_acls_than(catalog) {
-        return Ok(purged);
-    }
-    let mut log = Vec::new();
-    cut_reader::visit_metadata(service.tier()?, backup, |record| log.push(record)).await?;
-    let is_abandoned = !read_own_log(service).await?.starts_with(&log);
-    Ok(is_abandoned.then(|| mirror_acls::closing_name(topic)))
+pub(crate) fn closing_name(service: &Service, catalog: &Catalog, topic: &Topic) -> Option<String> {
+    let own = service.node.catalog();
+    let is_abandoned = || own.has_other_acls_than(catalog) && !own.history().continues(catalog.history());
+    own.purged_name(catalog, topic).or_else(|| is_abandoned().then(|| mirror_acls::closing_name(topic)))
 }
 
 /// Returns the metadata log of the latest backup, unless it is damaged.
-async fn read_later_log(service: &Service, bucket: &Bucket) -> Result<Option<Vec<Record>>> {
+async fn read_later_log(service: &Service, bucket: &Bucket) -> Result<Option<Log>> {
     let Some(cut) = bucket.latest.clone() else { return Ok(None) };
     let backup =
         Selected { key: String::new(), cut, later_tokens: bucket.lost_tokens.iter().copied().collect() };
-    let mut log = Vec::new();
-    match cut_reader::visit_metadata(service.tier()?, &backup, |record| log.push(record)).await {
+    match cut_reader::read_metadata_log(service.tier()?, &backup).await {
         Err(Error::Damaged(_)) => Ok(None),
-        read => read.map(|()| Some(log)),
+        read => read.map(Some),
     }
 }
 
-async fn read_own_log(service: &Service) -> Result<Vec<Record>> {
+async fn read_own_log(service: &Service) -> Result<Log> {
     let status = service.node.statuses(&[PartitionId::METADATA]).await.pop().ok_or_else(upload::deposed)?;
-    let (mut log, mut next) = (Vec::new(), Offset::ZERO);
+    let (mut log, mut next) = (Vec::new(), status.log_start);
     while next < status.high_watermark {
         let batches = upload::read_local(service, status, next).await?.pieces.concat();
         cut_reader::visit_records(&batches, |record| {
@@ -133,7 +128,7 @@ async fn read_own_log(service: &Service) -> Result<Vec<Record>> {
         let last = Batches::new(&batches).map_while(Result::ok).last();
         next = last.ok_or_else(upload::deposed)?.0.next_offset();
     }
-    Ok(log)
+    Log::new(status.log_start, log).ok_or_else(upload::deposed)
 }
 
 /// Describes a change that `catalog` does not have yet.

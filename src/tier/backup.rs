@@ -489,6 +489,10 @@ fn apply_report(entry: &mut Entry, report: &Uploaded) -> bool {
         return false;
     }
     let Some((from, _)) = report.offsets.filter(|&(_, end)| end >= entry.end) else { return true };
+    if entry.partition == PartitionId::METADATA && from > entry.start {
+        // The entry may end before the snapshot that has replaced its first records.
+        return false;
+    }
     entry.start = entry.start.max(from).min(entry.end);
     entry.location = Some(report.location);
     entry.end >= report.horizon

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringmain_metadata::catalog::{Catalog, Record};
-use ringmain_metadata::storage::StorageChange;
+use ringmain_metadata::snapshot::Log;
 use ringmain_wire::batch::{Batches, Record as BatchRecord, RecordReader};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId};
@@ -235,29 +235,29 @@ pub(crate) fn decode(record: &BatchRecord<'_>) -> Result<Record> {
         .map_err(|error| Error::Invalid(format!("the backup holds {error}")))
 }
 
-/// Calls `each` with the records of a cut's metadata log.
-pub(crate) async fn visit_metadata(
-    remote: &Remote,
-    backup: &Selected,
-    mut each: impl FnMut(Record),
-) -> Result<()> {
-    visit(remote, backup, PartitionId::METADATA, |record| decode(&record).map(&mut each)).await
+fn metadata_start(backup: &Selected) -> Offset {
+    backup.cut.entry(PartitionId::METADATA).map_or(Offset::ZERO, |entry| entry.start)
 }
 
-/// Replays the metadata log of a cut. Also returns its changes to users, ACLs, quotas and mirrors.
-pub(crate) async fn read_metadata(remote: &Remote, backup: &Selected) -> Result<(Catalog, Vec<Record>)> {
-    let (mut catalog, mut changes) = (Catalog::default(), Vec::new());
-    visit_metadata(remote, backup, |change| {
-        catalog.apply(&change);
-        let is_access =
-            matches!(change, Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterQuota(_));
-        changes.extend(
-            (is_access || matches!(change, Record::Storage(StorageChange::Mirror(_)) | Record::Mirror(_)))
-                .then_some(change),
-        );
+fn lacks_snapshot() -> Error {
+    unusable("its metadata log lacks the snapshot that it begins with")
+}
+
+/// Returns the metadata log of a cut.
+pub(crate) async fn read_metadata_log(remote: &Remote, backup: &Selected) -> Result<Log> {
+    let mut records = Vec::new();
+    visit(remote, backup, PartitionId::METADATA, |record| decode(&record).map(|it| records.push(it))).await?;
+    Log::new(metadata_start(backup), records).ok_or_else(lacks_snapshot)
+}
+
+/// Replays the metadata log of a cut.
+pub(crate) async fn read_metadata(remote: &Remote, backup: &Selected) -> Result<Catalog> {
+    let mut catalog = Catalog::at(metadata_start(backup));
+    visit(remote, backup, PartitionId::METADATA, |record| {
+        catalog.replay(record.timestamp, decode(&record)?).map(drop).map_err(unusable)
     })
     .await?;
-    Ok((catalog, changes))
+    if catalog.loader.is_some() { Err(lacks_snapshot()) } else { Ok(catalog) }
 }
 
 /// Returns the producers whose transactions were committed at the cut, but may still have lacked markers.

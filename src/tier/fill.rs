@@ -149,7 +149,7 @@ pub(crate) async fn backup(service: &Service, key: &str) -> Result<Rc<Backup>> {
         return Ok(Rc::clone(backup));
     }
     let (remote, selected) = (source(service)?, load(service, key).await?);
-    let (catalog, _) = cut_reader::read_metadata(remote, &selected).await?;
+    let catalog = cut_reader::read_metadata(remote, &selected).await?;
     let has_open = selected.cut.entries.iter().any(|entry| !entry.open.is_empty());
     let commits = if has_open {
         cut_reader::read_commits(remote, &selected, &catalog).await?

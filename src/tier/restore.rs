@@ -13,7 +13,7 @@ use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, To
 use ringmain_metadata::config::originals;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::level::Level;
-use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
@@ -183,7 +183,7 @@ async fn drive_cluster_restore(
         selected.filter(|_| service.node.catalog().storage().restore == ClusterRestore::None)
     {
         // A damaged backup must fail before the cluster is bound to it.
-        let (catalog, _) = cut_reader::read_metadata(source, backup).await?;
+        let catalog = cut_reader::read_metadata(source, backup).await?;
         cut_reader::read_commits(source, backup, &catalog).await?;
         if service.settings.restore.as_ref().is_some_and(|settings| !settings.accepts_gaps) {
             check_present(&backup.cut, &catalog, catalog.topics().flat_map(Topic::partition_ids))?;
@@ -196,7 +196,7 @@ async fn drive_cluster_restore(
     let backup = fill::backup(service, &key).await?;
     // It may have a warning about its selection.
     let cut = &selected.filter(|selected| selected.key == key).unwrap_or(&backup.selected).cut;
-    let (catalog, mut changes) = cut_reader::read_metadata(source, &backup.selected).await?;
+    let catalog = cut_reader::read_metadata(source, &backup.selected).await?;
     // Transactions are resolved while the partitions are filled, and all transactional ids are forgotten.
     let mut topics: Vec<&Topic> = catalog.topics().filter(|topic| topic.name != TRANSACTIONS_TOPIC).collect();
     // Coordinators drop the offsets of topics that they do not know, so theirs comes last.
@@ -209,26 +209,7 @@ async fn drive_cluster_restore(
         service.submit(restored_topic(service, &catalog, topic, topic.id, &topic.name, &key, None)).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
-    changes.retain_mut(|change| adapt_mirror_change(&catalog, change));
-    for (name, mirror) in &catalog.mirrors().by_name {
-        let add =
-            |ids: &[TopicId]| MirrorUpdate::AddLaterTopics { mirror: name.clone(), topics: ids.to_vec() };
-        let later: Vec<TopicId> = mirror.later_topics.iter().copied().collect();
-        changes.extend(later.chunks(TOPICS_MAX).map(|ids| Record::Mirror(add(ids).into())));
-        for topics in Vec::from_iter(mirror.deleted.clone()).chunks(NAMES_MAX) {
-            let add = MirrorUpdate::AddDeletedTopics { mirror: name.clone(), topics: topics.to_vec() };
-            changes.push(Record::Mirror(add.into()));
-        }
-        for topics in Vec::from_iter(mirror.left_out.iter().cloned()).chunks(NAMES_MAX) {
-            changes.push(Record::Mirror(
-                MirrorUpdate::LeaveOut { mirror: name.clone(), topics: topics.to_vec() }.into(),
-            ));
-        }
-    }
-    for (&id, (mirror, source)) in &catalog.mirrors().detached {
-        let detach = MirrorUpdate::Detach { mirror: mirror.clone(), topics: vec![(id, *source)] };
-        changes.extend(catalog.visible(id).map(|_| Record::Mirror(detach.into())));
-    }
+    let mut changes = catalog.restore_records();
     changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
     // The nodes are others, so only the overrides for all of them apply.
     let overrides = catalog.overrides().list().into_iter().filter(|it| it.node.is_none());
@@ -236,18 +217,8 @@ async fn drive_cluster_restore(
         overrides.filter_map(|it| Update::new(None, &it.key, it.value.as_deref()).ok()).collect();
     let settings = (!overrides.is_empty()).then_some(overrides);
     changes.extend(settings.clone().map(Record::Settings));
-    let is_replaced = |name: &&str| {
-        changes.iter().any(|it| matches!(it, Record::SetUser { name: user, .. } if user == *name))
-    };
-    let replaced: Vec<String> = service
-        .node
-        .catalog()
-        .users()
-        .iter()
-        .map(|(name, _)| name)
-        .filter(is_replaced)
-        .map(str::to_owned)
-        .collect();
+    let is_replaced = |name: &&str| service.node.catalog().users().get(name).is_some();
+    let replaced = Vec::from_iter(catalog.users().iter().map(|(name, _)| name).filter(is_replaced));
     for change in &changes {
         service.submit(StorageChange::Replay(change.encode())).await?;
     }
@@ -258,12 +229,8 @@ async fn drive_cluster_restore(
         service.submit_restore(RestoreChange::RememberReusedNames(topics.to_vec())).await?;
     }
     for name in replaced {
-        let state = if catalog.users().get(&name).is_some() {
-            "replaced by that of the backup"
-        } else {
-            "deleted, as in the backup"
-        };
-        Description::new(format!("user {name:?} {state}")).log_as("(restore)", "changed");
+        Description::new(format!("user {name:?} replaced by that of the backup"))
+            .log_as("(restore)", "changed");
     }
     let (users, acls) = (catalog.users().count(), catalog.permissions().count());
     Description::new(format!("{users} users and {acls} ACLs restored from the backup of {time}"))
@@ -326,24 +293,6 @@ async fn drive_cluster_restore(
         );
     }
     Ok(())
-}
-
-/// Prepares a change of the backup's mirrors for a cluster that has all topics already. Returns false if it is not needed.
-fn adapt_mirror_change(catalog: &Catalog, change: &mut Record) -> bool {
-    let change = match change {
-        Record::Storage(StorageChange::Mirror(change)) => change,
-        Record::Mirror(update) => return update.adapt_to_restore(catalog),
-        _ => return true,
-    };
-    match &mut **change {
-        MirrorChange::Follow { id, at, new, .. } => {
-            let Some(topic) = catalog.mirrors().topics.get(id) else { return false };
-            (*at, *new) = (topic.current_at, None);
-            true
-        }
-        MirrorChange::SetCurrent(..) => false,
-        _ => true,
-    }
 }
 
 /// Fails if any of `partitions` could not be backed up at all.
@@ -541,7 +490,7 @@ pub(crate) async fn restore_topic(
     }
     if running.is_none() {
         dead_letters::prepare_restore(service, &backup.catalog, source, id).await?;
-        let closing_name = adoption::closing_name(service, &backup.selected, &backup.catalog, source).await?;
+        let closing_name = adoption::closing_name(service, &backup.catalog, source);
         let change = restored_topic(service, &backup.catalog, source, id, name, &key, closing_name);
         let description = Command::Storage(change.clone()).describe(&service.node.catalog());
         service.submit(change).await?;

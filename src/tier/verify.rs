@@ -94,7 +94,7 @@ pub(crate) async fn verify(
     }
     let catalog = match cut_reader::read_metadata(remote, backup).await {
         Err(Error::Damaged(_) | Error::Invalid(_)) => names(),
-        read => read?.0,
+        read => read?,
     };
     let describe = |id, offsets, problem| cut_reader::describe_loss(&catalog.name_of(id), offsets, problem);
     report.problems = losses

@@ -198,14 +198,21 @@ impl Replicas {
     }
 
     /// Returns whether following this message would truncate records that this replica knows to be committed. That means the others have
-    /// continued without it, from another replica's log.
+    /// continued without it, from another replica's log. So does a restart from a recovery that it has not taken part in.
     pub fn would_truncate_committed(&self, message: &Message<&[u8]>, store: &Store) -> bool {
-        let Body::Append(append) = &message.body else { return false };
         let id = message.partition;
         let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
         };
-        let diverges_at = divergence_point(partition.shape(), append);
+        let shape = partition.shape();
+        let diverges_at = match &message.body {
+            Body::Append(append) => divergence_point(shape, append),
+            Body::Restart(_) => {
+                let generation = shape.end_position().epoch.recovery_generation();
+                (generation < message.epoch.recovery_generation()).then_some(shape.start)
+            }
+            _ => None,
+        };
         message.epoch >= replica.epoch && diverges_at.is_some_and(|at| at.offset < partition.high_watermark())
     }
 
@@ -256,7 +263,8 @@ pub(super) fn apply_leader_offsets(
     store: &mut Store,
 ) {
     store.commit(id, append.high_watermark.min(proven.offset));
-    if let Some(partition) = store.partition(id)
+    // The metadata log must begin with a snapshot that it has in full, so each node truncates its own.
+    if let Some(partition) = store.partition(id).filter(|_| id != PartitionId::METADATA)
         && append.log_start > partition.log_start_logged()
         && append.log_start <= partition.high_watermark()
     {

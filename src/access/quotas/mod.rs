@@ -132,6 +132,23 @@ pub struct Quotas {
 }
 
 impl Quotas {
+    /// Returns the changes that set these quotas.
+    #[doc(hidden)]
+    pub fn changes(&self) -> impl Iterator<Item = AlterQuota> {
+        self.limits.iter().map(|(entity, limits)| {
+            let request_percentage = self.percentages.get(entity).map(|&rate| Percentage(Some(rate)));
+            let limits = limits.iter().map(|(&key, &rate)| (key, Some(rate))).collect();
+            AlterQuota { entity: Entity { request_percentage, ..entity.clone() }, limits }
+        })
+    }
+
+    /// Replaces the [edition](Self::edition).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_edition(self, edition: u64) -> Self {
+        Self { edition, ..self }
+    }
+
     /// Returns whether no quota is set.
     pub fn is_empty(&self) -> bool {
         self.limits.is_empty()

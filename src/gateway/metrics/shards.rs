@@ -265,6 +265,8 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "tier_resuming_partitions",
         "Partitions that are closed until they have their records back from the bucket.",
     ),
+    ("metadata_log_start", "metadata_log_start", "Offset of the snapshot that the metadata log begins with."),
+    ("metadata_log_end", "metadata_log_end", "Offset of the next record of the metadata log."),
     (
         "restore_gaps",
         "restore_gaps",

@@ -55,6 +55,7 @@ pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
         replaces_all,
     };
     Ok(Forwarded::Topics(match command {
+        Command::Snapshot(_) => return Err(crate::snapshot::deposed()),
         Command::AlterUser(alter) => return Ok(Forwarded::User(alter)),
         Command::AlterAcls(alter) => return Ok(Forwarded::Acls(alter)),
         Command::AlterQuota(alter) => return Ok(Forwarded::Quota(alter)),

@@ -58,13 +58,12 @@ pub(super) fn decide_update(
         }
         MirrorUpdate::TrackUser { .. }
         | MirrorUpdate::Fence(..)
-        | MirrorUpdate::AddLaterTopics { .. }
+        | MirrorUpdate::Restore { .. }
         | MirrorUpdate::RemoveLaterTopic { .. }
         | MirrorUpdate::LeaveOut { .. }
         | MirrorUpdate::Inherit { .. }
         | MirrorUpdate::TrackSource { .. }
         | MirrorUpdate::Detach { .. }
-        | MirrorUpdate::AddDeletedTopics { .. }
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

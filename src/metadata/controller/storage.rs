@@ -27,7 +27,7 @@ impl StorageChange {
     }
 
     /// Refuses a copy of records while a node reads only `level`, and would not apply the ACLs of their original.
-    pub fn check_copy(&self, catalog: &Catalog, level: Level) -> Result<(), Refusal> {
+    pub fn check_inheritance(&self, catalog: &Catalog, level: Level) -> Result<(), Refusal> {
         if level >= Level::COPIES || catalog.permissions().count() == 0 || !self.creates_copy(catalog) {
             return Ok(());
         }
@@ -58,7 +58,7 @@ pub(crate) fn decide(
     let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
     let storage = catalog.storage();
     let needed = if change.creates_encrypted_topic() { Level::SECURITY } else { Level::STORAGE };
-    change.check_copy(catalog, level)?;
+    change.check_inheritance(catalog, level)?;
     let change = match change {
         StorageChange::Undelete { id, name } => return trash::undelete(catalog, id, name),
         StorageChange::PurgeTrashed { id, at } => return trash::purge(catalog, id, at),

@@ -8,6 +8,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 
 use crate::catalog::Catalog;
+use crate::snapshot::format::fields;
 
 /// The state built from the two records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +16,8 @@ pub(crate) struct Availability {
     pub(crate) unavailable: Vec<NodeId>,
     pub(crate) protocols: SortedMap<NodeId, u16>,
 }
+
+fields!(Availability { unavailable, protocols });
 
 impl Availability {
     /// Forgets a node that has left. The next node with its id may run a different release.

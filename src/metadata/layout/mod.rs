@@ -34,6 +34,7 @@ pub(crate) use placements::{Placed, Placements};
 use self::availability::Availability;
 use super::catalog::Catalog;
 use super::level::Level;
+use crate::snapshot::format::fields;
 
 /// The catalog's state about nodes and moves. The placement of partitions is stored with each topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,6 +60,22 @@ pub struct Layout {
     former_disks: usize,
     pub(crate) availability: Availability,
 }
+
+fields!(Layout {
+    edition,
+    sites,
+    joined,
+    leaving,
+    former,
+    voters,
+    moving,
+    throttle,
+    rates,
+    placed,
+    recoveries,
+    former_disks,
+    availability
+});
 
 impl Layout {
     /// Returns the version of the layout, which is incremented on every change.

@@ -6,6 +6,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex};
 
 use super::Step;
+use crate::snapshot::format::fields;
 
 /// The placement of one topic's partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,6 +56,12 @@ struct ReplicaAssignment {
     /// The layout edition that assigned the replica, or 0 for the initial placement.
     since: u64,
 }
+
+fields!(Placements { first, moved });
+fields!(ReplicaLists { width, replicas });
+fields!(Placed { settled, moving, sole_replica, serial, edition, permit, fence });
+fields!(Moving { target, superseded, was_permitted });
+fields!(ReplicaAssignment { node, since });
 
 fn nodes_of<'a>(assignments: impl IntoIterator<Item = &'a ReplicaAssignment>) -> Vec<NodeId> {
     assignments.into_iter().map(|slot| slot.node).collect()

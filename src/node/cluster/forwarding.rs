@@ -202,7 +202,7 @@ impl ShardHost {
             return self.send_decision(origin, Err(quotas::too_early()), effects);
         }
         if let Command::Storage(change) = &command
-            && let Err(refusal) = change.check_copy(&self.state.catalog, self.state.metadata_level())
+            && let Err(refusal) = change.check_inheritance(&self.state.catalog, self.state.metadata_level())
         {
             // An older controller would not check this.
             return self.send_decision(origin, Err(refusal), effects);
@@ -396,7 +396,7 @@ impl ShardState {
     /// Whether this node is the controller. It is not until it knows the cluster's members.
     pub(crate) fn is_controller(&self) -> bool {
         let leads = self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.leads(PartitionId::METADATA));
-        leads && (self.cluster.is_none() || self.catalog.cluster().is_some())
+        leads && (self.cluster.is_none() || self.catalog.cluster().is_some() && self.catalog.loader.is_none())
     }
 
     /// Returns the controller if it is another node and reachable. An unreachable one is soon replaced.

@@ -277,7 +277,7 @@ impl ShardState {
             cluster.is_changing = false;
             return;
         }
-        if cluster.is_changing {
+        if cluster.is_changing || log.is_some_and(|log| cluster.applied < log.log_start()) {
             return;
         }
         let Some(members) = founding.members(self.catalog.members()) else { return };

@@ -234,16 +234,6 @@ impl ShardState {
         let nodes = self.links.iter().flat_map(|links| links.status());
         nodes.filter(|node| node.connected == 0).count() as u64
     }
-
-    /// Records that this shard has applied all decisions from before it heard from the controller.
-    pub(crate) fn note_current(&mut self) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.leaders.note_current();
-            for (id, leader) in cluster.held_back.take().into_iter().flatten() {
-                cluster.replicas.prompt_leader_resend(id, leader);
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ impl ShardHost {
         let is_reachable =
             |member: &ReplicaId| member.node == cluster.me.node || cluster.replicas.is_heard(member.node);
         let members = self.state.catalog.members();
-        if members.is_empty() || !members.iter().all(is_reachable) {
+        if members.is_empty() || self.state.catalog.loader.is_some() || !members.iter().all(is_reachable) {
             return;
         }
         if !founding.is_sole_survivor(members) {

@@ -2,6 +2,7 @@
 
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Decision, Origin};
+use ringmain_metadata::snapshot::Loader;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::store::ProduceOutcome;
@@ -9,7 +10,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wal::state::Voters;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader};
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::Cluster;
 use super::grants::is_revocation;
@@ -18,6 +19,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::metadata::messages::MetadataMessage;
+use crate::metadata::snapshots;
 
 /// Changes are small and never compressed.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
@@ -45,7 +47,9 @@ impl ShardHost {
             && is_first
             && let Some(log) = log
         {
-            (cluster.applied, cluster.logged) = (log.high_watermark(), log.high_watermark());
+            if self.state.catalog.loader.is_none() {
+                (cluster.applied, cluster.logged) = (log.high_watermark(), log.high_watermark());
+            }
             // Any change that was applied at startup may be a revocation.
             cluster.grants.revoked = cluster.applied;
             if log.is_replicated() {
@@ -109,36 +113,56 @@ impl ShardHost {
             return;
         };
         let Some(cluster) = &mut self.state.cluster else { return };
-        let upto = upto.min(log.high_watermark());
-        if cluster.applied >= upto {
+        let (loader, start) = (&mut self.state.catalog.loader, log.log_start());
+        if cluster.applied < start && loader.as_ref().is_none_or(|loader| loader.start() != start) {
+            *loader = Some(Loader::new(start));
+        }
+        let (from, upto) =
+            (loader.as_ref().map_or(cluster.applied, Loader::next_offset), upto.min(log.high_watermark()));
+        if from >= upto {
             return;
         }
-        let batches = log.tail().from(cluster.applied).take_while(|batch| batch.next_offset <= upto);
-        let (mut changes, mut applied) = (Vec::new(), cluster.applied);
-        for batch in batches {
-            applied = batch.next_offset;
-            let Ok(mut records) = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX) else { continue };
-            while let Some(Ok(record)) = records.next() {
-                match Record::decode(record.value.unwrap_or_default()) {
-                    Ok(change) => {
-                        if is_revocation(&change) {
-                            cluster.grants.inherit(applied, cluster.now);
-                        }
+        let (mut snapshot, mut changes) = (None, Vec::new());
+        for batch in log.tail().from(from).take_while(|batch| batch.next_offset <= upto) {
+            let mut records = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX);
+            while let Some(Ok(record)) = records.as_mut().ok().and_then(RecordReader::next) {
+                let read = Record::decode(record.value.unwrap_or_default()).and_then(|change| {
+                    let mut revokes = is_revocation(&change) && loader.is_none();
+                    if let Some(loading) = loader {
+                        snapshot = loading.push(record.timestamp, change)?.map(|it| (it, record.timestamp));
+                        revokes = snapshot.is_some();
+                        changes
+                            .extend(loader.take_if(|_| revokes).into_iter().flat_map(Loader::into_records));
+                    } else {
                         changes.push((record.timestamp, change));
                     }
+                    Ok(revokes)
+                });
+                match read {
+                    Ok(true) => cluster.grants.inherit(batch.next_offset, cluster.now),
+                    Ok(false) => {}
                     Err(error) => warn!(
                         "skipped {error} in the metadata log: this node may lack topics or settings; run the release of the other nodes \
                          on it"
                     ),
                 }
             }
+            if loader.is_none() {
+                cluster.applied = batch.next_offset;
+            }
         }
-        cluster.applied = applied;
         cluster.is_changing = false;
-        changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
-        for shard in (1..self.state.identity.shards).filter(|_| !changes.is_empty()) {
-            let line = MetadataMessage::Follow { changes: changes.clone() };
-            self.peers.metadata_outbox.push(ShardId(shard), line);
+        let shards = (1..self.state.identity.shards).map(ShardId);
+        if let Some((snapshot, at)) = snapshot {
+            info!("loaded the snapshot of the cluster's metadata at offset {start}");
+            for shard in shards.clone() {
+                self.peers.metadata_outbox.push(shard, MetadataMessage::Install(snapshot.clone().into(), at));
+            }
+            snapshots::install(self, snapshot, at, effects);
+        }
+        changes.iter().for_each(|(at, change)| self.apply(change, Some(*at), effects));
+        for shard in shards.filter(|_| !changes.is_empty()) {
+            self.peers.metadata_outbox.push(shard, MetadataMessage::Follow { changes: changes.clone() });
         }
         self.poll_metadata_outbox(effects);
         self.deliver_remote_decisions(effects);
@@ -146,7 +170,7 @@ impl ShardHost {
 
     /// On shard 0: notifies all shards once the decisions from before the controller was heard are applied. They receive the notice after
     /// those changes.
-    pub(super) fn poll_caught_up(&mut self) {
+    pub(super) fn poll_caught_up(&mut self, effects: &mut Effects<Mail>) {
         let Some(cluster) = self.state.cluster.as_ref().filter(|cluster| !cluster.leaders.are_current())
         else {
             return;
@@ -158,9 +182,25 @@ impl ShardHost {
         if decided.is_none_or(|decided| cluster.applied < decided) {
             return;
         }
-        self.state.note_current();
+        self.note_current(effects);
         for shard in 1..self.state.identity.shards {
             self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Current);
+        }
+    }
+
+    /// Handles that this shard has applied all that was decided before its node heard from the controller.
+    pub(crate) fn note_current(&mut self, effects: &mut Effects<Mail>) {
+        let ShardState { cluster: Some(cluster), store, catalog, .. } = &mut self.state else { return };
+        cluster.leaders.note_current();
+        for (id, leader) in cluster.held_back.take().into_iter().flatten() {
+            cluster.replicas.prompt_leader_resend(id, leader);
+        }
+        if catalog.history().latest_snapshot().is_some() {
+            // The WAL may have brought back partitions whose deletion is no longer in the metadata log.
+            let is_deleted =
+                |id: &PartitionId| *id != PartitionId::METADATA && catalog.by_id(id.topic).is_none();
+            let deleted = store.partitions().map(Partition::id).filter(is_deleted).collect();
+            self.queue_partition_removal(deleted, effects);
         }
     }
 

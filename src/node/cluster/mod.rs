@@ -351,7 +351,7 @@ impl ShardHost {
         // A request that waits for a change of this node's controller applies that change itself.
         self.handle_store(now, effects);
         self.apply_metadata(Offset(i64::MAX), effects);
-        self.poll_caught_up();
+        self.poll_caught_up(effects);
         self.poll_lease(now, effects);
         if self.state.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
             self.state.log_group_settings();

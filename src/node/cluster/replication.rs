@@ -70,7 +70,9 @@ impl ShardHost {
         if self.state.is_given_up() {
             return;
         }
-        if message.partition == PartitionId::METADATA && matches!(message.body, Body::Append(_)) {
+        if message.partition == PartitionId::METADATA
+            && matches!(message.body, Body::Append(_) | Body::Restart(_))
+        {
             self.state.join();
         }
         if self.abandons_data_for(message) || self.state.ignores_leader_message(message) {

@@ -66,6 +66,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     trash::poll(host, now, effects);
     first_user::poll(host, now.mono, effects);
     host.fail_changes_on_full_disk(now.mono, effects);
+    crate::metadata::snapshots::poll(host, now.mono, effects);
     // The controller decides based on the applied metadata, which may have just changed.
     host.poll_controller(now.wall, effects);
     let before_writes = effects.len();

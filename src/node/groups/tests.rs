@@ -44,7 +44,7 @@ fn create(id: u8, name: &str) -> MetadataRecord {
 
 /// Sets up a shard that is about to coordinate groups, with `record` still being written to the log.
 fn begin(mut host: ShardHost, record: &Record) -> ShardHost {
-    host.apply(&create(1, OFFSETS_TOPIC), &mut Vec::new());
+    host.apply(&create(1, OFFSETS_TOPIC), None, &mut Vec::new());
     write(&mut host, record);
     host
 }
@@ -176,7 +176,7 @@ fn offsets_are_kept_if_the_deletion_time_of_a_same_named_topic_is_unknown() {
         host.state.catalog.apply(&create(2, "orders"));
         // As when a node joins a cluster whose founding node predates cluster support.
         for change in [MetadataRecord::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
-            host.apply_late(&change, TimestampMs(0), &mut Vec::new());
+            host.apply(&change, Some(TimestampMs(0)), &mut Vec::new());
         }
         host.deliver_to_coordinators(Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) });
         begin(host, &record)

@@ -54,7 +54,7 @@ use crate::data::fetch_session::Watcher;
 pub use crate::metadata::first_user::set_first_user;
 use crate::metadata::runtime_settings::RuntimeSettings;
 pub use crate::metadata::runtime_settings::{LogControl, restore_runtime_settings};
-pub use crate::metadata::trash::enable_trash;
+pub use crate::metadata::set_metadata_retention;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
@@ -226,6 +226,7 @@ impl ShardHost {
                 adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),
                 purger: Purger::default(),
+                snapshots: Default::default(),
             },
             data: DataPath {
                 congestion: Congestion::default(),

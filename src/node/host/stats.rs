@@ -328,7 +328,10 @@ impl ShardHost {
         let services = self.state.services.as_deref().filter(|_| self.state.identity.shard == ShardId(0));
         let counters =
             counters.into_iter().chain(services.into_iter().flat_map(|it| it.counters(&self.state.catalog)));
-        let counters = counters.chain(self.data.queues.counters());
+        let log = self.state.store.partition(PartitionId::METADATA).into_iter();
+        let log = log.flat_map(|it| [("metadata_log_start", it.log_start()), ("metadata_log_end", it.end())]);
+        let log = log.map(|(name, offset)| (name, offset.get().unsigned_abs()));
+        let counters = counters.chain(log).chain(self.data.queues.counters());
         let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
         counters
             .chain(heat_counters(self))

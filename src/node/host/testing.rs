@@ -204,7 +204,7 @@ impl TestNode {
     pub(crate) fn apply(&mut self, change: &Record) {
         for shard in 0..self.shards.len() {
             let mut effects = Vec::new();
-            self.shards[shard].apply(change, &mut effects);
+            self.shards[shard].apply(change, None, &mut effects);
             self.carry(shard, effects);
         }
         self.settle();

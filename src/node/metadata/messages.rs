@@ -1,7 +1,7 @@
 //! Cross-shard messages about topics and partition leaders. They are batched in envelopes, because when a node is lost, one shard learns of
 //! thousands of new leaders one by one while another shard may be busy.
 
-use ringmain_metadata::catalog::Record;
+use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::Decision;
 use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
@@ -30,6 +30,8 @@ pub enum MetadataMessage {
         /// The changes in order, each with the time at which it was decided.
         changes: Vec<(TimestampMs, Record)>,
     },
+    /// From shard 0: a snapshot of later metadata, and the time at which it was logged.
+    Install(Box<Catalog>, TimestampMs),
     /// The response to [`Mail::Command`], sent once every shard knows of the decision.
     Decided {
         /// The request.
@@ -86,11 +88,14 @@ impl ShardHost {
         for message in self.peers.metadata_outbox.open(from, envelope) {
             match message {
                 MetadataMessage::Apply { change } => {
-                    self.apply(&change, effects);
+                    self.apply(&change, None, effects);
                     self.report_applied(effects);
                 }
                 MetadataMessage::Follow { changes } => {
-                    changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
+                    changes.iter().for_each(|(at, change)| self.apply(change, Some(*at), effects));
+                }
+                MetadataMessage::Install(snapshot, at) => {
+                    super::snapshots::install(self, *snapshot, at, effects)
                 }
                 MetadataMessage::Decided { request, decision } => {
                     self.peers.handle_request_completed(from, RequestKind::Request);
@@ -100,7 +105,7 @@ impl ShardHost {
                 MetadataMessage::AbandonData => self.abandon_local_replicas(),
                 MetadataMessage::RollbackDetected => self.refuse_older_copy(),
                 MetadataMessage::AcceptMajorityLoss => self.state.recover_partitions(),
-                MetadataMessage::Current => self.state.note_current(),
+                MetadataMessage::Current => self.note_current(effects),
                 MetadataMessage::Lease(status) => self.handle_lease_status(status, effects),
                 MetadataMessage::Growth(message) => self.handle_growth_mail(now, from, message, effects),
                 MetadataMessage::Relay(message) => self.handle_relay_mail(now, message),

@@ -1,6 +1,7 @@
 //! Runs the controller on shard 0, and applies its changes on every shard.
 //!
-//! `topics` drives commands through the metadata log, `messages` has the messages between shards, and `partition_updates` creates and removes partitions.
+//! `topics` drives commands through the metadata log, `messages` has the messages between shards, and `partition_updates` creates and removes partitions,
+//! and `snapshots` replaces the start of the log.
 
 pub mod assignment;
 pub(crate) mod first_user;
@@ -12,5 +13,16 @@ pub(crate) mod producer_ids;
 pub(crate) mod renames;
 mod revocation;
 pub(crate) mod runtime_settings;
+pub(crate) mod snapshots;
 pub(crate) mod topics;
 pub(crate) mod trash;
+
+use core::time::Duration;
+
+use crate::host::ShardHost;
+
+/// Keeps deleted topics in the trash for `trash`, and takes a snapshot of the metadata after `snapshot_bytes` of changes. Zero, the
+/// default, switches either off.
+pub fn set_metadata_retention(host: &mut ShardHost, trash: Duration, snapshot_bytes: u64) {
+    (host.metadata_work.purger.keep, host.metadata_work.snapshots.bytes) = (trash, snapshot_bytes);
+}

@@ -88,7 +88,7 @@ mod tests {
         });
         node.pass(Duration::ZERO);
         assert_eq!(node.shard(0).store().partitions().count(), before + PARTITIONS);
-        node.shard_mut(0).apply(&Record::DeleteTopic { id }, &mut Vec::new());
+        node.shard_mut(0).apply(&Record::DeleteTopic { id }, None, &mut Vec::new());
         assert!(node.shard(0).catalog().by_id(id).is_none());
         let left = node.shard(0).store().partitions().count() - before;
         assert!((PARTITIONS / 2..PARTITIONS).contains(&left), "{left} are left after one turn");

@@ -5,7 +5,7 @@ use core::ops::Range;
 use std::collections::VecDeque;
 
 use ringmain_coordinators::groups::Allowance;
-use ringmain_metadata::catalog::{Record, Topic};
+use ringmain_metadata::catalog::{Catalog, Record, Topic};
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Mono;
@@ -45,6 +45,15 @@ impl PendingAdjustments {
     fn push(&mut self, topic: TopicId, partitions: Range<u32>, are_new: bool) {
         if !partitions.is_empty() {
             self.left.push_back(PartitionRange { topic, partitions, are_new });
+        }
+    }
+
+    /// Queues all partitions of a `snapshot` that has replaced the catalog `before`.
+    pub(super) fn push_all(&mut self, before: &Catalog, snapshot: &Catalog) {
+        for topic in snapshot.stored_topics() {
+            let known = before.by_id(topic.id).map_or(0, |it| it.partitions);
+            self.push(topic.id, 0..known, false);
+            self.push(topic.id, known..topic.partitions, true);
         }
     }
 

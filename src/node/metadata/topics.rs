@@ -106,6 +106,7 @@ impl ShardHost {
             Some(Waiting::ServiceDecision(reply)) => drop(reply.send(decision)),
             Some(Waiting::DeadLetters(letters)) => self.data.queues.handle_protected(*letters, decision),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
+            Some(Waiting::Snapshot) => self.metadata_work.snapshots.handle_decision(decision.is_ok()),
             Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
             Some(Waiting::FirstUser(name)) => super::first_user::handle_decision(&name, &decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
@@ -169,7 +170,7 @@ impl ShardHost {
                 // First apply what earlier controllers have logged.
                 self.apply_metadata(logged.base_offset, effects);
                 self.state.note_applied(&change, logged.base_offset.plus(1));
-                self.apply(&change, effects);
+                self.apply(&change, None, effects);
                 for shard in 1..shards {
                     let message = MetadataMessage::Apply { change: change.clone() };
                     self.peers.metadata_outbox.push(ShardId(shard), message);
@@ -195,19 +196,10 @@ impl ShardHost {
         self.finish_change(effects);
     }
 
-    /// Applies a decided change to this shard's catalog and partitions.
-    pub(crate) fn apply(&mut self, change: &Record, effects: &mut Effects<Mail>) {
-        self.notify_groups(change, None);
-        self.follow(change, effects);
-    }
-
-    /// Applies a change that this node has read from the cluster's metadata log. `at` is the time at which it was decided.
-    pub(crate) fn apply_late(&mut self, change: &Record, at: TimestampMs, effects: &mut Effects<Mail>) {
-        self.notify_groups(change, Some(at));
-        self.follow(change, effects);
-    }
-
-    fn follow(&mut self, change: &Record, effects: &mut Effects<Mail>) {
+    /// Applies a decided change to this shard's catalog and partitions. One that was read from the cluster's metadata log comes with the
+    /// time `at` which it was decided.
+    pub(crate) fn apply(&mut self, change: &Record, at: Option<TimestampMs>, effects: &mut Effects<Mail>) {
+        self.notify_groups(change, at);
         if self.state.is_given_up() {
             // The change was already in flight when this node gave up its data.
             return;

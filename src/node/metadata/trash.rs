@@ -1,7 +1,5 @@
 //! Connects the trash to the shard: submits the purges that are due, and ends the fetches that wait for a deleted topic.
 
-use core::time::Duration;
-
 use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Command, Decision};
@@ -15,11 +13,6 @@ use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::peers::RequestKind;
 use crate::host::requests::Waiting;
-
-/// Keeps deleted topics in the trash for `keep`. Without this call, or with zero, they are deleted for good.
-pub fn enable_trash(host: &mut ShardHost, keep: Duration) {
-    host.metadata_work.purger.keep = keep;
-}
 
 /// Whether a topic that is deleted now goes to the trash. While a disk is full, it is deleted to free its space.
 pub(super) fn is_in_use(host: &ShardHost) -> bool {

@@ -292,7 +292,7 @@ pub fn is_new(directory: &mut dyn Directory) -> bool {
 }
 
 /// When each partition was created: the leader epoch, and so the generation, of the change that created it. In a cluster, epochs are not
-/// generations of this node, so the partition may date from any generation.
+/// generations of this node, so the partition may date from any generation. So may one in a snapshot.
 type CreatedIn = BTreeMap<PartitionId, LeaderEpoch>;
 
 fn read_catalog(
@@ -307,22 +307,28 @@ fn read_catalog(
     if metadata.is_damaged() || is_blank && segments::has_any_segment(directory)? {
         return Err(BootError::MetadataDamaged);
     }
-    let mut catalog = Catalog::default();
+    let mut catalog = Catalog::at(metadata.log_start());
     let mut created = CreatedIn::new();
     let batches = segments::read_all(directory, metadata)?;
     // Changes that the cluster's replicas have not committed may be discarded. That is resolved once the replicas communicate.
     let committed = metadata.committed_for_certain().unwrap_or(metadata.end());
-    for (base_offset, batch) in batches.iter().filter(|(base_offset, _)| *base_offset < committed) {
+    let committed = metadata.log_start()..committed;
+    for (base_offset, batch) in batches.iter().filter(|(base_offset, _)| committed.contains(base_offset)) {
         let epoch = metadata.epochs().at(*base_offset).unwrap_or_default();
         let mut records =
             RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).map_err(BootError::MetadataBatch)?;
         while let Some(record) = records.next() {
             let record = record.map_err(BootError::MetadataBatch)?;
             let change = Record::decode(record.value.unwrap_or_default()).map_err(BootError::Metadata)?;
-            let changes = catalog.apply(&change);
-            let epoch = if catalog.cluster().is_some() { LeaderEpoch(0) } else { epoch };
-            created.extend(changes.created.into_iter().map(|id| (id, epoch)));
+            let is_snapshot = catalog.loader.is_some();
+            let partitions = catalog.replay(record.timestamp, change).map_err(BootError::Metadata)?;
+            let epoch = if is_snapshot || catalog.cluster().is_some() { LeaderEpoch(0) } else { epoch };
+            created.extend(partitions.into_iter().map(|id| (id, epoch)));
         }
+    }
+    // A replica gets the rest of its snapshot from the leader.
+    if catalog.loader.is_some() && !metadata.is_replicated() {
+        return Err(BootError::MetadataDamaged);
     }
     Ok((catalog, created))
 }
@@ -348,9 +354,9 @@ fn distribute(
         partitions[usize::from(placement::owner(id, shards).get())].push(partition);
     }
     if metadata.is_replicated() {
-        // These belong to topics whose creation the other metadata replicas have yet to confirm.
-        let unconfirmed =
-            recovered.partitions.into_values().filter(|partition| !created.contains_key(&partition.id()));
+        // These belong to topics whose creation the other metadata replicas have yet to confirm, or that were deleted before the snapshot.
+        let is_known = |id: PartitionId| created.contains_key(&id) || catalog.was_deleted(id.topic);
+        let unconfirmed = recovered.partitions.into_values().filter(|partition| !is_known(partition.id()));
         for partition in unconfirmed {
             partitions[usize::from(placement::owner(partition.id(), shards).get())].push(partition);
         }

@@ -193,7 +193,7 @@ impl Membership {
         addresses.extend(members.map(|(node, host, port)| PeerAddress { node, host, port }));
         addresses.retain(|address| address.node != node);
         let is_lost = addresses.is_empty() && !others.is_empty() && !knows_the_way;
-        if is_lost || cluster.is_none() && catalog.cluster().is_some() {
+        if is_lost || cluster.is_none() && (catalog.cluster().is_some() || catalog.loader.is_some()) {
             let nodes =
                 catalog.members().iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(", ");
             let remedy = if is_lost {

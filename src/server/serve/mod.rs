@@ -379,6 +379,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
             groups: group_settings.clone().unwrap_or_default(),
             transaction_timeout_max: setup.transaction_timeout_max,
             trash: setup.trash,
+            metadata_snapshot_bytes: setup.metadata_snapshot_bytes,
             is_upkeep_idle: setup.is_upkeep_idle,
             log: setup.log.clone(),
             first_user: setup.first_user.clone(),

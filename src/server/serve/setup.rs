@@ -32,6 +32,7 @@ pub struct Setup {
     pub(super) groups: Option<GroupSettings>,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    pub(super) metadata_snapshot_bytes: u64,
     /// Whether segments are indexed, scrubbed and compacted at idle priority.
     pub(super) is_upkeep_idle: bool,
     pub(super) log: Option<LogControl>,
@@ -116,6 +117,7 @@ impl Setup {
             groups: None,
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
             trash: ringmain_metadata::trash::KEEP_DEFAULT,
+            metadata_snapshot_bytes: ringmain_metadata::snapshot::BYTES_DEFAULT,
             is_upkeep_idle: true,
             log: None,
             driver: None,
@@ -281,6 +283,12 @@ impl Setup {
     #[must_use]
     pub fn with_trash(self, trash: Duration) -> Self {
         Self { trash, ..self }
+    }
+
+    /// Sets after how many bytes of changes this node, as the controller, takes a snapshot of the metadata. With zero it takes none.
+    #[must_use]
+    pub fn with_metadata_snapshots(self, metadata_snapshot_bytes: u64) -> Self {
+        Self { metadata_snapshot_bytes, ..self }
     }
 
     /// Indexes, scrubs and compacts segments at normal priority. By default that work gets only idle CPU time, of which a busy host may

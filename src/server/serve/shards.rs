@@ -41,6 +41,7 @@ pub(super) struct Shard {
     pub(super) groups: GroupSettings,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    pub(super) metadata_snapshot_bytes: u64,
     pub(super) is_upkeep_idle: bool,
     pub(super) log: Option<ringmain_node::host::LogControl>,
     pub(super) first_user: Option<AlterUser>,
@@ -197,6 +198,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         groups,
         transaction_timeout_max,
         trash,
+        metadata_snapshot_bytes,
         is_upkeep_idle: is_idle,
         log,
         first_user,
@@ -265,7 +267,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));
         host.set_group_settings(groups);
         host.set_transaction_timeout_max(transaction_timeout_max);
-        ringmain_node::host::enable_trash(&mut host, trash);
+        ringmain_node::host::set_metadata_retention(&mut host, trash, metadata_snapshot_bytes);
         ringmain_node::host::set_keyring(&mut host, keyring);
         if let Some(user) = first_user {
             ringmain_node::host::set_first_user(&mut host, user);

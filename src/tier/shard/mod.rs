@@ -90,6 +90,11 @@ impl ShardPort {
         }
     }
 
+    /// Returns whether a backup may still need records of a partition below `offset`.
+    pub fn is_pinned_below(&self, id: PartitionId, offset: Offset) -> bool {
+        self.progress.get(&id).and_then(|progress| progress.pin).is_some_and(|pin| pin.offset < offset)
+    }
+
     /// Returns the first offset of a partition that is not in the bucket, if it is known.
     pub fn uploaded_end(&self, id: PartitionId) -> Option<Offset> {
         self.progress.get(&id)?.uploaded_end

@@ -288,14 +288,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "whether a topic is created when a Kafka client asks for one that does not exist (auto.create.topics.enable)",
         check: |text| parse_bool(text).map(drop),
     },
-    Key {
-        name: "topics.trash",
-        flag: "--trash",
-        unit: "time",
-        default: "1d",
-        what: "how long a deleted topic can be undeleted; 0 deletes topics for good",
-        check: |text| parse_duration(text).map(drop),
-    },
+    metadata::TRASH,
     Key {
         name: "topics.partitions",
         flag: "--topic-partitions",
@@ -410,6 +403,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "throttle a hot partition that shares its shard down to this percentage of its rate; auto only bounds its queue, 100 does neither",
         check: |text| parse_auto(text, ringmain_commands::number::within(1..=100_u8)).map(drop),
     },
+    metadata::SNAPSHOT_BYTES,
     Key {
         name: "storage.scrub_rate",
         flag: "--scrub-rate",

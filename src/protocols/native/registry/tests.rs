@@ -58,7 +58,7 @@ impl Audited {
             &CreateTopicRequest::new("old", 1),
             r#"topic "old" created"#,
         );
-        ringmain_node::host::enable_trash(self.node.shard_mut(0), core::time::Duration::MAX);
+        ringmain_node::host::set_metadata_retention(self.node.shard_mut(0), core::time::Duration::MAX, 0);
         let id = self.node.shard(0).catalog().by_name("old").unwrap().id;
         self.expect(
             Api::DeleteTopic,

@@ -2,7 +2,7 @@ use core::time::Duration;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_metadata::catalog::Record;
-use ringmain_node::host::enable_trash;
+use ringmain_node::host::set_metadata_retention;
 use ringmain_node::host::testing::{TestNode, request};
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{BatchBuilder, Codec};
@@ -32,7 +32,7 @@ struct Client {
 impl Client {
     fn new() -> Self {
         let mut node = TestNode::new(2, |mut host| {
-            enable_trash(&mut host, KEEP);
+            set_metadata_retention(&mut host, KEEP, 0);
             host
         });
         let connection = node.greet(1);

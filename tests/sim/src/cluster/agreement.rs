@@ -67,6 +67,8 @@ pub(super) enum Met {
     LargeTruncation,
     /// A replica was reset to another replica's log start.
     Reset,
+    /// A replica of the metadata log was reset to a snapshot.
+    Snapshot,
     /// A leader was elected while another replica was being filled.
     LeaderWhileFilling,
     /// A leader stepped down while a request was waiting for uncommitted records.
@@ -76,6 +78,10 @@ pub(super) enum Met {
 }
 
 impl Met {
+    /// What enough runs must bring about.
+    pub(super) const CONSEQUENCES: [Self; 5] =
+        [Self::Cut, Self::LargeTruncation, Self::Reset, Self::Snapshot, Self::LeaderWhileFilling];
+
     /// Returns the name used in traces and counters.
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -83,6 +89,7 @@ impl Met {
             Self::Cut => "log cut",
             Self::LargeTruncation => "ten records cut at once",
             Self::Reset => "copy begun anew",
+            Self::Snapshot => "metadata reset to a snapshot",
             Self::LeaderWhileFilling => "leader elected while a copy is filled",
             Self::StepDownWithWaiting => "leader steps down while producers wait",
             Self::OtherVoters => "voters changed",
@@ -236,7 +243,7 @@ impl Agreement {
                 met.push(Met::LargeTruncation);
             }
             if replica.log_start() > before.end {
-                met.push(Met::Reset);
+                met.push(if replica.id() == PartitionId::METADATA { Met::Snapshot } else { Met::Reset });
                 begins = true;
             }
             if before.is_led && !marks.is_led && marks.high_watermark < before.end {

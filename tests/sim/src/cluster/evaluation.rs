@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::replica::position::Position;
 use ringmain_wire::batch::BatchHeader;
@@ -18,6 +19,7 @@ use crate::stored;
 /// topic has batches of its own.
 pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
     let Some(all) = partitions_of_all(nodes) else { return Err(stuck("there is no topic".to_owned())) };
+    compare_catalogs(nodes)?;
     for id in all {
         let replicas: Vec<(usize, &Partition)> = replica_statuses(nodes, id).collect();
         compare_epochs(id, &replicas)?;
@@ -49,6 +51,27 @@ pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
                 );
                 return Err(Violation { invariant: "I4", what });
             }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that there has been a snapshot, and that the shards which have applied the same records have the same catalog, whether or not
+/// they began with one.
+fn compare_catalogs(nodes: &[Node]) -> Step {
+    let shards = nodes.iter().flat_map(|node| &node.shards).map(|shard| shard.host.inner().catalog());
+    let catalogs = Vec::from_iter(shards.filter(|catalog| catalog.cluster().is_some()));
+    let violation = |what: &str| Err(Violation { invariant: "I4", what: what.to_owned() });
+    if catalogs.iter().all(|catalog| catalog.history().latest_snapshot().is_none()) {
+        return violation("no snapshot of the metadata was taken");
+    }
+    let encoded = |catalog: &Catalog| catalog.snapshot(Offset::ZERO, usize::MAX);
+    for (one, other) in catalogs.iter().zip(&catalogs[1..]) {
+        let (first, second) = (one.history(), other.history());
+        if !first.continues(second) && !second.continues(first) {
+            return violation("two catalogs have different histories");
+        } else if first == second && encoded(one) != encoded(other) {
+            return violation("two catalogs with the same history differ");
         }
     }
     Ok(())

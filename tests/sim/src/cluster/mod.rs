@@ -315,7 +315,7 @@ pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
     let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
     let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
     let often = often.chain([deleted_topics::CHECKED, access::REFUSED, access::USER_REFUSED]);
-    let consequences = [Met::Cut, Met::LargeTruncation, Met::Reset, Met::LeaderWhileFilling].map(Met::name);
+    let consequences = Met::CONSEQUENCES.map(Met::name);
     let seldom = consequences.into_iter().chain([
         "topic undeleted",
         "node has stopped",

@@ -17,6 +17,9 @@ use super::identity::Flags;
 use super::node::{SHARD_PORT, Shard};
 use super::plan::{MEMORY_BYTES, Plan};
 
+/// So few that the first changes of every run are replaced by a snapshot, in parts of the smallest size.
+const SNAPSHOT_BYTES: u64 = 128;
+
 /// Creates one shard for each peer port.
 pub(super) fn make(
     booted: Booted,
@@ -79,9 +82,8 @@ pub(super) fn make(
             damaged: damaged.clone(),
             former_logs: former_logs.take(),
         });
-        if plan.has_trash {
-            ringmain_node::host::enable_trash(&mut host, core::time::Duration::MAX);
-        }
+        let trash = if plan.has_trash { core::time::Duration::MAX } else { core::time::Duration::ZERO };
+        ringmain_node::host::set_metadata_retention(&mut host, trash, SNAPSHOT_BYTES);
         if let Some(port) = tier.next() {
             ringmain_node::services::attach(&mut host, port);
         }

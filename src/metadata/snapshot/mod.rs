@@ -1,0 +1,194 @@
+//! Snapshots of the [catalog](Catalog), which replace the start of the metadata log.
+//!
+//! The controller encodes its catalog as of some offset, and appends that to the log in parts, between other changes. So snapshots are
+//! replicated and backed up like any record. A reader that has applied the records before that offset needs none of the parts. Any other
+//! begins at that offset, and [holds back](Loader) the changes until it has all parts. `models/snapshots.rs` checks these rules:
+//!
+//! - A node deletes the records before a snapshot only after its own log durably records all parts as committed. It does not follow its
+//!   leader's log start.
+//! - A node whose log was reset to its leader's start applies nothing, and takes no part in a recovery, until it has loaded the snapshot.
+//!
+//! `format` has the encoding, `history` what a catalog remembers of its log, `schedule` the timing, and `difference` the changes that a
+//! reader has skipped.
+
+mod difference;
+pub(crate) mod format;
+mod history;
+mod schedule;
+#[cfg(test)]
+mod tests;
+
+use ringmain_shard::reason::Reason;
+use ringmain_wire::crc;
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use self::format::Field;
+pub use self::history::History;
+pub use self::schedule::{BYTES_DEFAULT, Schedule};
+use crate::catalog::{Catalog, Record, UnreadableChange};
+use crate::decision::{Decided, Refusal};
+use crate::level::Level;
+
+/// Identifies a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+struct Header {
+    /// It is the result of all records below this offset.
+    offset: Offset,
+    /// The size of those records.
+    covered_bytes: u64,
+    bytes: u64,
+    checksum: u32,
+}
+
+/// A piece of an encoded catalog.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Part {
+    header: Header,
+    position: u64,
+    bytes: Vec<u8>,
+}
+
+/// How far the parts of a snapshot have followed each other. A controller may stop halfway, and its successor begins anew.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Progress(Option<(Header, u64)>);
+
+impl Progress {
+    /// Returns whether `part` begins or continues a snapshot.
+    fn advance(&mut self, part: &Part) -> bool {
+        let follows = part.position == 0 || self.0 == Some((part.header, part.position));
+        if follows {
+            self.0 = Some((part.header, part.position + part.bytes.len() as u64));
+        }
+        follows
+    }
+
+    fn complete(&self) -> Option<Header> {
+        self.0.filter(|(header, position)| *position == header.bytes).map(|(header, _)| header)
+    }
+}
+
+/// Reads a log that begins with a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loader {
+    start: Offset,
+    progress: Progress,
+    bytes: Vec<u8>,
+    held: Vec<(TimestampMs, Record)>,
+}
+
+impl Loader {
+    /// Creates a loader for the log that starts at `start`.
+    pub fn new(start: Offset) -> Self {
+        Self { start, progress: Progress::default(), bytes: Vec::new(), held: Vec::new() }
+    }
+
+    /// Returns the offset of the snapshot.
+    pub const fn start(&self) -> Offset {
+        self.start
+    }
+
+    /// Returns the offset of the next record.
+    pub fn next_offset(&self) -> Offset {
+        Offset(self.start.get() + self.held.len() as i64)
+    }
+
+    /// Takes the next record. Returns the snapshot if that completes it.
+    ///
+    /// # Errors
+    /// Returns an error if the snapshot is malformed.
+    pub fn push(&mut self, at: TimestampMs, record: Record) -> Result<Option<Catalog>, UnreadableChange> {
+        if let Record::Snapshot(part) = &record
+            && part.header.offset == self.start
+            && self.progress.advance(part)
+        {
+            self.bytes.truncate(part.position as usize);
+            self.bytes.extend_from_slice(&part.bytes);
+        }
+        self.held.push((at, record));
+        let Some(header) = self.progress.complete() else { return Ok(None) };
+        let catalog = Catalog::decode(&self.bytes).filter(|_| crc::checksum(&self.bytes) == header.checksum);
+        catalog.map(Some).ok_or(UnreadableChange::Malformed)
+    }
+
+    /// Returns the records that it has taken, with their times. They are to be applied to the snapshot.
+    pub fn into_records(self) -> Vec<(TimestampMs, Record)> {
+        self.held
+    }
+}
+
+impl Catalog {
+    /// Returns the catalog of a reader that begins at the log start `start`.
+    pub fn at(start: Offset) -> Self {
+        let mut catalog = Self::default();
+        catalog.loader = (start > Offset::ZERO).then(|| Loader::new(start));
+        catalog
+    }
+
+    /// Reads the next record of a log that may begin with a snapshot. Returns the partitions that have appeared.
+    ///
+    /// # Errors
+    /// Returns an error if the snapshot is malformed.
+    pub fn replay(&mut self, at: TimestampMs, record: Record) -> Result<Vec<PartitionId>, UnreadableChange> {
+        let Some(loader) = &mut self.loader else { return Ok(self.apply(&record).created) };
+        let Some(snapshot) = loader.push(at, record)? else { return Ok(Vec::new()) };
+        let held = core::mem::replace(self, snapshot).loader.into_iter().flat_map(Loader::into_records);
+        let mut created = Vec::from_iter(self.partitions());
+        held.for_each(|(_, record)| created.extend(self.apply(&record).created));
+        Ok(created)
+    }
+
+    /// Splits a snapshot of this catalog, which has applied the records below `offset`, into parts of `part_bytes`.
+    pub fn snapshot(&self, offset: Offset, part_bytes: usize) -> Vec<Part> {
+        let bytes = self.encode();
+        debug_assert_eq!(Self::decode(&bytes).map(|it| it.encode()).as_ref(), Some(&bytes));
+        let header = Header {
+            offset,
+            covered_bytes: self.history.logged_bytes,
+            bytes: bytes.len() as u64,
+            checksum: crc::checksum(&bytes),
+        };
+        let parts = bytes.chunks(part_bytes).zip((0..bytes.len()).step_by(part_bytes));
+        parts
+            .map(|(bytes, position)| Part { header, position: position as u64, bytes: bytes.to_vec() })
+            .collect()
+    }
+}
+
+/// All that remains of a metadata log.
+#[derive(Clone, Debug, Default)]
+pub struct Log {
+    /// The result of the records that were deleted.
+    pub(crate) snapshot: Catalog,
+    pub(crate) records: Vec<Record>,
+}
+
+impl Log {
+    /// Takes the records from the log start on. Returns `None` if they lack a readable snapshot of what came before.
+    pub fn new(start: Offset, records: Vec<Record>) -> Option<Self> {
+        let Some(mut loader) = Catalog::at(start).loader else {
+            return Some(Self { snapshot: Catalog::default(), records });
+        };
+        let snapshot = records.iter().find_map(|it| loader.push(TimestampMs(0), it.clone()).transpose());
+        Some(Self { snapshot: snapshot?.ok()?, records })
+    }
+
+    /// Returns the catalog at the end of the log.
+    pub fn catalog(&self) -> Catalog {
+        let mut catalog = self.snapshot.clone();
+        self.records.iter().for_each(|record| drop(catalog.apply(record)));
+        catalog
+    }
+}
+
+pub(crate) fn decide(part: Part, level: Level) -> Result<(Decided, Option<Record>), Refusal> {
+    if level < Level::SNAPSHOTS {
+        return Err(crate::restores::too_early());
+    }
+    Ok((Decided::Valid, Some(Record::Snapshot(part))))
+}
+
+/// Returns the error for a part whose node is no longer the controller. Its successor takes a snapshot of its own.
+pub(crate) fn deposed() -> Refusal {
+    Refusal { reason: Reason::NotLeader, message: "the controller changed during a snapshot".to_owned() }
+}

@@ -1,0 +1,89 @@
+//! Decides when the controller takes a snapshot, and when a node deletes the records before one.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::Offset;
+
+use super::Part;
+use crate::catalog::Catalog;
+
+/// The default of `storage.metadata_snapshot_bytes`.
+pub const BYTES_DEFAULT: u64 = 256 << 10;
+/// Other changes wait for at most one part.
+const PART_BYTES_MAX: u64 = 64 << 10;
+const PART_BYTES_MIN: u64 = 1 << 10;
+/// The shortest time between snapshots that only remove a replaced password or key.
+const SECRETS_INTERVAL: Duration = Duration::from_secs(60 * 60);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a replica keeps the records before a snapshot, for others that are a little behind.
+const TRUNCATION_DELAY: Duration = Duration::from_secs(5);
+
+/// The snapshots of one node.
+#[derive(Debug, Default)]
+pub struct Schedule {
+    /// The size of the changes after which a snapshot is due. With zero, none is taken.
+    pub bytes: u64,
+    /// The rest of the snapshot that is being written.
+    parts: VecDeque<Part>,
+    is_part_pending: bool,
+    /// When this node last began a snapshot, or else when it first could have.
+    began: Option<Mono>,
+    has_failed: bool,
+    /// A snapshot, and when this node had applied it.
+    truncation: Option<(Offset, Mono)>,
+}
+
+impl Schedule {
+    /// Returns the next part for the controller, whose `catalog` has applied the records below `applied`.
+    pub fn poll_part(&mut self, now: Mono, catalog: &Catalog, applied: Offset) -> Option<Part> {
+        if self.bytes == 0 || self.is_part_pending {
+            return None;
+        }
+        if self.parts.is_empty() && self.is_due(now, catalog) {
+            self.began = Some(now);
+            self.parts =
+                catalog.snapshot(applied, self.bytes.clamp(PART_BYTES_MIN, PART_BYTES_MAX) as usize).into();
+        }
+        self.is_part_pending = !self.parts.is_empty();
+        self.parts.pop_front()
+    }
+
+    fn is_due(&mut self, now: Mono, catalog: &Catalog) -> bool {
+        let (history, age) = (&catalog.history, now.since(*self.began.get_or_insert(now)));
+        let (covered, size) = history.latest.map_or((0, 0), |it| (it.covered_bytes, it.bytes));
+        // So large snapshots at most double what is written.
+        let is_long = history.logged_bytes - covered >= self.bytes.max(size.saturating_sub(PART_BYTES_MAX));
+        let has_secret = history.secret_replaced_at > covered && age >= SECRETS_INTERVAL;
+        (is_long || has_secret) && (!self.has_failed || age >= RETRY_DELAY)
+    }
+
+    /// Handles the decision on the last part.
+    pub fn handle_decision(&mut self, is_logged: bool) {
+        (self.is_part_pending, self.has_failed) = (false, !is_logged);
+        if !is_logged {
+            self.abandon();
+        }
+    }
+
+    /// Gives up the snapshot that is being written, if any.
+    pub fn abandon(&mut self) {
+        self.parts.clear();
+    }
+
+    /// Returns the offset below which a log that begins at `start` is no longer needed, if that is later.
+    pub fn poll_truncation(
+        &mut self,
+        now: Mono,
+        catalog: &Catalog,
+        start: Offset,
+        is_replicated: bool,
+    ) -> Option<Offset> {
+        let latest = catalog.history.latest_snapshot().map(|offset| (offset, now));
+        let is_ahead = |&(offset, _): &(Offset, Mono)| offset > start;
+        self.truncation = self.truncation.filter(is_ahead).or(latest.filter(is_ahead));
+        let (offset, since) = self.truncation?;
+        (!is_replicated || now >= since + TRUNCATION_DELAY).then_some(offset)
+    }
+}

@@ -1,0 +1,97 @@
+//! Connects [snapshots of the metadata](ringmain_metadata::snapshot) to the shard: writes them, truncates the log, and installs one on a
+//! node that has missed the records before it.
+
+use ringmain_metadata::catalog::{Catalog, Record};
+use ringmain_metadata::controller::{Command, Controller};
+use ringmain_metadata::layout::LayoutChange;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::storage::StorageChange;
+use ringmain_scheduling::timers::Task;
+use ringmain_service::port::CatalogUpdate;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::store::PartitionLimits;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
+
+use super::revocation::revoke;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::host::requests::Waiting;
+
+/// Only whole segments are deleted.
+const SEGMENT_BYTES: u64 = 64 << 10;
+
+/// On shard 0: truncates the metadata log, and has the controller log the next part of a snapshot.
+pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
+    const ID: PartitionId = PartitionId::METADATA;
+    let (state, schedule) = (&mut host.state, &mut host.metadata_work.snapshots);
+    let is_active = state.identity.shard == ShardId(0) && host.life.is_serving();
+    let Some(log) = state.store.partition(ID).filter(|_| is_active) else { return };
+    let (start, committed, is_replicated) =
+        (log.log_start_logged(), log.high_watermark(), log.is_replicated());
+    let applied =
+        state.cluster.as_ref().filter(|_| is_replicated).map_or(committed, |cluster| cluster.applied);
+    // A log that is being refilled may lack the snapshot that the catalog knows of.
+    if let Some(offset) = schedule.poll_truncation(now, &state.catalog, start, is_replicated)
+        && applied <= committed
+        && !state.tier_port().is_some_and(|port| port.is_pinned_below(ID, offset))
+        && (!is_replicated || state.store.log_committed(ID))
+    {
+        state
+            .store
+            .set_limits(ID, PartitionLimits { segment_bytes: SEGMENT_BYTES, ..PartitionLimits::default() });
+        // This fails only while the log is closing, and the next run repeats it.
+        let _ = state.store.move_log_start(ID, offset, None);
+    }
+    // The last space of a disk is for deletions.
+    let is_full = state.store.lacks_disk_space()
+        || state.cluster.as_ref().is_some_and(|cluster| !cluster.replicas.full_disks().is_empty());
+    if !state.is_controller() || is_full || state.metadata_level() < Level::SNAPSHOTS {
+        return schedule.abandon();
+    }
+    if !state.controller.as_ref().is_some_and(Controller::is_changing)
+        && let Some(part) = schedule.poll_part(now, &state.catalog, applied)
+    {
+        let number = host.requests.insert(Waiting::Snapshot);
+        host.send_command(number, Command::Snapshot(part), effects);
+    }
+}
+
+/// Replaces the shard's catalog with a later one, which was logged `at` that time, and acts on the changes between them.
+pub(crate) fn install(host: &mut ShardHost, snapshot: Catalog, at: TimestampMs, effects: &mut Effects<Mail>) {
+    if host.state.is_given_up() {
+        return;
+    }
+    for change in host.state.catalog.changes_upto(&snapshot) {
+        // What is done for a name depends on which topic has had it, so these are applied in order.
+        if matches!(
+            change,
+            Record::DeleteTopic { .. }
+                | Record::Storage(StorageChange::Trash { .. } | StorageChange::Reveal { .. })
+        ) {
+            host.apply(&change, Some(at), effects);
+        } else {
+            host.notify_groups(&change, Some(at));
+            revoke(host, &change, effects);
+        }
+    }
+    let before = core::mem::replace(&mut host.state.catalog, snapshot);
+    let state = &mut host.state;
+    state
+        .service_port()
+        .inspect(|port| port.update_catalog(|| CatalogUpdate::Replace(state.catalog.clone().into())));
+    state.require_catalog_level();
+    super::runtime_settings::apply(state);
+    state.remove_founder_partitions(effects);
+    state.update_desired_replicas();
+    host.metadata_work.adjustments.push_all(&before, &state.catalog);
+    state.timers.wake(Task::PartitionUpdates);
+    state.timers.wake(Task::Unmute);
+    let members = before.members().iter().map(|member| member.node);
+    let departed = Vec::from_iter(members.filter(|&node| !state.catalog.is_member(node)));
+    let moved = Vec::from_iter(state.catalog.partitions().filter(|&id| state.catalog.placed(id).is_some()));
+    for node in departed {
+        host.handle_layout_change(&LayoutChange::Forget(node), Vec::new(), effects);
+    }
+    host.handle_layout_change(&LayoutChange::Describe(Vec::new()), moved, effects);
+}

@@ -1,0 +1,119 @@
+//! Nodes, restores and adoptions that begin with a snapshot of the metadata.
+
+use ringmain_client::blocking::Client;
+use rustix::process::Signal;
+
+use super::cluster::{self, Cluster, wait};
+use super::copies::{mirror_of, readers, start};
+use super::directory;
+use super::restores::run;
+use super::resumes::{copy_disk, empty_disk, recover};
+use super::served::Served;
+use super::tier::{read, write};
+
+/// A snapshot follows every change.
+const EAGER: &str = "--metadata-snapshot-bytes 1";
+
+/// Returns the first offset of a node's metadata log, and its end.
+fn log_range(client: &Client) -> (u64, u64) {
+    let stats = client.stats().unwrap();
+    let counter = |name: &str| stats.shards[0].counters.iter().find(|it| it.name == name).unwrap().value;
+    (counter("metadata_log_start"), counter("metadata_log_end"))
+}
+
+/// Makes changes until these nodes have deleted all metadata records that they have now.
+fn truncate(cluster: &Cluster, nodes: &[usize]) {
+    let clients = Vec::from_iter(nodes.iter().map(|&node| cluster.client(node)));
+    let end = clients.iter().map(|client| log_range(client).1).max().unwrap();
+    cluster::create(&clients[0], &format!("after-{end}"), 1, 2);
+    clients.iter().for_each(|client| drop(wait(|| log_range(client), |&(start, _)| start > end)));
+}
+
+#[test]
+fn lagging_and_wiped_nodes_begin_with_a_snapshot_and_can_recover_the_cluster() {
+    let mut cluster = Cluster::start_configured(|setup| setup.with_metadata_snapshots(1));
+    let command = |cluster: &Cluster, node, line: &str| {
+        let (is_ok, document, error) = run(Some(cluster.native(node)), line);
+        assert!(is_ok, "{line}: {error}");
+        document
+    };
+    for topic in ["orders", "renamed", "replaced"] {
+        cluster::create(&cluster.client(0), topic, 1, 3);
+        write(&cluster.client(0), topic, 0..2);
+    }
+    cluster.stop_node(0);
+    // The others elect a controller.
+    wait(|| run(Some(cluster.native(2)), "topic alter orders --set retention.ms=-1").0, |&is_ok| is_ok);
+    for line in ["delete renamed", "undelete renamed --as other", "delete replaced --now", "create replaced"]
+    {
+        command(&cluster, 2, &format!("topic {line}"));
+    }
+    write(&cluster.client(2), "replaced", 0..1);
+    truncate(&cluster, &[1, 2]);
+    cluster.start_node(0);
+    cluster.wait_for(0);
+    wait(|| [0, 2].map(|node| command(&cluster, node, "topic list")), |[lagged, other]| lagged == other);
+
+    cluster.stop_node(1);
+    empty_disk(&cluster, 1);
+    cluster.start_node(1);
+    (0..3).for_each(|node| cluster.wait_for(node));
+    assert!(log_range(&cluster.client(1)).0 > 0);
+
+    // Only the disk of the node that has lagged is left.
+    (0..3).for_each(|node| cluster.stop_node(node));
+    (1..3).for_each(|node| empty_disk(&cluster, node));
+    (0..3).for_each(|node| cluster.start_node(node));
+    recover(&cluster);
+    (0..3).for_each(|node| cluster.wait_for(node));
+    let client = cluster.client(0);
+    assert_eq!(
+        ["orders", "other", "replaced"].map(|topic| read(&client, topic)),
+        [vec![0, 1], vec![0, 1], vec![0]]
+    );
+}
+
+#[test]
+fn a_backup_that_begins_with_a_snapshot_restores_users_acls_and_mirrors() {
+    let (source, bucket) = (start(""), directory());
+    let tier = format!("file://{}", bucket.path().display());
+    let mut node = Served::start(&format!("{EAGER} --tier {tier}"));
+    node.run(&format!("{} --users ann,bob,cy\nquota set --user ann --produce 1MB/s", mirror_of(&source)));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    node.restart(&format!("{EAGER} --tier {tier}"));
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+    let metrics =
+        node.http().send("GET", "/metrics", &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"").text();
+    let start = metrics.lines().find(|line| line.starts_with("ringmain_metadata_log_start{"));
+    assert!(start.is_some_and(|line| !line.ends_with(" 0")), "{start:?}");
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    let restored = Served::start(&format!("--restore {tier}"));
+    assert_eq!(readers(&restored, "payroll"), ["cy"]);
+    assert_eq!(restored.run("quota list"), node.run("quota list"));
+    assert!(restored.run_as("root", "mirror status m").unwrap_or_else(|text| text).contains("paused"));
+}
+
+#[test]
+fn a_later_denial_is_adopted_from_a_snapshot() {
+    let bucket = directory();
+    let flags = format!("{EAGER} --tier file://{}", bucket.path().display());
+    let mut node = start(&flags);
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.signal(Signal::STOP);
+    copy_disk(&node.files.path().join("data"), &node.files.path().join("earlier"));
+    node.restart(&flags);
+    node.run("acl deny --user cy --operation read --topic payroll\nacl allow --user bob --operation read --topic payroll");
+    node.produce("payroll", "later");
+    node.run("topic create other\nbackup now");
+    node.signal(Signal::STOP);
+    let [data, earlier] = ["data", "earlier"].map(|name| node.files.path().join(name));
+    std::fs::rename(&data, node.files.path().join("later")).unwrap();
+    std::fs::rename(earlier, data).unwrap();
+    node.restart(&format!("{flags} --adopt-later-records"));
+    wait(
+        || node.run_as("root", "topic consume payroll -e"),
+        |read| read.as_ref().is_ok_and(|it| it.contains("later")),
+    )
+    .unwrap();
+    assert_eq!(readers(&node, "payroll"), ["bob"]);
+}
