@@ -11,8 +11,11 @@ permissions:
 jobs:
   build:
     runs-on: ubuntu-24.04
-    # The Dockerfile's build image, so that both link the same glibc.
-    container: rust:1.95.0-bookworm
+    container:
+      # The Dockerfile's build image, so that both link the same glibc.
+      image: rust:1.95.0-bookworm
+      # Docker's default profile blocks io_uring, which the training run for PGO needs.
+      options: --security-opt seccomp=unconfined
     timeout-minutes: 90
     defaults:
       run:

@@ -11,7 +11,12 @@ LOADS = [
     *(f"--producers 2 --batch-records 64 --compression {codec}" for codec in ["gzip", "snappy", "lz4", "zstd"]),
 ]
 # The number of nodes, and their flags. With this little memory, records are flushed, and read back from segments.
-CLUSTERS = [(1, "--shards 2 --memory 256MiB"), (3, "--shards 1 --memory 256MiB"), (1, "--shards 1 --memory 64MiB --driver epoll")]
+# Each names its driver: the default would use epoll where io_uring is blocked, and leave the io_uring code without a profile.
+CLUSTERS = [
+    (1, "--shards 2 --memory 256MiB --driver uring"),
+    (3, "--shards 1 --memory 256MiB --driver uring"),
+    (1, "--shards 1 --memory 64MiB --driver epoll"),
+]
 
 
 def main() -> None:

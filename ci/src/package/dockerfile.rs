@@ -89,4 +89,14 @@ mod tests {
         assert!(DOCKERFILE.contains(&image));
         assert!(include_str!("../../../.github/workflows/release.yml").contains(&image));
     }
+
+    #[test]
+    fn the_release_is_trained_with_io_uring() {
+        let workflow = include_str!("../../../.github/workflows/release.yml");
+        assert!(workflow.contains("options: --security-opt seccomp=unconfined"));
+        let training = include_str!("../../../bench/scripts/train.py");
+        let clusters: Vec<_> = training.lines().filter(|line| line.contains("--shards")).collect();
+        assert!(clusters.iter().all(|flags| flags.contains("--driver")), "{clusters:?}");
+        assert!(clusters.iter().any(|flags| flags.contains("--driver uring")), "{clusters:?}");
+    }
 }
