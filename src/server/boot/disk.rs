@@ -21,6 +21,9 @@ const LARGE_READ_BYTES: usize = 256 * 1024;
 /// How far to read ahead of such reads.
 const READ_AHEAD_BYTES: NonZero<u64> = NonZero::new(4 * 1024 * 1024).expect("more than none");
 
+/// The operation in the error for a data directory that cannot be created.
+pub(crate) const CREATE_OPERATION: &str = "create the data directory";
+
 /// The lock file, held by a running broker.
 pub(crate) const LOCK: &str = "lock";
 
@@ -100,7 +103,7 @@ impl DataDirectory {
                 LockError::Failed(described(&root.display().to_string(), operation, &error))
             }
         };
-        create_durably(root).map_err(failed("create the data directory"))?;
+        create_durably(root).map_err(failed(CREATE_OPERATION))?;
         if let Some(entry) = find_foreign_entry(root).map_err(failed("list the data directory"))? {
             return Err(LockError::Foreign { stranger: entry });
         }

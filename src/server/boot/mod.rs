@@ -37,6 +37,7 @@ pub(crate) use membership::{load_seeds, store_seeds};
 use ringmain_metadata::catalog::{Catalog, Record, UnreadableChange};
 use ringmain_metadata::placement;
 use ringmain_node::host::FormerLogs;
+use rustix::io::Errno;
 
 use directory::{Directory, DirectoryError, ReadDirectory};
 use logs::{ends_of, load_checkpoint, record_log_ends, repair_headers, rewrite_past_durable_lsn};
@@ -192,6 +193,8 @@ impl core::fmt::Display for BootError {
                 let name = log_file_name(*generation, *log, *first_file);
                 write!(out, "replaying the log that begins with {name}: {error}")?;
                 match error {
+                    // The file is intact, and only belongs to another user.
+                    ReplayError::Read { error, .. } if error.errno == Errno::ACCESS.raw_os_error() => Ok(()),
                     ReplayError::Read { .. } => {
                         write!(out, "; if the disk has lost it, {REINITIALIZE_REMEDY}")
                     }

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use ringmain_shard::ring::RingError;
 use ringmain_tls::TlsError;
+use ringmain_wal::replay::ReplayError;
 use rustix::io::Errno;
 
 use crate::boot::BootError;
 use crate::boot::directory::DirectoryError;
-use crate::boot::disk::LockError;
+use crate::boot::disk::{CREATE_OPERATION, LockError};
 
 /// Why a broker cannot start or continue.
 #[derive(Debug)]
@@ -111,6 +112,10 @@ impl ServeError {
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             _ if self.is_out_of_descriptors() => Some("raise the limit of open files: ulimit -n 65536"),
+            _ if self.is_denied_its_data() => Some(
+                "give the data directory and its files to the broker's user with `chown -R USER: DIR`; a broker that ran as root \
+                 leaves files that others cannot use",
+            ),
             Self::Locked { .. } => Some("stop that broker, or use another --data-dir"),
             Self::Foreign { .. } => Some("use --data-dir with an empty or a new directory"),
             Self::Lock(_) | Self::DataDirectory { .. } => {
@@ -163,10 +168,20 @@ impl ServeError {
         }
     }
 
+    /// Returns whether the data directory exists, but this user may not use it or a file in it.
+    fn is_denied_its_data(&self) -> bool {
+        let is_about_data = match self {
+            Self::Lock(error) => error.operation != CREATE_OPERATION,
+            other => matches!(other, Self::DataDirectory { .. } | Self::Boot(_)),
+        };
+        is_about_data && self.errno() == Some(Errno::ACCESS.raw_os_error())
+    }
+
     /// Returns the operating system's error number, if there is one.
     fn errno(&self) -> Option<i32> {
         match self {
             Self::Lock(error) | Self::Boot(BootError::Directory(error)) => Some(error.errno),
+            Self::Boot(BootError::Replay { error: ReplayError::Read { error, .. }, .. }) => Some(error.errno),
             Self::Bind { error, .. } => port_error(error).map_or(error, |port| &port.error).raw_os_error(),
             Self::DataDirectory { error, .. } | Self::Runtime(error) => error.raw_os_error(),
             Self::Ring(RingError::Call { errno, .. } | RingError::Listen { errno, .. }) => Some(*errno),
@@ -232,6 +247,9 @@ impl core::error::Error for ServeError {}
 
 #[cfg(test)]
 mod tests {
+    use ringmain_wal::group::{Generation, LogId};
+    use ringmain_wal::replay::ReadFailed;
+
     use super::*;
 
     #[test]
@@ -264,5 +282,34 @@ mod tests {
         let elsewhere = io::Error::from(io::ErrorKind::AddrNotAvailable);
         let elsewhere = ServeError::bind_for("--rpc", SocketAddr::from(([10, 0, 0, 1], 33092)), elsewhere);
         assert!(elsewhere.hint().is_some_and(|hint| hint.contains("--node-id")), "nobody has set it");
+    }
+
+    #[test]
+    fn files_of_another_user_call_for_chown_and_not_for_an_empty_directory() {
+        let denied = Errno::ACCESS.raw_os_error();
+        let replay = |errno| {
+            let error = ReplayError::Read { file: 0, position: 0, error: ReadFailed { errno } };
+            ServeError::Boot(BootError::Replay {
+                generation: Generation(2),
+                log: LogId(0),
+                first_file: 0,
+                error,
+            })
+        };
+        let directory = |operation| DirectoryError {
+            path: "d".to_owned(),
+            operation,
+            reason: String::new(),
+            errno: denied,
+        };
+        let advice = |error: ServeError| {
+            let text = format!("{error}; {}", error.hint().unwrap_or_default());
+            (text.contains("chown -R"), text.contains("empty data directory"))
+        };
+        assert_eq!(advice(replay(denied)), (true, false));
+        assert_eq!(advice(ServeError::Lock(directory("lock the data directory"))), (true, false));
+        assert_eq!(advice(ServeError::Boot(BootError::Directory(directory("read")))), (true, false));
+        assert_eq!(advice(ServeError::Lock(directory(CREATE_OPERATION))), (false, false));
+        assert_eq!(advice(replay(Errno::IO.raw_os_error())), (false, true));
     }
 }
