@@ -14,8 +14,8 @@ use ringmain_tuning::check::{CHECKS, Finding, Fix, Setting, check};
 use ringmain_tuning::live::{self, RECORD_DEFAULT, RunningHost};
 use serde::Serialize;
 
+use super::DirectoryArguments;
 use super::spoken;
-use crate::cli::config::keys::parse_path;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -34,9 +34,8 @@ pub(in crate::cli) struct ApplyArguments {
     /// Only these checks of `tune check`.
     #[arg(long, value_name = "CHECK,…", value_delimiter = ',', value_parser = checks(), hide_possible_values = true)]
     only: Vec<String>,
-    /// The data directory, whose disk is checked; it need not exist yet.
-    #[arg(long, value_name = "DIR", default_value = "./ringmain-data", value_parser = parse_path)]
-    dir: PathBuf,
+    #[command(flatten)]
+    directory: DirectoryArguments,
     /// File in which the old values are saved for `tune revert`.
     #[arg(long, value_name = "FILE", default_value = RECORD_DEFAULT)]
     record: PathBuf,
@@ -48,7 +47,7 @@ fn checks() -> PossibleValuesParser {
 
 /// Writes the settings, or only shows them without `--yes`.
 pub(super) fn run(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> {
-    let findings = check(&live::capture(&arguments.dir));
+    let findings = check(&live::capture(&arguments.directory.resolve()?));
     let is_wanted = |finding: &&Finding| {
         arguments.only.is_empty() || arguments.only.iter().any(|name| name == finding.check.name)
     };

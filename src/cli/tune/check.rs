@@ -13,8 +13,7 @@ use ringmain_tuning::check::{Cost, Finding, Fix, Setting, Verdict, check};
 use ringmain_tuning::live;
 use serde::Serialize;
 
-use super::FixDocument;
-use crate::cli::config::keys::parse_path;
+use super::{DirectoryArguments, FixDocument};
 
 /// The exit code if a fixable source of latency was found.
 const EXIT_TUNABLE: u8 = 10;
@@ -29,14 +28,13 @@ Examples:
 
 Needs no root and changes nothing. Exit code 0: nothing costs latency that can be changed here, 10: something does.")]
 pub(in crate::cli) struct CheckArguments {
-    /// The data directory, whose disk and filesystem are checked; it need not exist yet.
-    #[arg(long, value_name = "DIR", default_value = "./ringmain-data", value_parser = parse_path)]
-    dir: PathBuf,
+    #[command(flatten)]
+    directory: DirectoryArguments,
     /// Also save everything that was examined to this file.
     #[arg(long, value_name = "FILE")]
     capture: Option<PathBuf>,
     /// Check a capture from another host instead of this host.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "capture"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "config", "capture"])]
     from: Option<PathBuf>,
 }
 
@@ -44,7 +42,7 @@ pub(in crate::cli) struct CheckArguments {
 pub(super) fn run(arguments: &CheckArguments, format: Format) -> Result<(), Failure> {
     let capture = match &arguments.from {
         Some(path) => load(path)?,
-        None => live::capture(&arguments.dir),
+        None => live::capture(&arguments.directory.resolve()?),
     };
     if let Some(path) = &arguments.capture {
         let text = serde_json::to_string_pretty(&capture).expect("a capture has text for keys");

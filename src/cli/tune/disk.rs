@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use ringmain_bench::limit::{LimitError, LimitOptions, StreamReport, SyncedWrites
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::{EXIT_FAILED, Failure};
 use ringmain_commands::output::{Progress, Table, write_document, write_text};
-use ringmain_server::boot::disk::DataDirectory;
+use ringmain_server::boot::disk::{DataDirectory, LOCK};
 use ringmain_server::serve::ServeError;
 use ringmain_tuning::disk::{
     Advice, DEPTHS, FILE_NAME, GROUP_BYTES, smallest_sufficient, usual_or_clearly_better,
@@ -20,7 +21,7 @@ use ringmain_tuning::live;
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
-use crate::cli::config::keys::parse_path;
+use super::DirectoryArguments;
 
 /// The size of the smallest log write.
 const BLOCK_BYTES: usize = 4096;
@@ -52,9 +53,8 @@ Writes to an unnamed file, which disappears however the command ends. The broker
 What is recommended is kept in disk.toml in the data directory; --groups-in-flight and --group-size of `serve` \
 win over it.")]
 pub(in crate::cli) struct DiskArguments {
-    /// The data directory; created if it does not exist.
-    #[arg(long, value_name = "DIR", default_value = "./ringmain-data", value_parser = parse_path)]
-    dir: PathBuf,
+    #[command(flatten)]
+    directory: DirectoryArguments,
     /// Only measure; save nothing.
     #[arg(long)]
     dry_run: bool,
@@ -62,14 +62,14 @@ pub(in crate::cli) struct DiskArguments {
 
 /// Measures the disk, prints the results and saves the recommendation.
 pub(super) fn run(arguments: &DiskArguments, format: Format) -> Result<(), Failure> {
-    let DiskArguments { dir, dry_run } = arguments;
+    let dir = &arguments.directory.resolve()?;
     // Do not create the directory until there is something to save.
     let locked = if dir.exists() { Some(lock(dir)?) } else { None };
     let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
     let existing = absolute.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/"));
     let measured = measure(existing)
         .map_err(|error| Failure::from_message(EXIT_FAILED, "tune_failed", &error.to_string()))?;
-    let kept = if *dry_run {
+    let kept = if arguments.dry_run {
         None
     } else {
         let _locked = locked.map_or_else(|| lock(dir), Ok)?;
@@ -87,7 +87,7 @@ pub(super) fn run(arguments: &DiskArguments, format: Format) -> Result<(), Failu
 
 /// Locks the directory against brokers. Fails if it is not a broker's data directory.
 fn lock(dir: &Path) -> Result<DataDirectory, Failure> {
-    DataDirectory::lock(dir).map_err(|error| {
+    let locked = DataDirectory::lock(dir).map_err(|error| {
         let error = ServeError::locking(dir, error);
         let failure = Failure::failed("tune_failed", error.to_string());
         match error {
@@ -99,7 +99,24 @@ fn lock(dir: &Path) -> Result<DataDirectory, Failure> {
             }
             _ => failure.hint("check the path and its permissions, or use another --dir"),
         }
-    })
+    })?;
+    give_to_owner(dir, LOCK).map_err(|error| {
+        Failure::failed(
+            "tune_failed",
+            format!("cannot give {LOCK} to the owner of {}: {error}", dir.display()),
+        )
+        .hint("run this command as that user")
+    })?;
+    Ok(locked)
+}
+
+/// Gives a file that root has created to the directory's owner, whose broker could not use it otherwise.
+fn give_to_owner(dir: &Path, name: &str) -> io::Result<()> {
+    let (owner, path) = (dir.metadata()?, dir.join(name));
+    if owner.uid() != 0 && path.symlink_metadata()?.uid() == 0 {
+        lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    Ok(())
 }
 
 /// The measurements and the recommendation derived from them.
@@ -182,6 +199,7 @@ fn save_recommendation(dir: &Path, measured: &Measured) -> io::Result<PathBuf> {
     let path = dir.join(FILE_NAME);
     let mut file = File::create(&path)?;
     file.write_all(advice.render().as_bytes())?;
+    give_to_owner(dir, FILE_NAME)?;
     file.sync_all()?;
     File::open(dir)?.sync_all()?;
     Ok(path)
@@ -312,5 +330,17 @@ mod tests {
         let text = std::fs::read_to_string(path).unwrap();
         let advice = Advice::parse(&text, &live::filesystem_id(dir.path()).unwrap()).unwrap();
         assert_eq!((advice.groups_in_flight, advice.group_bytes_max), (4, 65536));
+    }
+
+    #[test]
+    fn the_files_of_a_run_as_root_belong_to_the_owner_of_the_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let owner = |name: &str| dir.path().join(name).metadata().unwrap().uid();
+        if owner(".") == 0 {
+            lchown(dir.path(), Some(10_001), None).unwrap();
+        }
+        let _locked = lock(dir.path()).unwrap();
+        save_recommendation(dir.path(), &measured()).unwrap();
+        assert_eq!([owner(LOCK), owner(FILE_NAME)], [owner("."); 2]);
     }
 }

@@ -5,7 +5,10 @@ mod check;
 mod disk;
 mod revert;
 
-use clap::Subcommand;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
 use ringmain_tuning::check::Fix;
@@ -15,6 +18,7 @@ use self::apply::ApplyArguments;
 use self::check::CheckArguments;
 use self::disk::DiskArguments;
 use self::revert::RevertArguments;
+use super::config::{self, keys::parse_path};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TuneVerb {
@@ -26,6 +30,29 @@ pub(super) enum TuneVerb {
     Revert(RevertArguments),
     /// Measure the data directory's disk, and store the best write settings there for `serve`. Under 30 s.
     Disk(DiskArguments),
+}
+
+/// The flags that select the data directory.
+#[derive(Debug, Args)]
+struct DirectoryArguments {
+    /// The data directory; it need not exist yet [default: from the settings, as for `serve`].
+    #[arg(long, value_name = "DIR", value_parser = parse_path)]
+    dir: Option<PathBuf>,
+    /// The configuration file that names the data directory [default: /etc/ringmain/ringmain.toml if it exists].
+    #[arg(long, value_name = "FILE", value_parser = parse_path)]
+    config: Option<PathBuf>,
+}
+
+impl DirectoryArguments {
+    /// Returns `--dir`, or else the directory that `serve` would use.
+    fn resolve(&self) -> Result<PathBuf, Failure> {
+        match &self.dir {
+            Some(dir) => Ok(dir.clone()),
+            None => {
+                config::resolve(&BTreeMap::new(), self.config.as_deref())?.get("node.data_dir", parse_path)
+            }
+        }
+    }
 }
 
 /// Runs a `tune` subcommand.
@@ -67,5 +94,23 @@ impl<'a> FixDocument<'a> {
             }
             Fix::ByHand(message) => Self { settings: Vec::new(), by_hand: Some(message) },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configured_data_directory_is_used_unless_another_is_named() {
+        let files = tempfile::tempdir().unwrap();
+        let config = files.path().join("ringmain.toml");
+        let resolve = |dir: Option<&str>| {
+            DirectoryArguments { dir: dir.map(PathBuf::from), config: Some(config.clone()) }.resolve()
+        };
+        assert!(resolve(None).unwrap_err().text().contains("cannot read the configuration"));
+        std::fs::write(&config, "[node]\ndata_dir = \"/srv/configured\"\n").unwrap();
+        assert_eq!(resolve(None), Ok(PathBuf::from("/srv/configured")));
+        assert_eq!(resolve(Some("named")), Ok(PathBuf::from("named")));
     }
 }

@@ -25,7 +25,7 @@ const READ_AHEAD_BYTES: NonZero<u64> = NonZero::new(4 * 1024 * 1024).expect("mor
 pub(crate) const CREATE_OPERATION: &str = "create the data directory";
 
 /// The lock file, held by a running broker.
-pub(crate) const LOCK: &str = "lock";
+pub const LOCK: &str = "lock";
 
 /// A file in the root of the data directory that reserves space for booting on a full disk.
 pub(crate) const START_RESERVE: &str = "reserve-start";
