@@ -4,8 +4,11 @@ use core::fmt;
 
 use ringmain_wal::block::BLOCK_BYTES;
 
-/// Exists in the root of an ext4 filesystem, and fsck recreates it. Any directory may be the mount point of its own disk.
-pub(crate) const LOST_AND_FOUND: &str = "lost+found";
+/// Returns whether a filesystem keeps an entry of this name in its root: ext4's for fsck, or the snapshots of NetApp and other filers,
+/// Snapper and ZFS. Any directory may be the mount point of its own disk.
+pub(crate) fn belongs_to_filesystem(name: &str) -> bool {
+    matches!(name, "lost+found" | ".snapshot" | ".snapshots" | ".zfs")
+}
 
 /// Read access to a data directory. Paths are relative to it.
 pub trait ReadDirectory {

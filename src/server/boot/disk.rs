@@ -12,7 +12,7 @@ use ringmain_shard::store::RESERVE;
 use ringmain_wire::ids::NodeId;
 use rustix::fs::{Advice, fadvise, syncfs};
 
-use super::directory::{Directory, DirectoryError, LOST_AND_FOUND, ReadDirectory};
+use super::directory::{Directory, DirectoryError, ReadDirectory, belongs_to_filesystem};
 use super::identity::{self, JOINING, SUPERBLOCK};
 use super::membership::{CLAIMED, DETACHED, SEEDS};
 
@@ -284,7 +284,7 @@ fn check_locked(root: &Path, tried: Result<(), fs::TryLockError>) -> Result<(), 
 
 /// Returns an entry that does not belong to a broker, in a directory that no broker has used yet.
 fn find_foreign_entry(root: &Path) -> io::Result<Option<String>> {
-    /// The entries that a broker creates besides the superblock, and those of a new filesystem.
+    /// The entries that a broker creates besides the superblock.
     const EXPECTED: &[&str] = &[
         LOCK,
         "logs",
@@ -297,7 +297,6 @@ fn find_foreign_entry(root: &Path) -> io::Result<Option<String>> {
         ".direct-io-probe",
         RESERVE,
         START_RESERVE,
-        LOST_AND_FOUND,
         ringmain_tuning::disk::FILE_NAME,
     ];
     if root.join(SUPERBLOCK).exists() {
@@ -305,7 +304,7 @@ fn find_foreign_entry(root: &Path) -> io::Result<Option<String>> {
     }
     for entry in fs::read_dir(root)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if !EXPECTED.contains(&name.as_str()) {
+        if !EXPECTED.contains(&name.as_str()) && !belongs_to_filesystem(&name) {
             return Ok(Some(name));
         }
     }

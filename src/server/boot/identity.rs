@@ -4,7 +4,7 @@ use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::group::Generation;
 use ringmain_wal::superblock::{SLOT_BYTES, Superblock, SuperblockError, choose, decode};
 
-use super::directory::{Directory, DirectoryError, LOST_AND_FOUND, ReadDirectory, read_copy};
+use super::directory::{Directory, DirectoryError, ReadDirectory, belongs_to_filesystem, read_copy};
 use super::logs::create_checkpoint;
 use super::{BootError, BootOptions};
 
@@ -121,7 +121,7 @@ pub(super) fn begin_generation(
 pub(super) fn find_data(directory: &mut dyn ReadDirectory) -> Result<Option<String>, DirectoryError> {
     for path in DIRECTORIES {
         let names = directory.list(path)?;
-        if let Some(name) = names.iter().find(|name| *name != LOST_AND_FOUND) {
+        if let Some(name) = names.iter().find(|name| !belongs_to_filesystem(name)) {
             return Ok(Some(format!("{path}/{name}")));
         }
     }

@@ -15,7 +15,7 @@ use ringmain_wal::replay::{
 use ringmain_wal::superblock::Superblock;
 use ringmain_wire::ids::{Offset, PartitionId};
 
-use super::directory::{LOST_AND_FOUND, ReadDirectory};
+use super::directory::{ReadDirectory, belongs_to_filesystem};
 use super::{BootError, BootReport, LogName};
 
 /// The files of all logs, split by whether boot needs them.
@@ -63,7 +63,7 @@ pub(super) fn find_logs(
     known: &Checkpoint,
 ) -> Result<FoundLogs, BootError> {
     let mut found = FoundLogs { needed: BTreeMap::new(), unneeded: Vec::new() };
-    for name in directory.list(LOG_DIRECTORY)?.into_iter().filter(|name| name != LOST_AND_FOUND) {
+    for name in directory.list(LOG_DIRECTORY)?.into_iter().filter(|name| !belongs_to_filesystem(name)) {
         let path = format!("{LOG_DIRECTORY}/{name}");
         if is_spare_file_name(&path) {
             found.unneeded.push(path);

@@ -351,6 +351,15 @@ fn a_directory_with_something_else_in_it_is_refused_and_left_alone() {
 }
 
 #[test]
+fn a_new_volume_may_have_the_snapshot_directory_of_its_filesystem() {
+    let directory = directory();
+    for name in [".snapshot", ".snapshots", ".zfs"] {
+        std::fs::create_dir(directory.path().join(name)).unwrap();
+    }
+    start_node(directory.path(), 1).stop().unwrap();
+}
+
+#[test]
 fn a_directory_in_use_is_refused_by_name() {
     let directory = directory();
     let node = start_node(directory.path(), 1);

@@ -20,7 +20,7 @@ pub use finding::{Finding, FindingKind};
 
 use ringmain_metadata::catalog::Catalog;
 
-use super::directory::{DirectoryError, LOST_AND_FOUND, ReadDirectory};
+use super::directory::{DirectoryError, ReadDirectory, belongs_to_filesystem};
 use super::disk::START_RESERVE;
 use super::logs::CHECKPOINT;
 use super::replay::{FoundLogs, Replayed, find_logs, replay_logs};
@@ -28,7 +28,7 @@ use super::segments::{Found, SkippedPath, check, find_unreferenced, names};
 use super::{BootError, SUPERBLOCK, distribute, read_catalog};
 use segments::SegmentReader;
 
-/// The expected entries at the top of a data directory, including those of a new filesystem.
+/// The expected entries at the top of a data directory.
 const EXPECTED: &[&str] = &[
     SUPERBLOCK,
     CHECKPOINT,
@@ -38,7 +38,6 @@ const EXPECTED: &[&str] = &[
     START_RESERVE,
     "lock",
     ".direct-io-probe",
-    LOST_AND_FOUND,
     history::STARTS,
     identity::JOINING,
     membership::SEEDS,
@@ -164,7 +163,9 @@ impl Verifier<'_> {
     fn check_top_level(&mut self) -> Result<(), Stopped> {
         match self.directory.list("") {
             Ok(names) => {
-                let foreign = names.into_iter().filter(|name| !EXPECTED.contains(&name.as_str()));
+                let foreign = names
+                    .into_iter()
+                    .filter(|name| !EXPECTED.contains(&name.as_str()) && !belongs_to_filesystem(name));
                 for name in foreign {
                     self.report(unnamed(name, "not the broker's: it is left alone"))?;
                 }

@@ -272,7 +272,7 @@ fn an_empty_directory_is_sound_and_one_without_its_superblock_is_not() {
 #[test]
 fn logs_and_partitions_may_have_disks_of_their_own() {
     let mut memory = Memory::default();
-    for path in ["logs/lost+found", "partitions/lost+found"] {
+    for path in ["logs/lost+found", "partitions/lost+found", "logs/.snapshot", "partitions/.snapshot"] {
         memory.write(path, 0, b"").unwrap();
     }
     for _ in 0..2 {
