@@ -118,3 +118,21 @@ fn the_first_user_is_created_once_and_the_service_manager_is_notified() {
         broker.wait().unwrap();
     }
 }
+
+#[test]
+fn a_bundle_goes_to_stdout_and_its_list_to_stderr() {
+    let files = directory();
+    let line = "debug bundle --out - --format json --data-dir . --broker 127.0.0.1:1";
+    let Output { status, stdout, stderr } = ringmain(line).current_dir(&files).output().unwrap();
+    let stderr = String::from_utf8(stderr).unwrap();
+    assert!(status.success(), "{stderr}");
+    let list: Value = serde_json::from_str(stderr.lines().last().unwrap()).unwrap();
+    assert_eq!([&list["path"], &list["bytes"]], [&json!("-"), &json!(stdout.len())]);
+    assert_eq!(std::fs::read_dir(&files).unwrap().count(), 0, "a container's filesystem may be read-only");
+    std::fs::write(files.path().join("bundle.tar.gz"), stdout).unwrap();
+    let tar = Command::new("tar").args(["tzf", "bundle.tar.gz"]).current_dir(&files).output().unwrap();
+    assert!(
+        tar.status.success() && str::from_utf8(&tar.stdout).unwrap().contains("/contents.json"),
+        "{tar:?}"
+    );
+}

@@ -7,7 +7,7 @@ mod host;
 mod nodes;
 
 use std::fs::{self, OpenOptions};
-use std::io;
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -39,13 +39,14 @@ const VERSION: &str = env!("RINGMAIN_VERSION");
 Examples:
   ringmain debug bundle
   ringmain debug bundle --data-dir /var/lib/ringmain --out slow.tar.gz
+  kubectl exec ringmain-0 -- ringmain debug bundle --out - > bundle.tar.gz
 
 Queries all nodes of the cluster and inspects this host. Records, their keys, passwords and logs are excluded.
 
 Exit code 0 means that the file was written, even if no broker answered: its list says what is missing, and why."
 )]
 pub(in crate::cli) struct BundleArguments {
-    /// The file to write, which must not exist [default: ringmain-bundle-TIME.tar.gz].
+    /// The file to write, which must not exist; - is stdout, and the list then goes to stderr [default: ringmain-bundle-TIME.tar.gz].
     #[arg(long, value_name = "FILE", value_parser = parse_path)]
     out: Option<PathBuf>,
     /// The data directory of this host's broker, whose files are listed but not read [default: from the settings].
@@ -82,12 +83,13 @@ struct BundleDocument<'a> {
 pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Failure> {
     let made_at = now();
     let path = arguments.out.clone().unwrap_or_else(|| format!("{}.tar.gz", name(made_at)).into());
-    if path == Path::new("-") {
-        return Err(Failure::usage("a bundle is not written to stdout, where its list goes")
-            .hint("give --out a file"));
+    let is_piped = path == Path::new("-");
+    if is_piped && io::stdout().is_terminal() {
+        return Err(Failure::usage("a bundle is not written to a terminal")
+            .hint("redirect stdout to a file, and run `docker exec` or `kubectl exec` without -t"));
     }
     // Fail early, before the slow steps. The real protection against overwriting is `create_new` in `save`.
-    if fs::symlink_metadata(&path).is_ok() {
+    if !is_piped && fs::symlink_metadata(&path).is_ok() {
         return Err(cannot_write(&path, &io::ErrorKind::AlreadyExists.into()));
     }
     // Resolved once for all nodes, because the password may come from stdin.
@@ -95,6 +97,11 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
     let step_timeout = arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT);
     let mut contents = collect_from_cluster(&arguments.broker, &security, step_timeout)?;
     host::gather(&mut contents, arguments.config.as_deref(), arguments.data_dir.as_deref(), step_timeout);
+    if is_piped {
+        return pipe(&contents, made_at, format).map_err(|error| {
+            Failure::failed("cannot_write", format!("cannot write the bundle to stdout: {error}"))
+        });
+    }
     let bytes = save(&path, &contents, made_at).map_err(|error| cannot_write(&path, &error))?;
     let path = path.to_string_lossy();
     match format {
@@ -139,19 +146,40 @@ fn list(contents: &Contents, made_at: TimestampMs) -> ListDocument<'_> {
     ListDocument { version: VERSION, made_at_ms: made_at.get(), complete: missing.is_empty(), files, missing }
 }
 
+/// Writes the archive to stdout, and its manifest to stderr.
+fn pipe(contents: &Contents, made_at: TimestampMs, format: Format) -> io::Result<()> {
+    let mut archive = Vec::new();
+    pack(&mut archive, contents, made_at)?;
+    io::stdout().write_all(&archive)?;
+    io::stdout().flush()?;
+    let bytes = archive.len() as u64;
+    let manifest = match format {
+        Format::Json => {
+            serde_json::to_string(&BundleDocument { path: "-", bytes, list: list(contents, made_at) })?
+        }
+        Format::Text => format!("{}\nwrote {} to stdout", contents.render(), size(bytes)),
+    };
+    writeln!(io::stderr(), "{manifest}")
+}
+
 /// Writes a new file that only its owner can read, and returns its size. A partially written file is removed.
 fn save(path: &Path, contents: &Contents, made_at: TimestampMs) -> io::Result<u64> {
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let written = pack(&file, contents, made_at);
+    written.and_then(|()| file.sync_all()).and_then(|()| Ok(file.metadata()?.len())).inspect_err(|_| {
+        // Report the original error, not a failure to clean up.
+        let _ = fs::remove_file(path);
+    })
+}
+
+/// Writes the archive, which begins with its manifest.
+fn pack(out: impl Write, contents: &Contents, made_at: TimestampMs) -> io::Result<()> {
     let text = format!("Made by ringmain {VERSION} at {}.\n\n{}", format_time(made_at), contents.render());
     let json = serde_json::to_string_pretty(&list(contents, made_at))? + "\n";
     let lists = [("contents.txt", text.as_bytes()), ("contents.json", json.as_bytes())];
     let files = contents.files.iter().map(|entry| (entry.name.as_str(), entry.text.as_bytes()));
     let seconds = u64::try_from(made_at.get() / 1_000).unwrap_or(0);
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    let written = archive::write(&file, &name(made_at), lists.into_iter().chain(files), seconds);
-    written.and_then(|()| file.sync_all()).and_then(|()| Ok(file.metadata()?.len())).inspect_err(|_| {
-        // Report the original error, not a failure to clean up.
-        let _ = fs::remove_file(path);
-    })
+    archive::write(out, &name(made_at), lists.into_iter().chain(files), seconds)
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
