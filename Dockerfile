@@ -16,6 +16,6 @@ USER 10001:10001
 WORKDIR /var/lib/ringmain
 VOLUME ["/var/lib/ringmain"]
 EXPOSE 9092 7092 8080
-HEALTHCHECK --interval=5s --timeout=15s --start-period=300s CMD ["ringmain", "cluster", "health"]
+HEALTHCHECK --interval=5s --timeout=15s --start-period=300s CMD ["ringmain", "cluster", "health", "--ready"]
 ENTRYPOINT ["ringmain"]
 CMD ["serve"]

@@ -15,7 +15,7 @@ x-node: &node
     - --shards=1
     - --no-pin
   healthcheck:
-    test: [CMD, ringmain, cluster, health]
+    test: [CMD, ringmain, cluster, health, --ready]
     interval: 5s
     start_period: 1m
   restart: unless-stopped

@@ -14,7 +14,7 @@ services:
     volumes:
       - data:/var/lib/ringmain
     healthcheck:
-      test: [CMD, ringmain, cluster, health]
+      test: [CMD, ringmain, cluster, health, --ready]
       interval: 5s
       start_period: 1m
     restart: unless-stopped

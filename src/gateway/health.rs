@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use ringmain_client::{Client, ClientError};
-use ringmain_metadata::health::{NO_LEASE, rollout_waits_for};
-use ringmain_wire::native::cluster::NO_NODE;
+use ringmain_admin::readiness::{counts, not_ready_reason};
+use ringmain_client::ClientError;
+use ringmain_metadata::health::rollout_waits_for;
 use ringmain_wire::native::messages::StatsResponse;
 use tokio::time::{sleep, timeout};
 
@@ -67,30 +67,6 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
     }
 }
 
-/// Returns what keeps the node from serving. A node that is waiting for its peers to found a cluster serves its records, which no other
-/// node has. If it has none, or has learned of other nodes' data, it cannot serve until it has joined.
-async fn not_ready_reason(client: &Client) -> Result<Option<&'static str>, ClientError> {
-    // A node in contact with too few others knows no controller; a single node is its own.
-    let cluster = client.describe_cluster().await?;
-    let has_controller = cluster.controller != NO_NODE;
-    if has_controller && cluster.problems.is_empty() {
-        // Not having joined would be listed as a problem. The shards only need to respond: collecting their counters would scan each
-        // partition several times while producers wait.
-        client.stages().await?;
-        return Ok(None);
-    }
-    if cluster.problems.iter().any(|problem| problem == NO_LEASE) {
-        return Ok(Some("does not have the current metadata of its cluster"));
-    }
-    let stats = client.stats().await?;
-    if counts(&stats, "outside_cluster") && (has_controller || client.known_topics().await?.is_empty()) {
-        return Ok(Some("has not joined the cluster of its peers yet"));
-    }
-    // If the cluster is unreachable, at least its metadata log has no leader.
-    let is_cut_off = !has_controller && counts(&stats, "partitions_without_leader");
-    Ok(is_cut_off.then_some("hears no majority of its cluster"))
-}
-
 /// Reads a boolean parameter. Unknown parameters are ignored, as load balancers may add their own.
 fn switch(uri: &Uri, parameter: &str) -> Result<bool, Problem> {
     let pairs = uri.query().unwrap_or_default().split('&');
@@ -119,11 +95,6 @@ fn rollout_blocker(stats: &StatsResponse) -> Option<String> {
             nodes.join(", ")
         )
     })
-}
-
-fn counts(stats: &StatsResponse, name: &str) -> bool {
-    let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
-    counters.any(|counter| counter.name == name && counter.value > 0)
 }
 
 /// Converts a content type and a body to a response.

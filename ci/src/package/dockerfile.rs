@@ -71,7 +71,7 @@ mod tests {
         assert_eq!([&config["Entrypoint"], &config["Cmd"]], [&json!(["ringmain"]), &json!(["serve"])]);
         assert_eq!(config["ExposedPorts"], json!({"7092/tcp": {}, "8080/tcp": {}, "9092/tcp": {}}));
         assert_eq!(config["Volumes"], json!({"/var/lib/ringmain": {}}));
-        assert_eq!(config["Healthcheck"]["Test"], json!(["CMD", "ringmain", "cluster", "health"]));
+        assert_eq!(config["Healthcheck"]["Test"], json!(["CMD", "ringmain", "cluster", "health", "--ready"]));
     }
 
     #[test]

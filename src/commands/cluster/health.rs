@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use ringmain_admin::consumers::open_transactions;
 use ringmain_admin::documents::HealthDocument;
+use ringmain_admin::readiness::not_ready_reason;
 use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::plural::counted;
 
@@ -27,6 +28,7 @@ const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 Examples:
   ringmain cluster health
   ringmain cluster health --wait 30   # until the broker is up and well
+  ringmain cluster health --ready     # for a container's health check
 
 It asks one node: of several in --broker the first that answers. Ask each node by itself.
 
@@ -35,6 +37,9 @@ pub struct HealthArguments {
     /// Wait at most this many seconds until the node is healthy; also waits for an unreachable broker.
     #[arg(long, value_name = "SECONDS", value_parser = parse_duration)]
     wait: Option<Duration>,
+    /// Only check that this node can serve, as /readyz does; other nodes may be down.
+    #[arg(long)]
+    ready: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
@@ -45,6 +50,12 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     let health = loop {
         let outcome = with_client(&with_deadline(&arguments.broker, until), async |client| {
             let (stats, cluster) = (client.stats().await?, if_supported(client.describe_cluster().await)?);
+            if arguments.ready {
+                let reason = not_ready_reason(&client).await?;
+                let problems = Vec::from_iter(reason.map(|reason| format!("this node {reason}")));
+                let health = HealthDocument::new(&stats, cluster.as_ref());
+                return Ok(HealthDocument { healthy: problems.is_empty(), problems, ..health });
+            }
             let under_way = if_supported(client.layout(false).await)?.unwrap_or_default().under_way;
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
             let (open, hot) =
@@ -59,6 +70,9 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     };
     match format {
         Format::Json => write_document(&health)?,
+        Format::Text if health.healthy && arguments.ready => {
+            write_text(&format!("ready: node {}\n", health.node))?
+        }
         Format::Text if health.healthy => {
             write_text(&healthy_message(&health))?;
         }

@@ -21,7 +21,7 @@ pub(super) fn run(host: &Host) -> Outcome {
             "environment": environment,
             "ports": [{"host_ip": "127.0.0.1", "published": port, "target": 9092}],
             "volumes": [{"source": "data", "target": "/var/lib/ringmain"}],
-            "healthcheck": {"test": ["CMD", "ringmain", "cluster", "health"]},
+            "healthcheck": {"test": ["CMD", "ringmain", "cluster", "health", "--ready"]},
         }}});
         check(host, &project, &[&format!("localhost:{port}")], &["broker:9092"])?;
         println!("  the image serves the host at port {port}, and another container");

@@ -136,3 +136,17 @@ fn a_bundle_goes_to_stdout_and_its_list_to_stderr() {
         "{tar:?}"
     );
 }
+
+#[test]
+fn a_node_is_ready_without_one_of_three_but_not_without_two() {
+    let mut cluster = Cluster::start();
+    let native = cluster.native(0);
+    let exit = |flags: &str| {
+        ringmain(&format!("cluster health{flags} --broker {native}")).output().unwrap().status.code()
+    };
+    wait(|| exit(""), |code| *code == Some(0));
+    cluster.stop_node(2);
+    wait(|| [exit(""), exit(" --ready")], |codes| *codes == [Some(10), Some(0)]);
+    cluster.stop_node(1);
+    wait(|| exit(" --ready"), |code| *code == Some(10));
+}
