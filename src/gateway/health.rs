@@ -9,7 +9,7 @@ use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use ringmain_admin::readiness::{counts, not_ready_reason};
 use ringmain_client::ClientError;
-use ringmain_metadata::health::rollout_waits_for;
+use ringmain_metadata::health::{DISK_SPACE_PREFIX, rollout_waits_for};
 use ringmain_wire::native::messages::StatsResponse;
 use tokio::time::{sleep, timeout};
 
@@ -27,9 +27,11 @@ pub(super) async fn alive() -> Response {
 }
 
 /// `GET /readyz`: the shards respond, have joined their cluster, and are in contact with a majority of it. With `in_sync=true`, all nodes
-/// must also be up and all replicas in sync. With `caught_up=true`, only this node's replicas must be.
+/// must also be up and all replicas in sync. With `caught_up=true`, only this node's replicas must be. With `disk_space=true`, its
+/// disk must not be full while other nodes accept writes.
 pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Problem> {
     let (wants_in_sync, wants_caught_up) = (switch(&uri, "in_sync")?, switch(&uri, "caught_up")?);
+    let wants_disk_space = switch(&uri, "disk_space")?;
     // A rollout must not wait for the identity provider.
     let needs_keys = !wants_in_sync && !wants_caught_up && !switch(&uri, "without_provider")?;
     if needs_keys && app.logins.provider.as_ref().is_some_and(|provider| !provider.verifier().has_keys()) {
@@ -50,16 +52,18 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
                 None => None,
             };
             if obstacle.is_none() {
-                return Ok::<_, ClientError>(());
+                // Unlike an election, a full disk is not worth waiting for.
+                let full = if wants_disk_space { disk_space_blocker(&client.stats().await?) } else { None };
+                return Ok::<_, ClientError>(full);
             }
             sleep(RETRY_INTERVAL).await;
         }
     };
     let probed = timeout(READY_TIMEOUT, probe).await;
     match (probed, obstacle) {
-        (Ok(Ok(())), _) => Ok(("application/json", r#"{"status":"ready"}"#).into_http_response()),
+        (Ok(Ok(None)), _) => Ok(("application/json", r#"{"status":"ready"}"#).into_http_response()),
         (Ok(Err(error)), _) => Err(Problem::unavailable(format!("the broker does not serve: {error}"))),
-        (Err(_), Some(obstacle)) => Err(Problem::unavailable(obstacle)),
+        (Ok(Ok(Some(obstacle))), _) | (Err(_), Some(obstacle)) => Err(Problem::unavailable(obstacle)),
         (Err(_), None) => Err(Problem::unavailable(format!(
             "the broker did not answer within {} s",
             READY_TIMEOUT.as_secs()
@@ -84,6 +88,16 @@ fn catch_up_blocker(stats: &StatsResponse) -> Option<String> {
         .then(|| "the replicas on this node are still catching up".to_owned())
 }
 
+/// Returns why a node with a full disk must count as unavailable, if so. With fewer than two other nodes that have space, no replicated
+/// partition accepts writes anyway, and the node stays ready for consumers and deletions.
+fn disk_space_blocker(stats: &StatsResponse) -> Option<String> {
+    let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+    let with_space = counters.filter(|counter| counter.name.starts_with(DISK_SPACE_PREFIX)).count();
+    (counts(stats, "disk_full") && with_space >= 2).then(|| {
+        "the disk of this node is full, so writes depend on the other nodes; stop none of them until it has space".to_owned()
+    })
+}
+
 /// Returns why no node may be stopped now, if so.
 fn rollout_blocker(stats: &StatsResponse) -> Option<String> {
     let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
@@ -106,5 +120,27 @@ impl IntoHttpResponse for (&'static str, &'static str) {
     fn into_http_response(self) -> Response {
         let (content_type, body) = self;
         ([("content-type", content_type)], body).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::native::messages::{Counter, ShardStats};
+
+    use super::*;
+
+    #[test]
+    fn a_full_node_is_unavailable_only_while_the_others_accept_writes() {
+        let is_blocked = |is_full: bool, with_space: &[u32]| {
+            let counter = |node: &u32| Counter { name: format!("{DISK_SPACE_PREFIX}{node}"), value: 1 };
+            let full = Counter { name: "disk_full".to_owned(), value: is_full.into() };
+            let shards = [with_space.iter().map(counter).collect(), vec![full]];
+            let shards = shards.map(|counters| ShardStats { counters, ..ShardStats::default() }).into();
+            disk_space_blocker(&StatsResponse { shards, ..StatsResponse::default() }).is_some()
+        };
+        assert!(is_blocked(true, &[2, 3]));
+        assert!(!is_blocked(false, &[2, 3]));
+        assert!(!is_blocked(true, &[2]), "one node is no majority");
+        assert!(!is_blocked(true, &[]), "a cluster whose disks are all full stays reachable");
     }
 }

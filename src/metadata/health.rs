@@ -117,6 +117,9 @@ pub fn rollout_waits_for(counter: &Counter) -> Option<NodeId> {
     counter.name.strip_prefix(ROLLOUT_PREFIX)?.parse().ok().map(NodeId)
 }
 
+/// Shard 0 has a counter of this name, followed by the node's id, for each other node that is up and has disk space.
+pub const DISK_SPACE_PREFIX: &str = "disk_space_on_node_";
+
 #[cfg(test)]
 mod tests {
     use super::*;

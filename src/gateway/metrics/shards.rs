@@ -1,6 +1,6 @@
 //! Per-shard metrics: everything that `ringmain cluster info --counters` shows.
 
-use ringmain_metadata::health::{decode_lag_counter, rollout_waits_for};
+use ringmain_metadata::health::{DISK_SPACE_PREFIX, decode_lag_counter, rollout_waits_for};
 use ringmain_metadata::level::HELD_BACK_PREFIX;
 use ringmain_wire::native::messages::{Counter, ShardStages, StageLatency, StagesResponse, StatsResponse};
 
@@ -388,6 +388,7 @@ fn names_a_node(counter: &Counter) -> bool {
     decode_lag_counter(counter).is_some()
         || rollout_waits_for(counter).is_some()
         || counter.name.starts_with(HELD_BACK_PREFIX)
+        || counter.name.starts_with(DISK_SPACE_PREFIX)
 }
 
 /// Writes the produce latencies: the total by shard, and the stages across all shards.

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use ringmain_metadata::health::ROLLOUT_PREFIX;
+use ringmain_metadata::health::{DISK_SPACE_PREFIX, ROLLOUT_PREFIX};
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
@@ -55,7 +55,8 @@ pub(super) fn send_report(host: &mut ShardHost, unhealthy: u64) {
     }
 }
 
-/// Returns a counter for each node that a rollout must wait for: this one if this shard is not in sync, and on shard 0 the others.
+/// Returns a counter for each node that a rollout must wait for: this one if this shard is not in sync, and on shard 0 the others. Shard 0
+/// also has one for each other node that has disk space.
 pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
     let counter = |node| Counter { name: format!("{ROLLOUT_PREFIX}{node}"), value: 1 };
     let Some((cluster, links)) = host.state.cluster.as_ref().zip(host.state.links.as_ref()) else {
@@ -80,7 +81,17 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
     let nodes = others
         .map(|status| status.node)
         .chain((!is_in_sync(host, unhealthy)).then_some(host.state.identity.node));
-    nodes.map(counter).collect()
+    let full = cluster.replicas.full_disks();
+    // Only shard 0 hears from all shards of the other nodes.
+    let with_space = links.status().filter(|status| {
+        host.state.identity.shard == ShardId(0)
+            && host.state.catalog.is_member(status.node)
+            && host.state.is_reachable(status)
+            && !full.contains(&status.node)
+    });
+    let with_space =
+        with_space.map(|status| Counter { name: format!("{DISK_SPACE_PREFIX}{}", status.node), value: 1 });
+    nodes.map(counter).chain(with_space).collect()
 }
 
 /// Whether this shard can accept records, its replicas have caught up and vote, and so do those of the partitions that it leads.

@@ -12,6 +12,7 @@ mod kafka;
 mod kubelet;
 mod pod;
 mod release;
+mod values;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,6 +46,8 @@ pub struct Options {
 enum Scenario {
     /// The image's defaults and both Compose files, from the host and from another container.
     Compose,
+    /// What the chart renders for values that the other scenarios do not install.
+    Values,
     /// The chart's refusals, one node that grows to three and switches to TLS, and five that start in reverse order.
     Sizes,
     /// An upgrade, restarts, lost volumes and scaling under load.
@@ -65,6 +68,7 @@ pub fn run(options: &Options) -> Outcome {
         let host = Host::new(scratch, tools, old)?;
         return match scenario {
             Scenario::Compose => compose::run(&host),
+            Scenario::Values => values::run(&host),
             Scenario::Sizes => chart::sizes(&host),
             Scenario::Plain => chart::plain(&host),
             Scenario::Secure => chart::secure(&host),

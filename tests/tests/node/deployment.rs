@@ -138,6 +138,20 @@ fn a_bundle_goes_to_stdout_and_its_list_to_stderr() {
 }
 
 #[test]
+fn a_node_counts_only_running_nodes_among_those_with_disk_space() {
+    let mut cluster = Cluster::start();
+    let client = cluster.client(0);
+    let with_space = || {
+        let counters = client.stats().unwrap().shards.swap_remove(0).counters;
+        let nodes = counters.iter().filter_map(|counter| counter.name.strip_prefix("disk_space_on_node_"));
+        nodes.collect::<String>()
+    };
+    wait(with_space, |nodes| nodes == "23");
+    cluster.stop_node(2);
+    wait(with_space, |nodes| nodes == "2");
+}
+
+#[test]
 fn a_node_is_ready_without_one_of_three_but_not_without_two() {
     let mut cluster = Cluster::start();
     let native = cluster.native(0);

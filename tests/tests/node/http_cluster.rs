@@ -184,6 +184,9 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     write();
     wait_for("all replicas", || (status(&http, IN_SYNC) == 200).then_some(()));
     assert_eq!(status(&http, "/readyz?in_sync=yes"), 400);
+    wait_for("disk space", || (status(&http, "/readyz?disk_space=true") == 200).then_some(()));
+    assert_eq!(status(&http, "/readyz?disk_space=yes"), 400);
+    assert!(!http.get("/metrics").text().contains("disk_space_on_node"));
 
     nodes.pop().expect("there are three").0.stop().unwrap();
     // Until the other two have a controller and a lease, the probe reports that instead.

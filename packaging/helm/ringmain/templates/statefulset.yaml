@@ -119,8 +119,9 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 302400
+          # The disruption budget must not count a pod whose volume is full, because it copies no records.
           readinessProbe:
-            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            httpGet: {path: "/readyz?disk_space=true", port: http, scheme: {{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 5
           livenessProbe:

@@ -1,0 +1,27 @@
+//! Checks what the Helm chart renders for values that no other scenario installs.
+
+use std::fs;
+
+use super::host::Host;
+use super::{output, packaging};
+use crate::tier::{Outcome, ensure};
+
+/// A values file, a template, the texts that the result or the refusal must contain, and those that it must not.
+type Case = (&'static str, &'static str, &'static [&'static str], &'static [&'static str]);
+
+const CASES: &[Case] =
+    &[("{}", "statefulset", &["/readyz?disk_space=true", "--rpc=0.0.0.0:33092"], &["RINGMAIN_CERT"])];
+
+pub(super) fn run(host: &Host) -> Outcome {
+    for (values, template, present, absent) in CASES {
+        fs::write(host.scratch.join("values.yaml"), values)?;
+        let mut helm = host.tool(&format!(
+            "helm template ringmain --values values.yaml --show-only templates/{template}.yaml"
+        ));
+        let text = output(helm.arg(packaging("helm/ringmain"))).unwrap_or_else(|error| error.to_string());
+        let is_right =
+            present.iter().all(|part| text.contains(part)) && !absent.iter().any(|part| text.contains(part));
+        ensure(is_right, || format!("{values}: expected {present:?} without {absent:?} in {text}"))?;
+    }
+    Ok(())
+}
