@@ -55,6 +55,8 @@ tls:
   secret: ""
   # Or a secret PREFIX-N for each pod, with ca.crt, tls.crt and tls.key, as cert-manager writes them.
   secretPrefix: ""
+  # If the brokers require client certificates: a secret with tls.crt and tls.key, for `kubectl exec` and the Job that scales down.
+  clientSecret: ""
   # "optional" also accepts plaintext on the native, HTTP and inter-node ports. A running cluster needs it to switch to TLS.
   mode: required
   # Keeps the plaintext Kafka port 9092 open inside the Kubernetes cluster.

@@ -9,8 +9,34 @@ use crate::tier::{Outcome, ensure};
 /// A values file, a template, the texts that the result or the refusal must contain, and those that it must not.
 type Case = (&'static str, &'static str, &'static [&'static str], &'static [&'static str]);
 
-const CASES: &[Case] =
-    &[("{}", "statefulset", &["/readyz?disk_space=true", "--rpc=0.0.0.0:33092"], &["RINGMAIN_CERT"])];
+const CASES: &[Case] = &[
+    ("{}", "statefulset", &["/readyz?disk_space=true", "--rpc=0.0.0.0:33092"], &["RINGMAIN_CERT"]),
+    (
+        "{tls: {secret: a, clientSecret: mine}, decommission: [3]}",
+        "decommission",
+        &["RINGMAIN_CERT_KEY", "mountPath: /run/ringmain/client", "secretName: \"mine\""],
+        &[],
+    ),
+    (
+        "{tls: {secret: a, clientSecret: mine}}",
+        "statefulset",
+        &["RINGMAIN_CERT_KEY", "secretName: \"mine\""],
+        &[],
+    ),
+    (
+        "{tls: {secret: a, clientSecret: mine}, serviceMonitor: {enabled: true}}",
+        "servicemonitor",
+        &["keySecret: {name: \"mine\""],
+        &[],
+    ),
+    ("{tls: {clientSecret: mine}}", "statefulset", &["tls.clientSecret needs tls.secret"], &[]),
+    (
+        "{tls: {secret: a}, settings: {listen.tls_client_ca: ca}, decommission: [3]}",
+        "decommission",
+        &["needs tls.clientSecret"],
+        &[],
+    ),
+];
 
 pub(super) fn run(host: &Host) -> Outcome {
     for (values, template, present, absent) in CASES {

@@ -8,6 +8,12 @@
 {{- if and .Values.tls.secret .Values.tls.secretPrefix -}}
   {{- fail "set only one of tls.secret and tls.secretPrefix" -}}
 {{- end -}}
+{{- if and .Values.tls.clientSecret (not $tls) -}}
+  {{- fail "tls.clientSecret needs tls.secret or tls.secretPrefix" -}}
+{{- end -}}
+{{- if and .Values.decommission (get .Values.settings "listen.tls_client_ca") (not (or .Values.tls.clientSecret .Values.auth.secret)) -}}
+  {{- fail "the brokers require client certificates, so the Job that decommissions nodes needs tls.clientSecret" -}}
+{{- end -}}
 {{- if and .Values.auth.secret (ne $tls "required") -}}
   {{- fail "auth.secret needs tls.secret or tls.secretPrefix, with tls.mode required, because nodes authenticate each other with certificates" -}}
 {{- end -}}

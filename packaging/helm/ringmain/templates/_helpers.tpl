@@ -84,6 +84,12 @@ securityContext:
 - name: RINGMAIN_CA
   value: /run/ringmain/tls/ca.pem
 {{- end }}
+{{- if .Values.tls.clientSecret }}
+- name: RINGMAIN_CERT
+  value: /run/ringmain/client/tls.crt
+- name: RINGMAIN_CERT_KEY
+  value: /run/ringmain/client/tls.key
+{{- end }}
 {{- with .Values.auth.secret }}
 - name: RINGMAIN_USER
   valueFrom:
@@ -96,6 +102,9 @@ securityContext:
 {{- define "ringmain.secretMounts" -}}
 {{- if include "ringmain.tls" . }}
 - {name: tls, mountPath: /run/ringmain/tls, readOnly: true}
+{{- end }}
+{{- if .Values.tls.clientSecret }}
+- {name: client-certificate, mountPath: /run/ringmain/client, readOnly: true}
 {{- end }}
 {{- if .Values.auth.secret }}
 - {name: auth, mountPath: /run/ringmain/auth, readOnly: true}
@@ -111,7 +120,15 @@ securityContext:
 {{- end -}}
 {{- end -}}
 
-{{- define "ringmain.authVolume" -}}
+{{/* The volumes with the credentials of `ringmain` commands. */}}
+{{- define "ringmain.credentialVolumes" -}}
+{{- with .Values.tls.clientSecret }}
+- name: client-certificate
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 0440
+    items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+{{- end }}
 {{- with .Values.auth.secret }}
 - name: auth
   secret:

@@ -48,6 +48,6 @@ spec:
           secret:
             secretName: {{ quote $ca.name }}
             items: [{key: {{ $ca.key }}, path: ca.pem}]
-        {{- include "ringmain.authVolume" . | nindent 8 }}
+        {{- include "ringmain.credentialVolumes" . | nindent 8 }}
       {{- end }}
 {{- end }}

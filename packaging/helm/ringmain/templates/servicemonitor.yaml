@@ -24,6 +24,11 @@ spec:
         serverName: {{ $name }}.{{ .Release.Namespace }}.svc
         ca:
           secret: {{ include "ringmain.ca" . }}
+        {{- if and .Values.tls.clientSecret (not .Values.auth.secret) }}
+        cert:
+          secret: {name: {{ quote .Values.tls.clientSecret }}, key: tls.crt}
+        keySecret: {name: {{ quote .Values.tls.clientSecret }}, key: tls.key}
+        {{- end }}
       {{- end }}
       {{- with .Values.serviceMonitor.secret }}
       basicAuth:

@@ -159,7 +159,7 @@ spec:
                   items: [{key: tls.crt, path: node-{{ . }}.pem}, {key: tls.key, path: node-{{ . }}.key}]
               {{- end }}
         {{- end }}
-        {{- include "ringmain.authVolume" . | nindent 8 }}
+        {{- include "ringmain.credentialVolumes" . | nindent 8 }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
