@@ -36,6 +36,13 @@ const CASES: &[Case] = &[
         &["needs tls.clientSecret"],
         &[],
     ),
+    (
+        "settings: {storage.scrub_every: off, node.pin: off}",
+        "statefulset",
+        &["SCRUB_EVERY\n              value: \"off\"", "NODE__PIN\n              value: \"false\""],
+        &[],
+    ),
+    ("{decommission: [3], decommissionThrottle: off}", "decommission", &["--throttle=off"], &[]),
 ];
 
 pub(super) fn run(host: &Host) -> Outcome {

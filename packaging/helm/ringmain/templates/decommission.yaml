@@ -33,7 +33,7 @@ spec:
             {{- range .Values.decommission }}
             - {{ quote . }}
             {{- end }}
-            - --throttle={{ .Values.decommissionThrottle }}
+            - --throttle={{ kindIs "bool" .Values.decommissionThrottle | ternary "off" .Values.decommissionThrottle }}
             - --wait={{ int .Values.decommissionTimeoutSeconds }}
             - --broker={{ join "," $brokers }}
           resources:

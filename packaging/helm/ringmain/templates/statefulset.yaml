@@ -97,6 +97,10 @@ spec:
             {{- end }}
             {{- range $setting, $value := .Values.settings }}
             - name: RINGMAIN_{{ $setting | replace "." "__" | upper }}
+              {{- /* YAML reads an unquoted `off` as false, which only these settings take. */}}
+              {{- if and (kindIs "bool" $value) (not $value) (not (has $setting (list "node.pin" "topics.auto_create" "storage.write_once"))) }}
+                {{- $value = "off" }}
+              {{- end }}
               {{- /* Helm reads numbers as floats, and would print large ones with an exponent. */}}
               value: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}
             {{- end }}

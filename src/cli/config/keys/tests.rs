@@ -62,3 +62,11 @@ fn numbers_are_whole_and_fit() {
     assert_eq!(parse_auto("2", parse_shards), Ok(Some(2)));
     assert!(parse_shards("0").is_err() && parse_shards("1025").is_err());
 }
+
+#[test]
+fn the_helm_chart_knows_which_settings_take_false_instead_of_off() {
+    let chart = include_str!("../../../../packaging/helm/ringmain/templates/statefulset.yaml");
+    let booleans = KEYS.iter().filter(|key| key.unit == "true or false");
+    let names: Vec<String> = booleans.map(|key| format!("{:?}", key.name)).collect();
+    assert!(chart.contains(&format!("(list {})", names.join(" "))), "{names:?}");
+}
