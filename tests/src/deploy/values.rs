@@ -43,6 +43,7 @@ const CASES: &[Case] = &[
         &[],
     ),
     ("{decommission: [3], decommissionThrottle: off}", "decommission", &["--throttle=off"], &[]),
+    ("enabled: true", "statefulset", &["kind: StatefulSet"], &[]),
 ];
 
 pub(super) fn run(host: &Host) -> Outcome {
