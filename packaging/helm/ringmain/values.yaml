@@ -119,3 +119,5 @@ podSecurityContext:
 # Replaces the name of the StatefulSet and the client Service.
 fullnameOverride: ""
 clusterDomain: cluster.local
+# Listens on IPv6 as well as IPv4, and gives the Services both families where the cluster has them. Needed if the pods' first address is IPv6.
+ipv6: false

@@ -44,6 +44,13 @@ const CASES: &[Case] = &[
     ),
     ("{decommission: [3], decommissionThrottle: off}", "decommission", &["--throttle=off"], &[]),
     ("enabled: true", "statefulset", &["kind: StatefulSet"], &[]),
+    (
+        "{ipv6: true, tls: {secret: a, plaintextKafka: true}}",
+        "statefulset",
+        &["--rpc=[::]:33092", "--kafka=[::]:9092"],
+        &["0.0.0.0"],
+    ),
+    ("ipv6: true", "services", &["ipFamilyPolicy: PreferDualStack"], &[]),
 ];
 
 pub(super) fn run(host: &Host) -> Outcome {

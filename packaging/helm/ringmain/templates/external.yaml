@@ -11,6 +11,9 @@ metadata:
   labels: {{- include "ringmain.labels" $ | nindent 4 }}
   annotations: {{ toJson $external.annotations | replace "$(POD_NAME)" $pod | replace "$(POD_INDEX)" (toString $index) }}
 spec:
+  {{- if $.Values.ipv6 }}
+  ipFamilyPolicy: PreferDualStack
+  {{- end }}
   type: {{ $external.type }}
   # A node can lead some partitions while it still catches up on others.
   publishNotReadyAddresses: true

@@ -10,6 +10,9 @@ metadata:
     {{- include "ringmain.labels" . | nindent 4 }}
     ringmain/service: headless
 spec:
+  {{- if .Values.ipv6 }}
+  ipFamilyPolicy: PreferDualStack
+  {{- end }}
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {{- include "ringmain.selector" . | nindent 4 }}
@@ -26,6 +29,9 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "ringmain.labels" . | nindent 4 }}
 spec:
+  {{- if .Values.ipv6 }}
+  ipFamilyPolicy: PreferDualStack
+  {{- end }}
   selector: {{- include "ringmain.selector" . | nindent 4 }}
   ports:
     {{- range $port, $number := $ports }}

@@ -5,6 +5,7 @@
 {{- $tls := include "ringmain.tls" . }}
 {{- $ports := include "ringmain.ports" . | fromYaml }}
 {{- $scheme := empty $tls | ternary "HTTP" "HTTPS" }}
+{{- $any := empty .Values.ipv6 | ternary "0.0.0.0" "[::]" }}
 {{- $peers := list }}
 {{- $join := list }}
 {{- range until (include "ringmain.founders" . | int) }}
@@ -58,12 +59,12 @@ spec:
             - --peers={{ join "," $peers }}
             - --join={{ join "," $join }}
             - --advertise=$(POD_NAME).{{ $domain }}
-            - --rpc=0.0.0.0:33092
-            - --native=0.0.0.0:7092
-            - --http=0.0.0.0:8080
-            - --kafka={{ hasKey $ports "kafka" | ternary "0.0.0.0:9092" "off" }}
+            - --rpc={{ $any }}:33092
+            - --native={{ $any }}:7092
+            - --http={{ $any }}:8080
+            - --kafka={{ hasKey $ports "kafka" | ternary (print $any ":9092") "off" }}
             {{- if $tls }}
-            - --kafka-tls=0.0.0.0:9093
+            - --kafka-tls={{ $any }}:9093
             - --tls={{ $tls }}
             - --tls-cert=/run/ringmain/tls/node-$(POD_INDEX).pem
             - --tls-key=/run/ringmain/tls/node-$(POD_INDEX).key
