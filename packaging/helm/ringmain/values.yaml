@@ -106,6 +106,7 @@ serviceAccountName: ""
 podLabels: {}
 podAnnotations: {}
 
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001

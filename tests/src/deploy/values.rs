@@ -51,6 +51,12 @@ const CASES: &[Case] = &[
         &["0.0.0.0"],
     ),
     ("ipv6: true", "services", &["ipFamilyPolicy: PreferDualStack"], &[]),
+    (
+        "podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}",
+        "statefulset",
+        &["runAsNonRoot"],
+        &["runAsUser", "runAsGroup", "\"fsGroup\""],
+    ),
 ];
 
 pub(super) fn run(host: &Host) -> Outcome {
