@@ -17,7 +17,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 pub use differences::difference;
 use known_keys::{Expected, IGNORED_SETTINGS, LONG_MAX, SETTINGS, Setting};
 use suggestions::nearest;
-pub use tier::TierSettings;
+pub use tier::{CopyLag, TierSettings};
 
 /// The default of `max.message.bytes`, as in Kafka.
 pub const MAX_MESSAGE_BYTES_DEFAULT: u32 = 1_048_588;
@@ -112,6 +112,9 @@ pub const ACL_INHERIT_FROM: &str = "acl.inherit.from";
 pub const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// The key of the topic that receives a group's dead letters.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// Kafka's keys for the delay of uploads to the tier.
+pub(crate) const COPY_LAG_MS: &str = "remote.copy.lag.ms";
+pub(crate) const COPY_LAG_BYTES: &str = "remote.copy.lag.bytes";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
 /// Kafka's keys for the minimum and maximum age at which records are compacted.
@@ -238,7 +241,7 @@ impl SettingsInForce {
             READ_ONLY => self.is_read_only,
             ENCRYPTION => self.is_encrypted,
             DEAD_LETTERS => self.accepts_dead_letters,
-            ACL_INHERIT_FROM => false,
+            ACL_INHERIT_FROM | COPY_LAG_BYTES | COPY_LAG_MS => false,
             _ => true,
         });
         listed.map(|setting| (setting.key, (setting.show)(self)))

@@ -6,7 +6,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::config::{self, ACL_INHERIT_FROM, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY};
+use crate::config::{
+    self, ACL_INHERIT_FROM, COPY_LAG_BYTES, COPY_LAG_MS, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES,
+    READ_ONLY,
+};
 use crate::coordinator_settings::GroupSettings;
 use crate::group_settings::GroupSetting;
 use ringmain_wire::kafka::create_topics::CreatableTopicConfigs;
@@ -143,6 +146,8 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known(ENCRYPTION, Kind::Text, "off", None, "Whether records are stored encrypted."),
     known(ACL_INHERIT_FROM, Kind::Text, "", None, "The topics that a reader of this one must also be allowed to read."),
     known(DEAD_LETTERS, Kind::Boolean, "false", None, "Whether share groups may write dead letters to the topic."),
+    known(COPY_LAG_MS, Kind::Long, "0", None, "Age at which a closed segment is copied to remote storage."),
+    known(COPY_LAG_BYTES, Kind::Long, "-1", None, "Bytes that follow a closed segment when it is copied to remote storage."),
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
 
@@ -199,7 +204,16 @@ fn trim(value: &str) -> &str {
 /// Describes all settings of a topic whose overrides are `configs`.
 pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
     let is_listed = |known: &&SettingDefinition| {
-        ![ACL_INHERIT_FROM, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key)
+        ![
+            ACL_INHERIT_FROM,
+            COPY_LAG_BYTES,
+            COPY_LAG_MS,
+            DEAD_LETTERS,
+            ENCRYPTION,
+            INTERNAL_SEGMENT_BYTES,
+            READ_ONLY,
+        ]
+        .contains(&known.key)
             || configs.contains_key(known.key)
     };
     let known = TOPIC_SETTINGS
@@ -371,8 +385,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len() - 4,
-            "one more of another version, and none of the five that are listed only when set"
+            TOPIC_SETTINGS.len() - 6,
+            "one more of another version, and none of the seven that are listed only when set"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

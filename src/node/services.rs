@@ -1,6 +1,7 @@
 //! Connects a shard to its node's background services ([`ringmain_service`]), and carries out their requests.
 
 use ringmain_metadata::catalog::{Catalog, Record};
+use ringmain_metadata::config::CopyLag;
 use ringmain_metadata::controller::Refusal;
 use ringmain_peer::{Kind, Peer, encode};
 use ringmain_scheduling::control_plane::Input;
@@ -163,10 +164,9 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
             services.tier.port.cache.expire(now.mono);
             let awaits_resume =
                 |it: &_| ringmain_tier::shard::awaits_resume(Some(&services.tier.port), catalog, it);
-            respond(
-                reply,
-                ids.into_iter().filter_map(|id| shard::status(store, id, now, awaits_resume)).collect(),
-            );
+            let copy_lag = |id| catalog.topic_of(id).and_then(|topic| CopyLag::of(&topic.configs));
+            let status = |id| shard::status(store, id, now, copy_lag(id), awaits_resume);
+            respond(reply, ids.into_iter().filter_map(status).collect());
         }
         Request::Epochs(id, epoch, reply) => {
             respond(reply, shard::led(store, id, epoch).map(|led| led.epochs().clone()));

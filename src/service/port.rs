@@ -122,6 +122,8 @@ pub struct Status {
     pub log_start: Offset,
     /// Retention waits to delete the local records below this offset.
     pub expired_upto: Offset,
+    /// If the topic delays its uploads to the tier: the end of the segments whose delay is over.
+    pub copy_lag_end: Option<Offset>,
     /// Compaction has not used any record from this offset on.
     pub closed_end: Offset,
     /// Compaction has removed no record from this offset on.

@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures_channel::mpsc::UnboundedSender;
 use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::config::CopyLag;
 use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{ProduceOutcome, Store, keyring, trusted_time};
 use ringmain_shard::time::Now;
 use ringmain_wire::batch::Batches;
-use ringmain_wire::ids::{LeaderEpoch, PartitionId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use crate::port::{CatalogUpdate, Event, LocalRecords, Request, Status};
 
@@ -76,6 +77,7 @@ pub fn status(
     store: &Store,
     id: PartitionId,
     now: Now,
+    copy_lag: Option<CopyLag>,
     awaits_resume: impl Fn(&Partition) -> bool,
 ) -> Option<Status> {
     let partition = store.partition(id).filter(|partition| partition.is_led_here())?;
@@ -85,11 +87,13 @@ pub fn status(
     let unflushed = partition.tail().charged_bytes() as u64
         * end.get().abs_diff(flushed_end.get()).min(in_memory)
         / in_memory;
+    let (bytes, trusted_time) = (segments.bytes() + unflushed, trusted_time(store, now));
     Some(Status {
         partition: id,
         epoch: partition.leader_epoch(),
         log_start: partition.log_start(),
         expired_upto: partition.expired_upto.min(end),
+        copy_lag_end: copy_lag.map(|lag| copy_lag_end(partition, lag, bytes, trusted_time)),
         // A replica that was copied from a compacted log has not compacted it itself.
         compacted_upto: segments.compacted_upto().max(partition.forgotten_upto()),
         closed_end: segments
@@ -107,10 +111,21 @@ pub fn status(
         stable_end: partition.stable_end(),
         high_watermark: partition.high_watermark(),
         end,
-        bytes: segments.bytes() + unflushed,
-        trusted_time: trusted_time(store, now),
+        bytes,
+        trusted_time,
         awaits_resume: awaits_resume(partition),
     })
+}
+
+/// Returns the end of the leading closed segments whose delay is over, in a partition of `bytes`.
+fn copy_lag_end(partition: &Partition, lag: CopyLag, mut bytes: u64, now: TimestampMs) -> Offset {
+    let (extents, open) = (partition.segments().extents(), partition.segments().open());
+    let due = extents[..extents.len() - usize::from(open.is_some())].iter().take_while(|extent| {
+        let newest = if extent.max_timestamp.get() < 0 { extent.created } else { extent.max_timestamp };
+        bytes -= extent.bytes;
+        lag.is_over(now.get().saturating_sub(newest.get()), bytes)
+    });
+    due.last().map_or(Offset::ZERO, |extent| extent.end)
 }
 
 /// Limits batches that were just read from `partition` to the stable ones, and finds those that were aborted.

@@ -155,24 +155,34 @@ impl Led {
         }
     }
 
+    /// Returns the offset at which uploads stop for now. Neither retention nor a backup waits for `remote.copy.lag.*`.
+    pub(crate) fn upload_limit(&self) -> Offset {
+        let (status, (_, urgent)) = (self.status.get(), self.target.get());
+        let is_delayed = self.mode == Mode::Tiered && urgent <= self.uploaded_end().unwrap_or_default();
+        let lag_end = status.copy_lag_end.filter(|_| is_delayed);
+        lag_end.map_or(status.stable_end, |end| end.max(status.expired_upto).min(status.stable_end))
+    }
+
     /// Returns whether an upload is due, or a listing that may show that it is not.
     pub(crate) fn needs_upload(&self, service: &Service) -> bool {
+        let status = self.status.get();
         let is_full = match self.mode {
             Mode::Compacted if self.chain.get().is_none() => return self.target.get().0 > Offset::ZERO,
             // Compaction waits for the upload.
             Mode::Compacted
                 if service.node.now()
                     >= self.uploaded_at.get()
-                        + lag_max(service, self.status.get().partition)
-                            .clamp(RETENTION_WAIT, COMPACTION_WAIT / 2) =>
+                        + lag_max(service, status.partition).clamp(RETENTION_WAIT, COMPACTION_WAIT / 2) =>
             {
                 true
             }
             Mode::ReadOnlyTier => false,
+            Mode::Tiered if status.copy_lag_end.is_some() => {
+                self.upload_limit() > self.uploaded_end().unwrap_or_default().max(status.log_start)
+            }
             _ => self.backlog_bytes() >= service.settings.object_bytes as u64,
         };
-        (is_full || self.is_awaited())
-            && self.uploaded_end().is_none_or(|end| end < self.status.get().stable_end)
+        (is_full || self.is_awaited()) && self.uploaded_end().is_none_or(|end| end < status.stable_end)
     }
 
     fn progress(&self, now: Mono, catalog: &Catalog) -> Progress {

@@ -96,7 +96,7 @@ async fn begin_chain(service: &Service, led: &Led) -> Result<()> {
 }
 
 async fn upload(service: &Service, led: &Led, bytes_max: usize) -> Result<()> {
-    let status @ Status { log_start, stable_end, .. } = led.status.get();
+    let (status @ Status { log_start, .. }, limit) = (led.status.get(), led.upload_limit());
     let Some((mut from, end)) = led.uploaded.get() else { return Ok(()) };
     if end < log_start {
         // These records were deleted before they could be uploaded.
@@ -106,7 +106,7 @@ async fn upload(service: &Service, led: &Led, bytes_max: usize) -> Result<()> {
     let (token, offset) = (ownership::upload_token(service, led.claims_before).await?, end.max(log_start));
     let mut merge = merge::begin(service, led, offset).await?;
     let (merged_bytes, earlier) = (merge.batches.len() as u64, core::mem::take(&mut merge.batches));
-    let chunks = match read(service, status, offset..stable_end, earlier, bytes_max).await {
+    let chunks = match read(service, status, offset..limit, earlier, bytes_max).await {
         Err(Error::Damaged(problem)) => return skip_unreadable(service, led, from..offset, problem).await,
         chunks => chunks?,
     };

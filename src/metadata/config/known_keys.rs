@@ -155,6 +155,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         read: |settings, value| put(&mut settings.is_read_only, flag(value)),
         show: |settings| settings.is_read_only.to_string(),
     },
+    Setting { key: super::COPY_LAG_BYTES, read: |_, value| long(value, -1), show: |_| String::new() },
+    Setting { key: super::COPY_LAG_MS, read: |_, value| long(value, -1), show: |_| String::new() },
     Setting {
         key: "remote.log.copy.disable",
         read: |settings, value| put(&mut settings.tier.is_copy_disabled, flag(value)),

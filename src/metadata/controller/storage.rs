@@ -7,7 +7,7 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record};
-use crate::config::{ACL_INHERIT_FROM, SettingsInForce, has_encryption};
+use crate::config::{ACL_INHERIT_FROM, CopyLag, SettingsInForce, has_encryption};
 use crate::controller::{Decided, Refusal, check_name, nodes};
 use crate::level::Level;
 use crate::mirror::MirrorChange;
@@ -159,6 +159,8 @@ pub(crate) fn check_tier_settings(
         "local.retention.ms is above retention.ms; lower it, or set it to -2 to follow retention.ms"
     } else if exceeds(tier.local_retention_bytes, total.retention_bytes) {
         "local.retention.bytes is above retention.bytes; lower it, or set it to -2 to follow retention.bytes"
+    } else if let Some((lag, local)) = CopyLag::above_local_retention(configs) {
+        &format!("{lag} is above {local}; lower it, or set it to -1 to follow {local}")
     } else {
         return Ok(());
     };

@@ -153,6 +153,8 @@ fn settings_follow_kafkas_rules_only_in_a_cluster_with_a_tier() {
         &[ENABLE, ("retention.ms", "5"), ("local.retention.ms", "6")],
         &[ENABLE, ("local.retention.ms", "-1")],
         &[ENABLE, ("retention.bytes", "5"), ("local.retention.bytes", "6")],
+        &[ENABLE, ("local.retention.ms", "5"), ("remote.copy.lag.ms", "6")],
+        &[ENABLE, ("retention.bytes", "5"), ("remote.copy.lag.bytes", "6")],
     ] {
         assert!(!is_valid(&catalog, configs) && is_valid(&with_topic(&[]), configs), "{configs:?}");
     }
