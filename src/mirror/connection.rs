@@ -18,6 +18,8 @@ use crate::Result;
 use crate::host::{Host, Stream};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The last version of OffsetFetch whose response has the names of topics.
+const OFFSET_FETCH_BY_NAME: i16 = 9;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest lifetime of a login that is believed.
 const SESSION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -109,7 +111,8 @@ impl Connection {
     /// Returns the latest version of an API that both sides have.
     pub(crate) fn version(&self, api: Api) -> Result<i16> {
         let common = self.versions.iter().find(|theirs| theirs.api_key == api.key()).and_then(|theirs| {
-            let version = theirs.max_version.min(*api.versions().end());
+            let ours = if api == Api::OffsetFetch { OFFSET_FETCH_BY_NAME } else { *api.versions().end() };
+            let version = theirs.max_version.min(ours);
             (version >= theirs.min_version && api.versions().contains(&version)).then_some(version)
         });
         common.ok_or_else(|| format!("the source does not support {api}"))

@@ -433,7 +433,7 @@ fn no_controller() -> Refusal {
 /// Converts a position for a remote lookup. Positions in the tier are looked up by Kafka clients only, which ask the leader.
 fn lookup_target_of(position: Position) -> Sought {
     match position {
-        Position::End | Position::LastUploaded => Sought::End,
+        Position::End | Position::LastUploaded | Position::PendingUpload => Sought::End,
         Position::KnownEnd => Sought::KnownEnd,
         Position::Start | Position::LocalStart => Sought::Start,
         Position::Time(time) => Sought::Time(time),

@@ -204,7 +204,8 @@ impl ShardHost {
         // A lagging replica could miss records with that timestamp.
         let is_of_time = matches!(position, Position::Time(_) | Position::LatestTime);
         let is_for_leader = position == Position::End || is_of_time;
-        if is_for_leader || position != Position::LastUploaded && self.state.is_read_remotely(partition) {
+        let is_of_uploads = matches!(position, Position::LastUploaded | Position::PendingUpload);
+        if is_for_leader || !is_of_uploads && self.state.is_read_remotely(partition) {
             match self.state.remote_leader(partition) {
                 Ok(None) => {}
                 // Without a leader, the local replica's result is better than none.
@@ -262,13 +263,18 @@ impl ShardHost {
                 return Some(self.state.found(partition, Some((here.log_start(), TimestampMs(-1)))));
             }
             Position::EpochEnd(epoch) => return Some(Ok(epoch_end(here, epoch))),
-            Position::LastUploaded => {
+            Position::LastUploaded | Position::PendingUpload => {
                 let end = self
                     .state
                     .tier_port()
                     .and_then(|port| port.uploaded_end(partition))
                     .unwrap_or_default()
                     .max(here.log_start());
+                if position == Position::PendingUpload {
+                    let catalog = &self.state.catalog;
+                    let is_tiered = catalog.topic_of(partition).is_some_and(|topic| catalog.is_tiered(topic));
+                    return Some(self.state.found(partition, is_tiered.then_some((end, TimestampMs(-1)))));
+                }
                 let has_any = self
                     .state
                     .catalog

@@ -291,6 +291,8 @@ pub enum Position {
     EpochEnd(LeaderEpoch),
     /// The last offset that is known to be in the tier.
     LastUploaded,
+    /// The first offset of a tiered partition that is not known to be in the tier.
+    PendingUpload,
 }
 
 /// The result of an offset lookup in one partition.

@@ -17,7 +17,7 @@ use ringmain_shard::store::Ticket;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{PartitionId, ProducerEpoch, ProducerId, ProducerSequence};
+use ringmain_wire::ids::{PartitionId, ProducerEpoch, ProducerId, ProducerSequence, TopicId};
 
 use super::produce::Begun;
 use super::{Acks, PartError, Within};
@@ -58,8 +58,12 @@ pub struct Refusals {
     /// Rejected by the shard that owns the partition.
     by_partition: RefusalTable<PartitionId>,
     /// Rejected before the partition was resolved, or because another node leads it. Keyed by the client's name for the partition.
-    by_connection: RefusalTable<(ConnectionId, String, i32)>,
+    by_connection: RefusalTable<(ConnectionId, String, TopicId, i32)>,
 }
+
+/// A client's name for a partition: the topic's name or its id, and the index. With neither name nor id, it stands for that partition of
+/// every topic that the client identifies by id.
+type NamedPartition<'a> = (&'a str, &'a TopicId, i32);
 
 /// The first rejected batch of each producer for each key `P`.
 #[derive(Debug)]
@@ -130,12 +134,18 @@ impl<P: Ord> RefusalTable<P> {
 
 impl Refusals {
     /// Records a client's batch that is rejected before it reaches its partition's shard.
-    pub fn note(&mut self, now: Mono, client: ConnectionId, (topic, index): (&str, i32), batch: &[u8]) {
+    pub fn note(
+        &mut self,
+        now: Mono,
+        client: ConnectionId,
+        (topic, id, index): NamedPartition<'_>,
+        batch: &[u8],
+    ) {
         // A topic with such a name cannot exist, so no later batch can be stored, and the name may be as long as a request.
         if topic.len() <= NAME_BYTES_MAX
             && let Some(header) = idempotent_header(batch)
         {
-            self.by_connection.note(now, (client, topic.to_owned(), index), &header);
+            self.by_connection.note(now, (client, topic.to_owned(), *id, index), &header);
         }
     }
 
@@ -151,13 +161,16 @@ impl Refusals {
         &mut self,
         now: Mono,
         client: ConnectionId,
-        (topic, index): (&str, i32),
+        (topic, id, index): NamedPartition<'_>,
         batch: &[u8],
     ) -> bool {
         // Copy the topic name only if some batch was rejected.
         !self.by_connection.is_empty()
             && idempotent_header(batch).is_some_and(|header| {
-                self.by_connection.is_behind(now, (client, topic.to_owned(), index), &header)
+                let mut is_behind =
+                    |id| self.by_connection.is_behind(now, (client, topic.to_owned(), id, index), &header);
+                let follows_own = is_behind(*id);
+                topic.is_empty() && is_behind(TopicId::default()) || follows_own
             })
     }
 }
@@ -281,7 +294,7 @@ mod tests {
         let client = ConnectionId { slot: 0, generation: 0 };
         let mut refusals = Refusals::default();
         for (name_bytes, is_noted) in [(NAME_BYTES_MAX + 1, false), (NAME_BYTES_MAX, true)] {
-            refusals.note(Mono(9), client, (&"x".repeat(name_bytes), 0), &batch);
+            refusals.note(Mono(9), client, (&"x".repeat(name_bytes), &TopicId::default(), 0), &batch);
             assert_eq!(!refusals.by_connection.is_empty(), is_noted, "{name_bytes}");
         }
     }

@@ -64,9 +64,17 @@ impl LeaderRequest {
         Self {
             partition,
             reach: ForwardScope::Node,
+            is_epoch_bumped: false,
             operation: TransactionOperation::Mark(marker),
             batch: Bytes::new(),
         }
+    }
+
+    /// Makes a [marker](Self::mark) end only a transaction of an earlier producer epoch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_bumped_epoch(self, is_epoch_bumped: bool) -> Self {
+        Self { is_epoch_bumped, ..self }
     }
 
     /// Creates a request to append a batch of the transaction of `id`, wherever its partition is led.
@@ -82,6 +90,7 @@ impl LeaderRequest {
         Ok(Self {
             partition,
             reach: ForwardScope::Cluster,
+            is_epoch_bumped: false,
             operation: TransactionOperation::Append(id),
             batch: Bytes::copy_from_slice(batch),
         })
@@ -109,6 +118,7 @@ impl ShardHost {
         Ok(LeaderRequest {
             partition,
             reach,
+            is_epoch_bumped: false,
             operation: TransactionOperation::About(id.to_owned(), action),
             batch: Bytes::new(),
         })
@@ -250,6 +260,7 @@ impl ShardState {
         let leader_request = |partition| LeaderRequest {
             partition,
             reach,
+            is_epoch_bumped: false,
             operation: TransactionOperation::List { only_open },
             batch: Bytes::new(),
         };

@@ -75,6 +75,8 @@ pub enum ForwardScope {
 pub struct LeaderRequest {
     partition: PartitionId,
     reach: ForwardScope,
+    /// A client's marker ends only transactions of earlier producer epochs (KIP-1228). Such requests stay on their node.
+    is_epoch_bumped: bool,
     operation: TransactionOperation,
     /// The batch to append, if any.
     batch: Bytes,
@@ -199,7 +201,13 @@ impl Transactions {
     ) {
         self.tasks.push_back(Task::Request(
             origin,
-            LeaderRequest { partition, reach, operation: request, batch: Bytes::new() },
+            LeaderRequest {
+                partition,
+                reach,
+                is_epoch_bumped: false,
+                operation: request,
+                batch: Bytes::new(),
+            },
         ));
     }
 

@@ -63,7 +63,17 @@ impl ShardHost {
                         listed.map_or_else(TransactionReply::from, TransactionReply::Described),
                     );
                 }
-                TransactionOperation::Mark(marker) => self.write_marker(now, origin, partition, marker),
+                TransactionOperation::Mark(marker) => {
+                    let here =
+                        self.state.store.partition(partition).filter(|_| leader_request.is_epoch_bumped);
+                    let open = here.and_then(|here| here.transactions().open_of(marker.producer));
+                    // The marker is late, and belongs to the transaction before. The last epoch cannot be bumped.
+                    if open.is_some_and(|open| open.epoch == marker.epoch) && marker.epoch.get() < i16::MAX {
+                        self.transactions.respond(origin, Code::Fenced);
+                    } else {
+                        self.write_marker(now, origin, partition, marker);
+                    }
+                }
                 TransactionOperation::Append(id) => {
                     self.append_native_batch(now, origin, partition, &id, &leader_request.batch);
                 }
@@ -174,6 +184,7 @@ impl ShardHost {
             return;
         };
         let leader_request = LeaderRequest {
+            is_epoch_bumped: false,
             partition,
             reach: ForwardScope::Node,
             operation,

@@ -20,7 +20,7 @@ use super::{Closing, IncomingRequest, end_txn, produce, sasl, txn_offset_commit}
 const METADATA_VERSION: &str = "metadata.version";
 /// The oldest metadata version that Kafka 4 clients know.
 const METADATA_VERSION_MIN: i16 = 7;
-/// The metadata version of Kafka 4.1, whose APIs are served.
+/// The metadata version of Kafka 4.1.
 const METADATA_VERSION_MAX: i16 = 27;
 
 /// Kafka's feature for the supported kinds of groups.
@@ -37,7 +37,7 @@ const SHARE_VERSION_DEAD_LETTERS: i16 = 2;
 /// Kafka's feature for the transaction protocol.
 const TRANSACTION_VERSION: &str = "transaction.version";
 /// The transaction version in which each transaction has its own epoch (KIP-890).
-const TRANSACTIONS_WITH_EPOCHS: i16 = 2;
+pub(super) const TRANSACTIONS_WITH_EPOCHS: i16 = 2;
 /// The request versions that clients use only if they know that this transaction version is enabled.
 const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
     (Api::Produce, produce::VERSION_OF_ENROLLING),

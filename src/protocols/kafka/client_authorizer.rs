@@ -4,6 +4,7 @@ use ringmain_access::permissions::{Kind, Operation, Resource};
 use ringmain_node::host::permissions::AclEvaluator;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::Authorizer;
+use ringmain_wire::ids::TopicId;
 
 /// The authorizer as it applies to one client.
 #[derive(Clone, Copy)]
@@ -20,6 +21,11 @@ impl<'a> ClientAuthorizer<'a> {
     /// Returns whether the client may see a topic.
     pub(super) fn is_topic_visible(self, name: &str) -> bool {
         self.evaluator.shows(self.from, Resource::topic(name))
+    }
+
+    /// Returns the id of a topic, if this node knows the topic.
+    pub(super) fn topic_id(self, name: &str) -> Option<TopicId> {
+        self.evaluator.catalog().by_name(name).map(|topic| topic.id)
     }
 
     /// Returns the client's authorized operations on a resource, as a bit field indexed by Kafka's operation codes.

@@ -24,5 +24,6 @@ pub(super) fn kafka_delete_groups(
 
 /// Builds the result for a group.
 pub(super) fn deleted<'a>(name: &'a str, result: &Result<(), GroupError>) -> DeletableGroupResult<'a> {
-    DeletableGroupResult { group_id: name.into(), error_code: code(result) }
+    let error_message = result.as_ref().err().map(|error| error.to_string().into());
+    DeletableGroupResult { group_id: name.into(), error_code: code(result), error_message }
 }

@@ -9,21 +9,26 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::collections::SortedMap;
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::client_authorizer::ClientAuthorizer;
 use super::client_authorizer::client_authorizer;
-use super::needs::is_permitted;
+use super::needs::{is_permitted, is_topic_permitted};
 use super::response_context::{ResponseContext, SavedRequest};
+use super::topics::DENIED;
 use super::{
     Closing, IncomingRequest, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch,
     sync_group,
 };
 
+/// A topic's name and id as a request gives them, and the indexes of its partitions.
+pub(super) type NamedTopic = (String, TopicId, Vec<i32>);
+
 /// The partitions named in a request, by topic, in request order.
 #[derive(Debug, Default)]
 pub(super) struct Named {
-    pub(super) topics: Vec<(String, Vec<i32>)>,
+    pub(super) topics: Vec<NamedTopic>,
     /// Errors of the partitions that are not forwarded to the coordinator, by position among all partitions.
     refused: SortedMap<usize, KafkaError>,
     count: usize,
@@ -31,14 +36,19 @@ pub(super) struct Named {
 
 impl Named {
     /// Adds the next topic of the request. A partition that comes with an error is not forwarded to the coordinator.
-    pub(super) fn push(&mut self, name: &str, partitions: impl Iterator<Item = (i32, Option<KafkaError>)>) {
+    pub(super) fn push(
+        &mut self,
+        name: &str,
+        id: TopicId,
+        partitions: impl Iterator<Item = (i32, Option<KafkaError>)>,
+    ) {
         let mut indexes = Vec::new();
         for (index, refused) in partitions {
             indexes.push(index);
             self.refused.extend(refused.map(|code| (self.count, code)));
             self.count += 1;
         }
-        self.topics.push((name.to_owned(), indexes));
+        self.topics.push((name.to_owned(), id, indexes));
     }
 
     /// Returns whether all partitions were rejected, which leaves nothing to forward to the coordinator.
@@ -83,6 +93,23 @@ pub(super) fn refuse_group(
     group: &str,
 ) -> Option<GroupError> {
     (!is_permitted(authorizer, context, Resource::group(group))).then_some(GroupError::NotPermitted)
+}
+
+/// Authorizes a topic of an offset commit and returns its name. `id` is given in the versions that identify topics by id.
+pub(super) fn committed_topic<'a>(
+    authorizer: Authorizer<'a>,
+    context: &IncomingRequest<'_>,
+    name: &'a str,
+    id: Option<TopicId>,
+) -> Result<&'a str, KafkaError> {
+    let name = match id.map(|id| authorizer.state.catalog.visible(id)) {
+        None => name,
+        Some(Some(topic)) => &topic.name,
+        // The topic may exist without this node knowing it yet.
+        Some(None) if authorizer.state.may_lack_topics() => return Err(code_of(&GroupError::Loading)),
+        Some(None) => return Err(KafkaError::UnknownTopicId),
+    };
+    if is_topic_permitted(authorizer, context, name) { Ok(name) } else { Err(DENIED) }
 }
 
 /// Forwards a request to a group, for a client whose authorization has already been decided.
@@ -138,7 +165,7 @@ impl ResponseContext {
                 self.encode(&named.committed(self.version, &results))
             }
             (SavedRequest::TxnOffsetCommit(named), GroupReply::Commit(results)) => {
-                self.encode(&named.encode_txn_committed(&results))
+                self.encode(&named.encode_txn_committed(self.version, &results))
             }
             (SavedRequest::OffsetDelete(named), GroupReply::DeleteOffsets(results)) => {
                 self.encode(&named.deleted(&results))

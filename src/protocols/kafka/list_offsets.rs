@@ -19,6 +19,9 @@ use super::response_context::SavedRequest;
 use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Closing, IncomingRequest};
 
+/// From this version on, a client may ask for the first offset that is not in the tier yet (KIP-1023).
+const VERSION_OF_PENDING_UPLOAD: i16 = 11;
+
 pub(super) fn kafka_list_offsets(
     host: &mut ShardHost,
     context: &IncomingRequest<'_>,
@@ -32,7 +35,7 @@ fn read(context: &IncomingRequest<'_>) -> Result<Sought, Closing> {
     let lookup = |part: ListOffsetsPartition| PartitionLookup {
         partition: part.partition_index,
         leader_epoch: part.current_leader_epoch,
-        position: position(part.timestamp),
+        position: position(context.header.version, part.timestamp),
     };
     let topics = request.topics.into_iter();
     let topics =
@@ -43,13 +46,14 @@ fn read(context: &IncomingRequest<'_>) -> Result<Sought, Closing> {
 }
 
 /// Converts a timestamp to a position. Negative timestamps denote special positions.
-fn position(timestamp: i64) -> Position {
+fn position(version: i16, timestamp: i64) -> Position {
     match timestamp {
         -1 => Position::End,
         -2 => Position::Start,
         -3 => Position::LatestTime,
         -4 => Position::LocalStart,
         -5 => Position::LastUploaded,
+        -6 if version >= VERSION_OF_PENDING_UPLOAD => Position::PendingUpload,
         timestamp => Position::Time(TimestampMs(timestamp)),
     }
 }
@@ -107,6 +111,7 @@ mod tests {
         assert_eq!(find(1, 3, -2), (0, 0, -1, 3));
         assert_eq!(find(1, -1, -3), (0, 3, 301, 3));
         assert_eq!(find(1, -1, -5), (0, -1, -1, -1));
+        assert_eq!(find(1, -1, -6), (0, -1, -1, -1), "the topic is not tiered");
         assert_eq!(find(1, -1, 101), (0, 1, 101, 3));
         assert_eq!(find(1, -1, 302), (0, -1, -1, -1), "no record is that late");
         assert_eq!(find(0, -1, -3), (0, -1, -1, -1), "nor is there one at all");

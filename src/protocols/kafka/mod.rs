@@ -80,6 +80,8 @@ mod sync_group;
 #[cfg(test)]
 mod testing;
 mod throttles;
+#[cfg(test)]
+mod topic_id_tests;
 mod topics;
 mod transactions;
 mod txn_offset_commit;

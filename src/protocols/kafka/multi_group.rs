@@ -25,6 +25,7 @@ use ringmain_wire::kafka::{Api, Elements, Written};
 use super::client_authorizer::ClientAuthorizer;
 use super::needs::RequiredAcls;
 use super::needs::has_required_acls;
+use super::offset_fetch::RequestedIds;
 use super::response_context::{ResponseContext, SavedRequest};
 use super::{
     Closing, IncomingRequest, consumer_group_describe, delete_groups, describe_groups, offset_fetch,
@@ -37,7 +38,7 @@ pub(super) enum GroupOperation {
     DescribeConsumers,
     Delete,
     /// Fetches all offsets of a group, unless the map, keyed by the group's position in the request, has a more specific request.
-    FetchOffsets(SortedMap<usize, FetchOffsets>),
+    FetchOffsets(SortedMap<usize, (FetchOffsets, RequestedIds)>),
 }
 
 /// A request about several groups.
@@ -64,6 +65,7 @@ struct InFlightGroup {
     group: String,
     /// The request lists its topics for this group explicitly.
     names_topics: bool,
+    ids: RequestedIds,
 }
 
 /// Queries the coordinator of each of these groups.
@@ -94,19 +96,27 @@ impl SeveralGroups {
     fn next_request(&mut self) -> Option<Request> {
         loop {
             let (position, group) = self.groups.next()?;
+            let mut ids = RequestedIds::default();
             let request = match &mut self.action {
                 GroupOperation::Describe => Request::Describe(group.clone()),
                 GroupOperation::DescribeConsumers => Request::DescribeConsumers(group.clone()),
                 GroupOperation::Delete => Request::Delete(group.clone()),
                 GroupOperation::FetchOffsets(fetches) => {
-                    let all = || FetchOffsets { group: group.clone(), ..FetchOffsets::default() };
-                    Request::FetchOffsets(fetches.remove(&position).unwrap_or_else(all))
+                    let all = || {
+                        (
+                            FetchOffsets { group: group.clone(), ..FetchOffsets::default() },
+                            RequestedIds::default(),
+                        )
+                    };
+                    let fetch;
+                    (fetch, ids) = fetches.remove(&position).unwrap_or_else(all);
+                    Request::FetchOffsets(fetch)
                 }
             };
             if self.queried.insert(group.clone()) {
                 let names_topics =
                     matches!(request, Request::FetchOffsets(FetchOffsets { topics: Some(_), .. }));
-                self.under_way.push_back(InFlightGroup { group, names_topics });
+                self.under_way.push_back(InFlightGroup { group, names_topics, ids });
                 return Some(request);
             }
         }
@@ -114,7 +124,7 @@ impl SeveralGroups {
 
     fn report(&mut self, version: i16, response: &GroupReply, evaluator: AclEvaluator<'_>) {
         let queried = self.under_way.pop_front().expect("only what was asked is answered");
-        let InFlightGroup { group, names_topics } = queried;
+        let InFlightGroup { group, names_topics, ids } = queried;
         let authorizer = ClientAuthorizer::new(evaluator, &self.from);
         let operations = || {
             if self.includes_operations { authorizer.operations(Resource::group(&group)) } else { i32::MIN }
@@ -137,7 +147,7 @@ impl SeveralGroups {
             GroupReply::Delete(result) => self.reported.push(&delete_groups::deleted(&group, result)),
             GroupReply::FetchOffsets(topics) => {
                 let seen = offset_fetch::Seen { authorizer, names_topics };
-                self.reported.push(&offset_fetch::group(&group, topics.as_ref(), seen));
+                self.reported.push(&offset_fetch::group(version, &group, topics.as_ref(), seen, &ids));
             }
             other => unreachable!("{other:?} answers no question about several groups"),
         }

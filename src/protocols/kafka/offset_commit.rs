@@ -14,11 +14,9 @@ use ringmain_wire::kafka::offset_commit::{
 
 use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
-use super::groups::{Named, Results};
-use super::needs::is_topic_permitted;
+use super::groups::{Named, NamedTopic, Results, committed_topic};
 use super::respond;
 use super::response_context::SavedRequest;
-use super::topics::DENIED;
 use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_offset_commit(
@@ -32,14 +30,21 @@ pub(super) fn kafka_offset_commit(
     let mut offsets = Vec::new();
     for topic in &request.topics {
         let partitions = topic.partitions.iter();
-        let is_denied = refusal.is_none() && !is_topic_permitted(host.authorizer(), context, topic.name);
-        let refused = is_denied.then_some(DENIED);
-        named.push(topic.name, partitions.clone().map(|part| (part.partition_index, refused)));
-        if is_denied {
-            continue;
-        }
+        let id = (context.header.version >= VERSION_OF_TOPIC_IDS).then_some(topic.topic_id);
+        // The group's error takes precedence.
+        let name = if refusal.is_some() {
+            Ok(topic.name)
+        } else {
+            committed_topic(host.authorizer(), context, topic.name, id)
+        };
+        named.push(
+            topic.name,
+            topic.topic_id,
+            partitions.clone().map(|part| (part.partition_index, name.err())),
+        );
+        let Ok(name) = name else { continue };
         offsets.extend(partitions.map(|part| CommitOffset {
-            topic: topic.name.to_owned(),
+            topic: name.to_owned(),
             partition: PartitionIndex(part.partition_index.cast_unsigned()),
             offset: Offset(part.committed_offset),
             leader_epoch: LeaderEpoch(part.committed_leader_epoch),
@@ -76,14 +81,17 @@ pub(super) fn kafka_offset_commit(
 
 /// From this version on, clients handle an unknown group. Older clients rejoin only after a stale generation error.
 const VERSION_OF_GROUP_NOT_FOUND: i16 = 9;
+/// From this version on, topics are identified by id (KIP-848).
+const VERSION_OF_TOPIC_IDS: i16 = 10;
 
 impl Named {
     pub(super) fn committed(&self, version: i16, results: &Results) -> OffsetCommitResponse<'_> {
         let is_over = version < VERSION_OF_GROUP_NOT_FOUND && *results == Err(GroupError::UnknownGroup);
         let results = if is_over { &Err(GroupError::StaleGeneration) } else { results };
         let mut codes = self.codes(results);
-        let topic = |(name, partitions): &'_ (String, Vec<i32>)| OffsetCommitResponseTopic {
+        let topic = |(name, topic_id, partitions): &'_ NamedTopic| OffsetCommitResponseTopic {
             name: name.clone().into(),
+            topic_id: *topic_id,
             partitions: partitions
                 .iter()
                 .zip(&mut codes)

@@ -14,10 +14,10 @@ use ringmain_wire::kafka::offset_delete::{
 
 use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
-use super::groups::{Named, Results, code};
+use super::groups::{Named, NamedTopic, Results, code};
 use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
-use super::topics::DENIED;
+use super::topics::{DENIED, NO_TOPIC};
 use super::{Closing, IncomingRequest};
 
 pub(super) fn kafka_offset_delete(
@@ -39,7 +39,7 @@ pub(super) fn kafka_offset_delete(
         };
         let index =
             |part: &OffsetDeleteRequestPartition| PartitionIndex(part.partition_index.cast_unsigned());
-        named.push(name, parts.iter().map(|part| (part.partition_index, refuse(index(part)))));
+        named.push(name, NO_TOPIC, parts.iter().map(|part| (part.partition_index, refuse(index(part)))));
         let incoming = parts.iter().map(index).filter(|&index| refuse(index).is_none());
         partitions.extend(incoming.map(|index| ((*name).to_owned(), index)));
     }
@@ -54,7 +54,7 @@ impl Named {
             return OffsetDeleteResponse { error_code: code(results), ..Default::default() };
         }
         let mut codes = self.codes(results);
-        let topic = |(name, partitions): &'_ (String, Vec<i32>)| OffsetDeleteResponseTopic {
+        let topic = |(name, _, partitions): &'_ NamedTopic| OffsetDeleteResponseTopic {
             name: name.clone().into(),
             partitions: partitions
                 .iter()

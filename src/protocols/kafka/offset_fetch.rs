@@ -4,29 +4,32 @@ use ringmain_coordinators::groups::{Committed, FetchOffsets, GroupError, Request
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
-use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::PartitionIndex;
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
-    OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
-    OffsetFetchResponseTopics,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 
 use super::client_authorizer::ClientAuthorizer;
 use super::groups::kafka_forward_to_group;
-use super::groups::{Named, code_of};
+use super::groups::{Named, NamedTopic, code_of};
 use super::multi_group::GroupOperation;
 use super::multi_group::kafka_query_groups;
 use super::response_context::SavedRequest;
-use super::topics::DENIED;
+use super::topics::{DENIED, NO_TOPIC};
 use super::{Closing, IncomingRequest};
 
 /// From this version on, the response has an error code for the whole group.
 const VERSION_OF_ERRORS: i16 = 2;
 /// From this version on, a request may name several groups.
 const VERSION_OF_BATCHING: i16 = 8;
+/// From this version on, topics are identified by id (KIP-848).
+const VERSION_OF_TOPIC_IDS: i16 = 10;
 
 pub(super) fn kafka_offset_fetch(
     host: &mut ShardHost,
@@ -44,19 +47,23 @@ pub(super) fn kafka_offset_fetch(
         let names_topics = request.topics.is_some();
         let mut named = Named::default();
         for topic in request.topics.iter().flatten().filter(|_| context.header.version < VERSION_OF_ERRORS) {
-            named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
+            named.push(topic.name, NO_TOPIC, topic.partition_indexes.iter().map(|&index| (index, None)));
         }
         let saved = SavedRequest::OffsetFetch { named, names_topics };
         return kafka_forward_to_group(host, context, saved, Request::FetchOffsets(fetch), effects);
     }
     let fetch = |group: &OffsetFetchRequestGroup<'_>| {
-        let topics = group
-            .topics
-            .as_ref()
-            .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
+        let mut ids = RequestedIds::default();
+        let topics = group.topics.as_ref().map(|topics| {
+            once(topics.iter().filter_map(|topic| {
+                let is_by_id = context.header.version >= VERSION_OF_TOPIC_IDS;
+                let name = if is_by_id { ids.resolve(host.authorizer(), topic)? } else { topic.name };
+                Some((name, &topic.partition_indexes[..]))
+            }))
+        });
         let member = group.member_id.filter(|_| group.member_epoch >= 0);
         let member = member.map(|member| (member.to_owned(), group.member_epoch));
-        FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }
+        (FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }, ids)
     };
     // Tools request all offsets of thousands of groups, so keep details only for the groups that specify any.
     let says_which = |group: &OffsetFetchRequestGroup<'_>| {
@@ -77,6 +84,49 @@ fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, 
         (name.to_owned(), indexes.map(|index| PartitionIndex(index.cast_unsigned())).collect())
     };
     topics.map(of).collect()
+}
+
+/// The topics that a request identifies by id for one group. The coordinator knows them by name.
+#[derive(Debug, Default)]
+pub(super) struct RequestedIds {
+    known: SortedMap<String, TopicId>,
+    /// The ids that no topic has, with their partitions.
+    unknown: SortedMap<TopicId, SortedSet<i32>>,
+    /// One of those topics may exist without this node knowing it yet.
+    is_uncertain: bool,
+}
+
+impl RequestedIds {
+    /// Records a topic, and returns its name if it exists.
+    fn resolve<'a>(
+        &mut self,
+        authorizer: Authorizer<'a>,
+        topic: &OffsetFetchRequestTopics<'_>,
+    ) -> Option<&'a str> {
+        let Some(known) = authorizer.state.catalog.visible(topic.topic_id) else {
+            self.unknown.entry(topic.topic_id).or_default().extend(topic.partition_indexes.iter().copied());
+            self.is_uncertain = authorizer.state.may_lack_topics();
+            return None;
+        };
+        self.known.insert(known.name.clone(), known.id);
+        Some(&known.name)
+    }
+
+    /// Builds the response entries of the ids that no topic has.
+    fn refused<'a>(&self) -> impl Iterator<Item = OffsetFetchResponseTopics<'a>> {
+        let partition = |&partition_index: &i32| OffsetFetchResponsePartitions {
+            partition_index,
+            committed_offset: -1,
+            committed_leader_epoch: -1,
+            metadata: Some("".into()),
+            error_code: KafkaError::UnknownTopicId,
+        };
+        self.unknown.iter().map(move |(&topic_id, indexes)| OffsetFetchResponseTopics {
+            topic_id,
+            partitions: indexes.iter().map(partition).collect(),
+            ..Default::default()
+        })
+    }
 }
 
 /// Determines which of a group's topics a client gets to see.
@@ -122,7 +172,7 @@ fn fetch_code(error: &GroupError) -> KafkaError {
     }
 }
 
-fn refused((name, partitions): &(String, Vec<i32>), error_code: KafkaError) -> OffsetFetchResponseTopic<'_> {
+fn refused((name, _, partitions): &NamedTopic, error_code: KafkaError) -> OffsetFetchResponseTopic<'_> {
     let partition = |&partition_index: &i32| OffsetFetchResponsePartition {
         partition_index,
         committed_offset: -1,
@@ -156,10 +206,14 @@ fn topic<'a>((offsets, is_hidden): (&'a TopicOffsets, bool)) -> OffsetFetchRespo
 
 /// Builds the response entry for one of several groups.
 pub(super) fn group<'a>(
+    version: i16,
     name: &'a str,
     result: Result<&'a Vec<TopicOffsets>, &GroupError>,
     seen: Seen<'_>,
+    ids: &RequestedIds,
 ) -> OffsetFetchResponseGroup<'a> {
+    // Consumers fail permanently if they are told that a topic does not exist.
+    let result = if ids.is_uncertain { result.and(Err(&GroupError::Loading)) } else { result };
     let partition =
         |(index, committed): &'a (PartitionIndex, Option<Committed>), offsets: &TopicOffsets, is_hidden| {
             let ((committed_offset, committed_leader_epoch, metadata), error_code) =
@@ -172,18 +226,26 @@ pub(super) fn group<'a>(
                 error_code,
             }
         };
-    let topic = |(offsets, is_hidden): (&'a TopicOffsets, bool)| OffsetFetchResponseTopics {
-        name: offsets.topic.as_str().into(),
-        partitions: offsets
-            .partitions
-            .iter()
-            .map(|committed| partition(committed, offsets, is_hidden))
-            .collect(),
+    let topic = |(offsets, is_hidden): (&'a TopicOffsets, bool)| {
+        // A request for all topics omits those that have been deleted, which have no id.
+        let topic_id = if version < VERSION_OF_TOPIC_IDS {
+            NO_TOPIC
+        } else {
+            ids.known.get(&offsets.topic).copied().or_else(|| seen.authorizer.topic_id(&offsets.topic))?
+        };
+        let partitions = offsets.partitions.iter().map(|committed| partition(committed, offsets, is_hidden));
+        Some(OffsetFetchResponseTopics {
+            name: offsets.topic.as_str().into(),
+            topic_id,
+            partitions: partitions.collect(),
+        })
     };
     OffsetFetchResponseGroup {
         group_id: name.into(),
         error_code: result.err().map_or(KafkaError::None, fetch_code),
-        topics: result.map(|topics| seen.topics(topics).map(topic).collect()).unwrap_or_default(),
+        topics: result
+            .map(|topics| seen.topics(topics).filter_map(topic).chain(ids.refused()).collect())
+            .unwrap_or_default(),
     }
 }
 
@@ -223,7 +285,7 @@ mod tests {
     #[test]
     fn a_consumer_looks_for_another_coordinator_where_this_one_cannot_read_its_log() {
         let mut named = Named::default();
-        named.push("orders", [(0, None)].into_iter());
+        named.push("orders", NO_TOPIC, [(0, None)].into_iter());
         let (catalog, connection) = (Catalog::default(), ConnectionId { slot: 0, generation: 0 });
         let from = Requester {
             connection,
@@ -236,7 +298,12 @@ mod tests {
         };
         let authorizer = ClientAuthorizer::new(AclEvaluator::new(&catalog, Demand::Off), &from);
         let (seen, refusal) = (Seen { authorizer, names_topics: true }, GroupError::Unavailable);
-        assert_eq!(group("billing", Err(&refusal), seen).error_code, KafkaError::NotCoordinator);
+        let ids = RequestedIds { is_uncertain: true, ..RequestedIds::default() };
+        assert_eq!(group(10, "billing", Err(&refusal), seen, &ids).error_code, KafkaError::NotCoordinator);
+        assert_eq!(
+            group(10, "billing", Ok(&Vec::new()), seen, &ids).error_code,
+            KafkaError::CoordinatorLoadInProgress
+        );
         let response = response(&named, Err(&refusal), seen);
         assert_eq!(response.error_code, KafkaError::NotCoordinator);
         assert_eq!(response.topics[0].partitions[0].error_code, KafkaError::NotCoordinator);

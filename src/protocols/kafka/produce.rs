@@ -10,6 +10,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::transactions::Sender;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
 use ringmain_wire::batch::{BatchHeader, Codec};
 use ringmain_wire::kafka::produce::{
@@ -26,8 +27,7 @@ use super::chunked_produce::produce_chunks;
 use super::errors::code_of;
 use super::respond;
 use super::response_context::SavedRequest;
-use super::topics::requested_topic;
-use super::topics::{PartitionRejection, Topic, Topics};
+use super::topics::{NO_TOPIC, PartitionRejection, Topic, Topics, requested_topic, requested_topic_by_id};
 use super::transactions::ID_DENIED;
 use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
@@ -39,6 +39,8 @@ const VERSION_OF_ZSTD: i16 = 7;
 const VERSION_OF_ABORTABLE_ERRORS: i16 = 11;
 /// From this version on, a batch implicitly adds its partition to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 12;
+/// From this version on, topics are identified by id (KIP-516).
+const VERSION_OF_TOPIC_IDS: i16 = 13;
 
 pub(super) fn kafka_produce(
     host: &mut ShardHost,
@@ -53,12 +55,12 @@ pub(super) fn kafka_produce(
         check_versions(&host.state, &host.clients, context)?;
     }
     let of = |topic: &TopicProduceData<'_>| {
-        requested_topic(
-            host.authorizer(),
-            context,
-            topic.name,
-            topic.partition_data.iter().map(|part| part.index).collect(),
-        )
+        let partitions = topic.partition_data.iter().map(|part| part.index).collect();
+        if context.header.version < VERSION_OF_TOPIC_IDS {
+            requested_topic(host.authorizer(), context, topic.name, partitions)
+        } else {
+            requested_topic_by_id(host.authorizer(), context, topic.topic_id, partitions)
+        }
     };
     let mut topics = Topics::new(request.topic_data.iter().map(of));
     let acks = match request.acks {
@@ -71,7 +73,10 @@ pub(super) fn kafka_produce(
             return Ok(respond_all_refused(host, context, Acks::All, &topics));
         }
     };
-    topics.refuse_unknown(code_of(host.state.unknown_topic_error()));
+    topics.refuse_unknown(|topic| match host.state.unknown_topic_error() {
+        Reason::UnknownTopicOrPartition if topic.is_unknown_id => KafkaError::UnknownTopicId,
+        reason => code_of(reason),
+    });
     refuse_led_elsewhere(&host.state, &host.kafka, context.from, &mut topics);
     if context.header.version < VERSION_OF_ZSTD {
         let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
@@ -116,15 +121,21 @@ fn keep_order(
     topics: &mut Topics,
     request: &ProduceRequest<'_>,
 ) {
-    let parts = request
-        .topic_data
-        .iter()
-        .flat_map(|topic| topic.partition_data.iter().map(|part| ((topic.name, part.index), batch_of(part))));
-    for (index, (named, batch)) in parts.enumerate() {
-        if topics.is_refused(index) || is_too_large(batch) {
-            data.refusals.note(context.now.mono, context.from.connection, named, batch);
-        } else if data.refusals.is_behind(context.now.mono, context.from.connection, named, batch) {
-            topics.mark_after_refused(index);
+    let mut position = 0;
+    for (number, topic) in request.topic_data.iter().enumerate() {
+        for part in &topic.partition_data {
+            let (named, batch) = ((topic.name, &topic.topic_id, part.index), batch_of(part));
+            if topics.is_refused(position) || is_too_large(batch) {
+                data.refusals.note(context.now.mono, context.from.connection, named, batch);
+                if topics.iter().nth(number).is_some_and(|topic| topic.is_unknown_id) {
+                    // The topic may have been recreated, and then the later batches come with another id.
+                    let any = ("", &NO_TOPIC, part.index);
+                    data.refusals.note(context.now.mono, context.from.connection, any, batch);
+                }
+            } else if data.refusals.is_behind(context.now.mono, context.from.connection, named, batch) {
+                topics.mark_after_refused(position);
+            }
+            position += 1;
         }
     }
 }
@@ -236,8 +247,8 @@ impl Topics {
         };
         let topic = |topic: &'a Topic, partition_responses| TopicProduceResponse {
             name: topic.response_name(),
+            topic_id: topic.id,
             partition_responses,
-            ..Default::default()
         };
         let endpoint = |broker: &Broker| NodeEndpoint {
             node_id: broker.id,

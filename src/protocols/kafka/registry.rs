@@ -44,7 +44,7 @@ macro_rules! with_context {
 /// A supported API.
 pub(super) struct ApiEntry {
     pub(super) api: Api,
-    /// The versions of Kafka 4.1, unless a comment on the row explains a difference.
+    /// The versions of Kafka 4.4, unless a comment on the row explains a difference.
     pub(super) versions: RangeInclusive<i16>,
     pub(super) needs: RequiredAcls,
     impact: Impact,
@@ -53,10 +53,9 @@ pub(super) struct ApiEntry {
 
 /// All supported APIs, ordered by API key.
 pub(super) const APIS: &[ApiEntry] = &[
-    // Version 13 uses topic ids.
     ApiEntry {
         api: Api::Produce,
-        versions: 3..=12,
+        versions: 3..=13,
         needs: RequiredAcls::Topics(Write),
         impact: Traffic,
         handle: produce::kafka_produce,
@@ -70,7 +69,7 @@ pub(super) const APIS: &[ApiEntry] = &[
     },
     ApiEntry {
         api: Api::ListOffsets,
-        versions: 1..=10,
+        versions: 1..=11,
         needs: RequiredAcls::Topics(Describe),
         impact: ReadOnly,
         handle: list_offsets::kafka_list_offsets,
@@ -82,17 +81,16 @@ pub(super) const APIS: &[ApiEntry] = &[
         impact: Audited,
         handle: metadata::kafka_metadata,
     },
-    // From version 10 on, OffsetCommit and OffsetFetch use topic ids.
     ApiEntry {
         api: Api::OffsetCommit,
-        versions: 2..=9,
+        versions: 2..=10,
         needs: RequiredAcls::GroupsAndTopics(Read, Read),
         impact: Audited,
         handle: offset_commit::kafka_offset_commit,
     },
     ApiEntry {
         api: Api::OffsetFetch,
-        versions: 1..=9,
+        versions: 1..=10,
         needs: RequiredAcls::GroupsAndTopics(Describe, Describe),
         impact: ReadOnly,
         handle: offset_fetch::kafka_offset_fetch,
@@ -154,7 +152,6 @@ pub(super) const APIS: &[ApiEntry] = &[
         impact: ReadOnly,
         handle: with_context!(sasl::kafka_sasl_handshake),
     },
-    // Clients of Kafka 4.4 begin with version 5.
     ApiEntry {
         api: Api::ApiVersions,
         versions: 0..=5,
@@ -223,14 +220,14 @@ pub(super) const APIS: &[ApiEntry] = &[
     // ClusterAction on the cluster is also sufficient.
     ApiEntry {
         api: Api::WriteTxnMarkers,
-        versions: 1..=1,
+        versions: 1..=2,
         needs: RequiredAcls::Each(Alter),
         impact: Audited,
         handle: write_txn_markers::kafka_write_txn_markers,
     },
     ApiEntry {
         api: Api::TxnOffsetCommit,
-        versions: 0..=5,
+        versions: 0..=6,
         needs: RequiredAcls::Transaction(Read),
         impact: Audited,
         handle: txn_offset_commit::kafka_txn_offset_commit,
@@ -279,7 +276,7 @@ pub(super) const APIS: &[ApiEntry] = &[
     },
     ApiEntry {
         api: Api::DescribeLogDirs,
-        versions: 1..=4,
+        versions: 1..=5,
         needs: RequiredAcls::Cluster(Describe, needs::refuse_log_dirs),
         impact: ReadOnly,
         handle: describe_log_dirs::kafka_describe_log_dirs,
@@ -300,7 +297,7 @@ pub(super) const APIS: &[ApiEntry] = &[
     },
     ApiEntry {
         api: Api::DeleteGroups,
-        versions: 0..=2,
+        versions: 0..=3,
         needs: RequiredAcls::Groups(Delete),
         impact: Audited,
         handle: delete_groups::kafka_delete_groups,
@@ -431,7 +428,6 @@ pub(super) const APIS: &[ApiEntry] = &[
         impact: ReadOnly,
         handle: describe_topic_partitions::kafka_describe_topic_partitions,
     },
-    // Share groups have the versions of Kafka 4.3.
     ApiEntry {
         api: Api::ShareGroupHeartbeat,
         versions: 1..=1,

@@ -9,7 +9,7 @@ use ringmain_node::host::testing::TestNode;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::ids::{TimestampMs, TopicId};
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ringmain_wire::kafka::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
 use ringmain_wire::kafka::incremental_alter_configs::{
@@ -18,7 +18,7 @@ use ringmain_wire::kafka::incremental_alter_configs::{
 use ringmain_wire::kafka::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
-use ringmain_wire::kafka::{ErrorCode, Records, Request, Response, frame};
+use ringmain_wire::kafka::{Api, ErrorCode, Records, Request, Response, frame};
 
 use super::registry;
 use ringmain_node::host::KafkaSettings;
@@ -70,7 +70,7 @@ impl Client {
         *self.connections.entry(shard).or_insert_with(|| self.node.connect(shard, Listener::Kafka))
     }
 
-    /// Sends a request to shard 0 in the newest supported version, and returns the response frame for [`read`].
+    /// Sends a request to shard 0 in the [`newest`] version, and returns the response frame for [`read`].
     pub(super) fn send_request<'a>(&mut self, request: &impl Request<'a>) -> ResponseFrame {
         let version = newest(request);
         self.query_shard(0, version, request)
@@ -113,6 +113,11 @@ impl Client {
         let response = self.send_request(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
         let created: CreateTopicsResponse<'_> = response.read();
         assert_eq!(created.topics[0].error_code, ErrorCode::None, "{created:?}");
+    }
+
+    /// Returns the id of a topic.
+    pub(super) fn topic_id(&self, name: &str) -> TopicId {
+        self.node.shard(0).state.catalog.by_name(name).expect("it exists").id
     }
 
     /// Changes a setting of a topic.
@@ -162,9 +167,14 @@ impl ResponseFrame {
     }
 }
 
-/// Returns the newest supported version of a request.
-fn newest<'a, T: Request<'a>>(_: &T) -> i16 {
-    *registry::find(T::API).expect("served").versions.end()
+/// Returns the newest supported version of a request; for producing and for offsets, the newest that identifies topics by name.
+pub(super) fn newest<'a, T: Request<'a>>(_: &T) -> i16 {
+    match T::API {
+        Api::Produce => 12,
+        Api::OffsetCommit | Api::OffsetFetch => 9,
+        Api::TxnOffsetCommit => 5,
+        api => *registry::find(api).expect("served").versions.end(),
+    }
 }
 
 /// Builds a batch of these values, with timestamps one millisecond apart starting at `time`.

@@ -122,12 +122,12 @@ impl Topics {
     }
 
     /// Rejects the partitions of topics that this node does not know.
-    pub(super) fn refuse_unknown(&mut self, code: KafkaError) {
+    pub(super) fn refuse_unknown(&mut self, code: impl Fn(&Topic) -> KafkaError) {
         let mut position = 0;
         for topic in &self.topics {
             let next = position + topic.partitions.len();
-            if topic.id == NO_TOPIC && !topic.is_denied {
-                let refused = PartitionRejection { code, leader: (-1, -1) };
+            if topic.is_unknown_id || topic.id == NO_TOPIC && !topic.is_denied {
+                let refused = PartitionRejection { code: code(topic), leader: (-1, -1) };
                 self.refused.extend((position..next).map(|position| (position, refused)));
             }
             position = next;

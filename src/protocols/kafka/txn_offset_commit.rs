@@ -16,11 +16,9 @@ use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionReply;
 
 use super::groups::refuse_group;
-use super::groups::{Named, Results};
-use super::needs::is_topic_permitted;
+use super::groups::{Named, NamedTopic, Results, committed_topic};
 use super::respond;
 use super::response_context::SavedRequest;
-use super::topics::DENIED;
 use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::{ID_DENIED, code_of, incarnation};
@@ -30,6 +28,8 @@ use super::{Closing, IncomingRequest};
 const ABORTABLE_VERSION_MIN: i16 = 4;
 /// From this version on, the request implicitly adds its group to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 5;
+/// From this version on, topics are identified by id, and clients handle an unknown group and a stale member epoch (KIP-1319).
+const VERSION_OF_TOPIC_IDS: i16 = 6;
 
 pub(super) fn kafka_txn_offset_commit(
     host: &mut ShardHost,
@@ -44,13 +44,19 @@ pub(super) fn kafka_txn_offset_commit(
     } else {
         Some(ID_DENIED)
     };
+    let version = context.header.version;
     let (mut named, mut offsets) = (Named::default(), Vec::new());
     for topic in &request.topics {
-        let refused = denied
-            .or_else(|| (!is_topic_permitted(host.authorizer(), context, topic.name)).then_some(DENIED));
-        named.push(topic.name, topic.partitions.iter().map(|part| (part.partition_index, refused)));
-        offsets.extend(topic.partitions.iter().filter(|_| refused.is_none()).map(|part| CommitOffset {
-            topic: topic.name.to_owned(),
+        let id = (version >= VERSION_OF_TOPIC_IDS).then_some(topic.topic_id);
+        let name = denied.map_or_else(|| committed_topic(host.authorizer(), context, topic.name, id), Err);
+        named.push(
+            topic.name,
+            topic.topic_id,
+            topic.partitions.iter().map(|part| (part.partition_index, name.err())),
+        );
+        let Ok(name) = name else { continue };
+        offsets.extend(topic.partitions.iter().map(|part| CommitOffset {
+            topic: name.to_owned(),
             partition: PartitionIndex(part.partition_index.cast_unsigned()),
             offset: Offset(part.committed_offset),
             leader_epoch: LeaderEpoch(part.committed_leader_epoch),
@@ -58,7 +64,11 @@ pub(super) fn kafka_txn_offset_commit(
         }));
     }
     if offsets.is_empty() {
-        return Ok(respond(&mut host.clients, context, &named.encode_txn_committed(&Ok(Vec::new()))));
+        return Ok(respond(
+            &mut host.clients,
+            context,
+            &named.encode_txn_committed(version, &Ok(Vec::new())),
+        ));
     }
     let from = Caller {
         group: request.group_id.to_owned(),
@@ -67,7 +77,7 @@ pub(super) fn kafka_txn_offset_commit(
         generation: request.generation_id,
     };
     let holder = incarnation(request.producer_id, request.producer_epoch);
-    let only_checks = context.header.version < VERSION_OF_ENROLLING;
+    let only_checks = version < VERSION_OF_ENROLLING;
     let routed = host.address_add_group(
         ForwardScope::Cluster,
         (request.transactional_id, holder),
@@ -86,9 +96,14 @@ pub(super) fn kafka_txn_offset_commit(
 
 impl Named {
     /// Builds the response from the group coordinator's results.
-    pub(super) fn encode_txn_committed(&self, results: &Results) -> TxnOffsetCommitResponse<'_> {
-        // Producers recognize only one error code for an outdated consumer.
-        let is_over = matches!(results, Err(GroupError::UnknownGroup | GroupError::StaleMemberEpoch));
+    pub(super) fn encode_txn_committed(
+        &self,
+        version: i16,
+        results: &Results,
+    ) -> TxnOffsetCommitResponse<'_> {
+        // Older producers recognize only one error code for an outdated consumer.
+        let is_over = version < VERSION_OF_TOPIC_IDS
+            && matches!(results, Err(GroupError::UnknownGroup | GroupError::StaleMemberEpoch));
         self.txn_commit_response(self.codes(if is_over {
             &Err(GroupError::StaleGeneration)
         } else {
@@ -119,8 +134,9 @@ impl Named {
     ) -> TxnOffsetCommitResponse<'_> {
         let partition =
             |(partition_index, error_code)| TxnOffsetCommitResponsePartition { partition_index, error_code };
-        let topic = |(name, partitions): &'_ (String, Vec<i32>)| TxnOffsetCommitResponseTopic {
+        let topic = |(name, topic_id, partitions): &'_ NamedTopic| TxnOffsetCommitResponseTopic {
             name: name.clone().into(),
+            topic_id: *topic_id,
             partitions: partitions.iter().copied().zip(&mut codes).map(partition).collect(),
         };
         TxnOffsetCommitResponse { topics: self.topics.iter().map(topic).collect(), ..Default::default() }

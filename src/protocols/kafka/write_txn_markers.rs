@@ -17,6 +17,7 @@ use ringmain_wire::kafka::write_txn_markers::{
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionReply;
 
+use super::api_versions::TRANSACTIONS_WITH_EPOCHS;
 use super::needs::is_permitted;
 use super::response_context::SavedRequest;
 use super::topics::{NO_TOPIC, PartitionRejection, Topic, Topics};
@@ -45,6 +46,7 @@ pub(super) fn kafka_write_txn_markers(
             decided_at: None,
             first: None,
         };
+        let is_epoch_bumped = i16::from(wanted.transaction_version) >= TRANSACTIONS_WITH_EPOCHS;
         let mut topics = Topics::new(wanted.topics.into_iter().map(|topic| Topic {
             id: host.state.catalog.by_name(topic.name).map_or(NO_TOPIC, |known| known.id),
             ..Topic::unknown(topic.name, topic.partition_indexes)
@@ -59,7 +61,8 @@ pub(super) fn kafka_write_txn_markers(
             } else if host.state.catalog.topic_of(partition).is_none() {
                 topics.refuse(position, KafkaError::UnknownTopicOrPartition);
             } else {
-                leader_requests.push(Ok(LeaderRequest::mark(partition, marker)));
+                leader_requests
+                    .push(Ok(LeaderRequest::mark(partition, marker).with_bumped_epoch(is_epoch_bumped)));
             }
         }
         markers.push((wanted.producer_id, topics));

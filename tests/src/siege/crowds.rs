@@ -371,7 +371,11 @@ fn beat<'a>(
 
 fn commit(group: &str, partitions: Range<i32>) -> OffsetCommitRequest<'_> {
     let offset = |partition_index| OffsetCommitRequestPartition { partition_index, ..Default::default() };
-    let topic = OffsetCommitRequestTopic { name: WIDE, partitions: partitions.map(offset).collect() };
+    let topic = OffsetCommitRequestTopic {
+        name: WIDE,
+        partitions: partitions.map(offset).collect(),
+        ..Default::default()
+    };
     OffsetCommitRequest {
         group_id: group,
         generation_id_or_member_epoch: -1,

@@ -78,7 +78,7 @@ pub(super) fn wait_until_equal(mirror: &Client, source: &Client, topic: &str) {
 
 pub(super) fn commit(node: &Beside, client: &Client, offset: i64) {
     let partitions = vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
-    let topics = vec![OffsetCommitRequestTopic { name: "orders", partitions }];
+    let topics = vec![OffsetCommitRequestTopic { name: "orders", partitions, ..Default::default() }];
     let request = OffsetCommitRequest { group_id: "billing", topics, ..Default::default() };
     wait(
         || (kafka_request(node, 8, &request), committed(client)).1,

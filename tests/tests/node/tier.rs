@@ -30,6 +30,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 pub(super) const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 pub(super) const TIERED: &str =
     "remote.storage.enable=true local.retention.bytes=1 segment.bytes=1048576 retention.ms=-1";
 
@@ -83,8 +84,8 @@ pub(super) fn list_offset(node: &Beside, timestamp: i64) -> i64 {
     let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: "orders", partitions }];
     let response =
-        kafka_request(node, 9, &ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
-    let (_, response) = ListOffsetsResponse::decode(&response, 9).unwrap();
+        kafka_request(node, 11, &ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
+    let (_, response) = ListOffsetsResponse::decode(&response, 11).unwrap();
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None);
     response.topics[0].partitions[0].offset
 }
@@ -133,6 +134,31 @@ fn kafka_clients_search_and_delete_records_in_the_tier() {
     assert_eq!([EARLIEST, 0, 335].map(|time| list_offset(&node, time)), [33, 33, 34]);
     wait(|| objects.iter().all(|object| object.exists()), |has_all| !has_all);
     assert_eq!(read(&client, "orders"), Vec::from_iter(33..60));
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_copy_lag_keeps_the_newest_records_out_of_the_tier_until_a_backup_needs_them() {
+    let directory = directory();
+    let (data, tier) = (directory.path().join("data"), directory.path().join("tier"));
+    let (node, client) = start(data.clone(), settings(&tier));
+    let lag = "remote.copy.lag.ms=-1 remote.copy.lag.bytes=1500000";
+    create(
+        &client,
+        "orders",
+        &format!("remote.storage.enable=true segment.bytes=1048576 retention.ms=-1 {lag}"),
+    );
+    wait(|| list_offset(&node, EARLIEST_PENDING_UPLOAD), |&pending| pending == 0);
+    write(&client, "orders", 0..40);
+    // A stop flushes the records to segments.
+    node.stop().unwrap();
+    let (node, client) = start(data, settings(&tier));
+    // Without the lag, nothing would be uploaded before there is a full object, and then everything.
+    let pending = wait(|| list_offset(&node, EARLIEST_PENDING_UPLOAD), |&pending| pending > 0);
+    assert!(pending <= 40 - 15, "{pending}");
+    client.back_up().unwrap();
+    wait(|| list_offset(&node, EARLIEST_PENDING_UPLOAD), |&pending| pending == 40);
+    assert_eq!(list_offset(&node, LATEST_TIERED), 39);
     node.stop().unwrap();
 }
 

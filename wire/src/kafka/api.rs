@@ -34,7 +34,7 @@ macro_rules! apis {
                 }
             }
 
-            /// Returns the versions that can be encoded and decoded: those of Kafka 4.1 (4.3 for share groups), and those that 4.4 clients start with.
+            /// Returns the versions that can be encoded and decoded: those of Kafka 4.4.
             pub const fn versions(self) -> RangeInclusive<i16> {
                 match self {
                     $( Self::$api => $versions, )+
@@ -56,13 +56,13 @@ apis! {
     /// Reads record batches from partitions.
     Fetch = 1, versions 4..=18, flexible 12;
     /// Looks up offsets by timestamp, and the earliest and latest offsets.
-    ListOffsets = 2, versions 1..=10, flexible 6;
+    ListOffsets = 2, versions 1..=11, flexible 6;
     /// Describes the brokers, and topics with their partitions, leaders and replicas.
     Metadata = 3, versions 0..=13, flexible 9;
     /// Commits offsets of a consumer group.
-    OffsetCommit = 8, versions 2..=9, flexible 8;
+    OffsetCommit = 8, versions 2..=10, flexible 8;
     /// Reads the committed offsets of consumer groups.
-    OffsetFetch = 9, versions 1..=9, flexible 6;
+    OffsetFetch = 9, versions 1..=10, flexible 6;
     /// Finds the node that coordinates a group or a transactional id.
     FindCoordinator = 10, versions 0..=6, flexible 3;
     /// Joins a consumer group, or begins its next generation.
@@ -98,9 +98,9 @@ apis! {
     /// Commits or aborts a transaction.
     EndTxn = 26, versions 0..=5, flexible 3;
     /// Ends a transaction in the partitions that it wrote to.
-    WriteTxnMarkers = 27, versions 1..=1, flexible 1;
+    WriteTxnMarkers = 27, versions 1..=2, flexible 1;
     /// Commits offsets of a consumer group within a transaction.
-    TxnOffsetCommit = 28, versions 0..=5, flexible 3;
+    TxnOffsetCommit = 28, versions 0..=6, flexible 3;
     /// Lists ACLs.
     DescribeAcls = 29, versions 1..=3, flexible 2;
     /// Creates ACLs.
@@ -114,13 +114,13 @@ apis! {
     /// Moves replicas between log directories of a broker.
     AlterReplicaLogDirs = 34, versions 1..=2, flexible 2;
     /// Describes the log directories of a broker.
-    DescribeLogDirs = 35, versions 1..=4, flexible 2;
+    DescribeLogDirs = 35, versions 1..=5, flexible 2;
     /// Carries the tokens of a SASL mechanism.
     SaslAuthenticate = 36, versions 0..=2, flexible 2;
     /// Increases the partition count of topics.
     CreatePartitions = 37, versions 0..=3, flexible 2;
     /// Deletes consumer groups.
-    DeleteGroups = 42, versions 0..=2, flexible 2;
+    DeleteGroups = 42, versions 0..=3, flexible 2;
     /// Elects leaders of partitions.
     ElectLeaders = 43, versions 0..=2, flexible 2;
     /// Changes individual settings of topics, brokers and groups.

@@ -24,5 +24,6 @@ table! {
     pub struct DeletableGroupResult<'a> {
         group_id: Cow<'a, str>,
         error_code: ErrorCode,
+        error_message: Option<Cow<'a, str>> [3..],
     }
 }

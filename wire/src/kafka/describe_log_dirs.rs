@@ -37,6 +37,8 @@ table! {
         total_bytes: i64 [4.., else -1],
         /// Usable space on the volume; -1 if unknown.
         usable_bytes: i64 [4.., else -1],
+        /// Whether the directory is closed to new partitions.
+        is_cordoned: bool [5..],
     }
 
     /// An element of [`DescribeLogDirsResult::topics`].

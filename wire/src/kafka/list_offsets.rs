@@ -29,7 +29,7 @@ table! {
         /// The leader epoch that the client knows; -1 if none.
         current_leader_epoch: i32 [4.., else -1],
         /// Milliseconds since 1970, or -1: latest; -2: earliest; -3: largest timestamp; -4: earliest on this node; -5:
-        /// latest in remote storage.
+        /// latest in remote storage; -6: earliest that is not in remote storage yet.
         timestamp: i64,
     }
 

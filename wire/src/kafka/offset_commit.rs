@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::ErrorCode;
 use super::codec::table;
+use crate::ids::TopicId;
 
 table! {
     OffsetCommit => OffsetCommitRequest<'a>, OffsetCommitResponse<'a>;
@@ -23,7 +24,8 @@ table! {
 
     /// An element of [`OffsetCommitRequest::topics`].
     pub struct OffsetCommitRequestTopic<'a> {
-        name: &'a str,
+        name: &'a str [..=9],
+        topic_id: TopicId [10..],
         partitions: Vec<OffsetCommitRequestPartition<'a>>,
     }
 
@@ -47,7 +49,8 @@ table! {
 
     /// An element of [`OffsetCommitResponse::topics`].
     pub struct OffsetCommitResponseTopic<'a> {
-        name: Cow<'a, str>,
+        name: Cow<'a, str> [..=9],
+        topic_id: TopicId [10..],
         partitions: Vec<OffsetCommitResponsePartition>,
     }
 

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::ErrorCode;
 use super::codec::{Elements, table};
+use crate::ids::TopicId;
 
 table! {
     OffsetFetch => OffsetFetchRequest<'a>, OffsetFetchResponse<'a>;
@@ -35,7 +36,8 @@ table! {
 
     /// An element of [`OffsetFetchRequestGroup::topics`].
     pub struct OffsetFetchRequestTopics<'a> {
-        name: &'a str,
+        name: &'a str [..=9],
+        topic_id: TopicId [10..],
         partition_indexes: Vec<i32>,
     }
 
@@ -74,7 +76,8 @@ table! {
 
     /// An element of [`OffsetFetchResponseGroup::topics`].
     pub struct OffsetFetchResponseTopics<'a> {
-        name: Cow<'a, str>,
+        name: Cow<'a, str> [..=9],
+        topic_id: TopicId [10..],
         partitions: Vec<OffsetFetchResponsePartitions<'a>>,
     }
 

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::ErrorCode;
 use super::codec::table;
+use crate::ids::TopicId;
 
 table! {
     TxnOffsetCommit => TxnOffsetCommitRequest<'a>, TxnOffsetCommitResponse<'a>;
@@ -24,7 +25,8 @@ table! {
 
     /// An element of [`TxnOffsetCommitRequest::topics`].
     pub struct TxnOffsetCommitRequestTopic<'a> {
-        name: &'a str,
+        name: &'a str [..=5],
+        topic_id: TopicId [6..],
         partitions: Vec<TxnOffsetCommitRequestPartition<'a>>,
     }
 
@@ -48,7 +50,8 @@ table! {
 
     /// An element of [`TxnOffsetCommitResponse::topics`].
     pub struct TxnOffsetCommitResponseTopic<'a> {
-        name: Cow<'a, str>,
+        name: Cow<'a, str> [..=5],
+        topic_id: TopicId [6..],
         partitions: Vec<TxnOffsetCommitResponsePartition>,
     }
 

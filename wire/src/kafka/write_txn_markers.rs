@@ -21,6 +21,8 @@ table! {
         transaction_result: bool,
         topics: Vec<WritableTxnMarkerTopic<'a>>,
         coordinator_epoch: i32,
+        /// The `transaction.version` of the transaction.
+        transaction_version: i8 [2..],
     }
 
     /// An element of [`WritableTxnMarker::topics`].

@@ -35,7 +35,7 @@ fn commit(client: &mut Client, group: &str, topic: &str, partition_index: i32, o
         committed_leader_epoch: 3,
         committed_metadata: Some("mine"),
     };
-    let topic = OffsetCommitRequestTopic { name: topic, partitions: vec![partition] };
+    let topic = OffsetCommitRequestTopic { name: topic, partitions: vec![partition], ..Default::default() };
     let request = OffsetCommitRequest {
         group_id: group,
         generation_id_or_member_epoch: -1,
@@ -142,7 +142,11 @@ fn commit_for_a_missing_group_gets_the_error_its_version_understands() {
             group_id: "shipping",
             generation_id_or_member_epoch: 3,
             member_id: "gone",
-            topics: vec![OffsetCommitRequestTopic { name: "orders", partitions: vec![partition()] }],
+            topics: vec![OffsetCommitRequestTopic {
+                name: "orders",
+                partitions: vec![partition()],
+                ..Default::default()
+            }],
             ..Default::default()
         };
         let reply = client.query_shard(0, version, &request);
@@ -183,6 +187,8 @@ fn groups_are_listed_described_and_deleted() {
     let response: DeleteGroupsResponse<'_> = reply.read();
     let codes: Vec<_> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [KafkaError::None, KafkaError::GroupIdNotFound]);
+    let messages: Vec<_> = response.results.iter().map(|result| result.error_message.as_deref()).collect();
+    assert_eq!(messages, [None, Some("there is no such group")]);
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn node(shards: u16) -> Client {
     let connection = client.connection(0);
     for group in &names() {
         let partitions = vec![OffsetCommitRequestPartition::default()];
-        let topics = vec![OffsetCommitRequestTopic { name: "orders", partitions }];
+        let topics = vec![OffsetCommitRequestTopic { name: "orders", partitions, ..Default::default() }];
         client.send(connection, 8, &OffsetCommitRequest { group_id: group, topics, ..Default::default() });
         client.response(connection, 8).expect("a commit needs no time");
     }

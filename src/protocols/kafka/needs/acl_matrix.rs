@@ -235,7 +235,7 @@ fn summary(response: &str) -> String {
 
 fn commit(broker: &mut impl Broker, is_admin: bool, name: &str) -> String {
     let partition = OffsetCommitRequestPartition { committed_metadata: Some(""), ..Default::default() };
-    let topics = vec![OffsetCommitRequestTopic { name, partitions: vec![partition] }];
+    let topics = vec![OffsetCommitRequestTopic { name, partitions: vec![partition], ..Default::default() }];
     let request = OffsetCommitRequest { group_id: GROUPS[0], topics, ..Default::default() };
     summary(&send_request!(broker, is_admin, 8, request, OffsetCommitResponse<'_>))
 }
@@ -314,7 +314,11 @@ fn query_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     results.push(("OffsetCommit", commit(broker, false, orders)));
     results.push(("OffsetCommit, no topic", commit(broker, false, none)));
     let offsets = |name: Option<&'static str>| {
-        let topic = |name| offset_fetch::OffsetFetchRequestTopics { name, partition_indexes: vec![0] };
+        let topic = |name| offset_fetch::OffsetFetchRequestTopics {
+            name,
+            partition_indexes: vec![0],
+            ..Default::default()
+        };
         let topics = name.map(|name| vec![topic(name)]);
         let group = offset_fetch::OffsetFetchRequestGroup { group_id: billing, topics, ..Default::default() };
         offset_fetch::OffsetFetchRequest { groups: vec![group], ..Default::default() }

@@ -12,7 +12,7 @@ use ringmain_wire::kafka::{
 
 use super::*;
 use crate::kafka::describe_configs::{GROUP, TOPIC};
-use crate::kafka::testing::{Client, batch};
+use crate::kafka::testing::{Client, batch, newest};
 
 #[test]
 fn only_what_the_codec_reads_is_served_and_each_once() {
@@ -32,7 +32,7 @@ struct AuditedNode {
 
 impl AuditedNode {
     fn lines<'a, T: Request<'a>>(&mut self, request: &T) -> Vec<String> {
-        let request = request.encode(7, "test", *find(T::API).unwrap().versions.end()).into_bytes();
+        let request = request.encode(7, "test", newest(request)).into_bytes();
         let connection = self.client.node.connect(1, Listener::Kafka);
         lines_after_hanging_up(&mut self.client.node, connection, &request)
     }
@@ -104,7 +104,11 @@ impl AuditedNode {
         let group_id = "billing";
         let partitions =
             vec![offset_commit::OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
-        let topics = vec![offset_commit::OffsetCommitRequestTopic { name: "orders", partitions }];
+        let topics = vec![offset_commit::OffsetCommitRequestTopic {
+            name: "orders",
+            partitions,
+            ..Default::default()
+        }];
         let reset = offset_commit::OffsetCommitRequest { group_id, topics, ..Default::default() };
         self.expect(&reset, &[r#"offsets of group "billing" set: "orders"/0 to 7"#]);
         let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 0 }];
@@ -183,7 +187,11 @@ impl AuditedNode {
             group_id,
             producer_id,
             producer_epoch,
-            topics: vec![txn_offset_commit::TxnOffsetCommitRequestTopic { name: "orders", partitions }],
+            topics: vec![txn_offset_commit::TxnOffsetCommitRequestTopic {
+                name: "orders",
+                partitions,
+                ..Default::default()
+            }],
             ..Default::default()
         };
         self.expect(&commit, &[r#"offsets of group "billing" set: "orders"/0 to 9"#]);

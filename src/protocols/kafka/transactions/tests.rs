@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use ringmain_wire::batch::{BatchBuilder, Batches, Codec};
-use ringmain_wire::ids::{ProducerSequence, TimestampMs};
+use ringmain_wire::ids::{ProducerSequence, TimestampMs, TopicId};
 use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use ringmain_wire::kafka::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
@@ -128,7 +128,7 @@ impl Producer {
             }
         }
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
-        let topics = vec![TxnOffsetCommitRequestTopic { name: TOPIC, partitions }];
+        let topics = vec![TxnOffsetCommitRequestTopic { name: TOPIC, partitions, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
             transactional_id,
             group_id,
@@ -414,4 +414,57 @@ fn the_longest_timeout_is_a_setting_and_is_honoured() {
     assert_eq!(producer.add(vec![1]), [FINE], "it is still open");
     producer.client.node.pass(HOUR);
     assert_ne!(producer.add(vec![2]), [FINE], "it has timed out");
+}
+
+#[test]
+fn offsets_are_committed_by_topic_id_with_the_errors_of_the_group() {
+    let mut producer = Producer::new(true);
+    let known = producer.client.topic_id(TOPIC);
+    let mut commit = |version, group_id, generation_id, topic_id| {
+        let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
+        let request = TxnOffsetCommitRequest {
+            transactional_id: ID,
+            group_id,
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            generation_id,
+            topics: vec![TxnOffsetCommitRequestTopic { name: TOPIC, topic_id, partitions }],
+            ..Default::default()
+        };
+        let reply = producer.send_request(version, &request);
+        let response: TxnOffsetCommitResponse<'_> = reply.read();
+        assert!(version < 6 || response.topics[0].topic_id == topic_id);
+        response.topics[0].partitions[0].error_code
+    };
+    assert_eq!(commit(6, GROUP, -1, TopicId([9; 16])), KafkaError::UnknownTopicId);
+    assert_eq!(
+        commit(6, GROUP, -1, known),
+        KafkaError::CoordinatorLoadInProgress,
+        "its log is created first"
+    );
+    assert_eq!(commit(6, GROUP, -1, known), FINE);
+    assert_eq!(commit(5, "none", 3, known), KafkaError::IllegalGeneration);
+    assert_eq!(commit(6, "none", 3, known), KafkaError::GroupIdNotFound);
+    assert_eq!((producer.end(true), producer.offset(false)), (FINE, (FINE, 7)));
+}
+
+#[test]
+fn marker_of_transaction_version_2_needs_a_later_epoch_than_its_transaction() {
+    let mut producer = Producer::new(true);
+    producer.produce(0, 0);
+    for (bump, code, stable_end) in [(0, KafkaError::InvalidProducerEpoch, 0), (1, FINE, 2), (1, FINE, 2)] {
+        let marker = WritableTxnMarker {
+            producer_id: producer.id,
+            producer_epoch: producer.epoch + bump,
+            topics: vec![WritableTxnMarkerTopic { name: TOPIC, partition_indexes: vec![0] }],
+            transaction_version: 2,
+            ..Default::default()
+        };
+        let reply = producer.send_request(2, &WriteTxnMarkersRequest { markers: vec![marker] });
+        let response: WriteTxnMarkersResponse<'_> = reply.read();
+        assert_eq!(
+            (response.markers[0].topics[0].partitions[0].error_code, producer.read(0).0),
+            (code, stable_end)
+        );
+    }
 }

@@ -54,10 +54,16 @@ fn evaluate(evaluated: &Compared<'_>) {
             if version <= versions.max {
                 check_version(evaluated, version, &entropy, cut);
             } else {
-                // All other APIs end at the versions of Kafka 4.1.
+                // The other crate ends at the versions of Kafka 4.1.
                 assert!(matches!(
                     (api, version),
-                    (Api::ApiVersions, 5) | (Api::ShareFetch | Api::ShareAcknowledge, 2) | (Api::DescribeShareGroupOffsets, 1)
+                    (Api::DescribeShareGroupOffsets, 1)
+                        | (Api::ShareFetch | Api::ShareAcknowledge | Api::WriteTxnMarkers, 2)
+                        | (Api::DeleteGroups, 3)
+                        | (Api::ApiVersions | Api::DescribeLogDirs, 5)
+                        | (Api::TxnOffsetCommit, 6)
+                        | (Api::OffsetCommit | Api::OffsetFetch, 10)
+                        | (Api::ListOffsets, 11)
                 ));
             }
         }

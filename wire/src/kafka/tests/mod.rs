@@ -3,5 +3,6 @@
 mod compared;
 mod hostile;
 pub(in crate::kafka) mod random;
+mod recorded;
 mod special;
 mod tree;

@@ -115,6 +115,7 @@ pub(super) fn request(operation: &Operation, dialect: Dialect) -> Bytes {
                 topics: vec![TxnOffsetCommitRequestTopic {
                     name: TOPIC,
                     partitions: OFFSETS_IN.map(offset).into(),
+                    ..Default::default()
                 }],
                 ..Default::default()
             };
