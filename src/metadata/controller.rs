@@ -492,11 +492,12 @@ fn add_partitions(
     }
     if request.partitions <= topic.partitions {
         let message = format!(
-            "topic {:?} has {}; {} number can only be raised, not set to {}",
+            "topic {:?} has {}; {} number can only be raised, not set to {}{}",
             topic.name,
             counted(topic.partitions, "partition"),
             agreeing(topic.partitions, "the", "their"),
-            request.partitions
+            request.partitions,
+            if request.partitions < topic.partitions { crate::placement::SHRINK_ADVICE } else { "" }
         );
         return Err(Refusal { reason: Reason::InvalidPartitions, message });
     }

@@ -2,6 +2,10 @@
 
 use ringmain_wire::ids::{PartitionId, ShardId};
 
+/// The sentence that ends a refusal to reduce the number of a topic's partitions, with the full stop before it.
+pub const SHRINK_ADVICE: &str = ". To get fewer, create another topic, copy the records and move the clients to it: see \
+    docs/operations.md#reduce-the-number-of-partitions";
+
 /// Returns the shard that owns `partition` on a node with `shards` shards.
 ///
 /// A topic's partitions are assigned round-robin. The first shard is derived from the topic id, so that many small topics are spread as

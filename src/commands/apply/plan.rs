@@ -7,6 +7,7 @@ use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
 use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
+use ringmain_metadata::placement::SHRINK_ADVICE;
 use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
 use serde::Serialize;
 
@@ -170,7 +171,7 @@ impl Plan {
                 self.changes.push(Change::AddPartitions { topic: name.to_owned(), from, to });
             }
             Some((from, to)) if from > to => {
-                conflict(format!("has {from} partitions, which cannot be reduced to {to}"));
+                conflict(format!("has {from} partitions, which cannot be reduced to {to}{SHRINK_ADVICE}"));
             }
             _ => {}
         }

@@ -65,7 +65,7 @@ pub struct AlterArguments {
 pub struct AddPartitionsArguments {
     /// Name of the topic.
     name: String,
-    /// The new number of partitions.
+    /// The new number of partitions. It cannot be reduced, and keys map to other partitions afterwards.
     #[arg(long, value_name = "N", value_parser = within(1..=PARTITIONS_MAX))]
     partitions: u32,
     #[command(flatten)]
@@ -142,6 +142,9 @@ pub(super) fn alter(arguments: AlterArguments, format: Format) -> Result<(), Fai
 pub(super) fn add_partitions(arguments: &AddPartitionsArguments, format: Format) -> Result<(), Failure> {
     let AddPartitionsArguments { name, partitions, broker } = arguments;
     let grown = change(broker, name, async |client: Client| client.add_partitions(name, *partitions).await)?;
+    let message = "keys now map to other partitions, and existing records stay where they are: consumers may get new records of a key \
+                   before its older ones, and compaction does not remove the older ones";
+    note(format, "keys_move", message);
     print_result(&grown, &TopicDocument::without_offsets(&grown), format, |topic| {
         format!("{} has {} partitions now\n", topic.name, topic.partitions.len())
     })

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use ringmain_access::permissions::Kind;
 use ringmain_metadata::controller::{AddPartitions, Command, Decision, PARTITIONS_MAX};
+use ringmain_metadata::placement::SHRINK_ADVICE;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::ShardState;
 use ringmain_node::host::mail::Mail;
@@ -83,7 +84,7 @@ fn requested_partitions(
     }
     if wanted < known.partitions {
         let message = format!(
-            "The topic {} currently has {} partition(s); {} would not be an increase.",
+            "The topic {} currently has {} partition(s); {} would not be an increase{SHRINK_ADVICE}",
             topic.name, known.partitions, topic.count
         );
         return Err(Refused::new(KafkaError::InvalidPartitions, message));
@@ -147,6 +148,14 @@ mod tests {
             assert_eq!(request("a", count, false), (KafkaError::InvalidPartitions, 5), "{count}");
         }
         assert_eq!(request("b", 5, false), (KafkaError::UnknownTopicOrPartition, 5));
+        let topics = vec![CreatePartitionsTopic { name: "a", count: 4, assignments: None }];
+        let reply = client.send_request(&CreatePartitionsRequest { topics, ..Default::default() });
+        let response: CreatePartitionsResponse<'_> = reply.read();
+        let message = response.results[0].error_message.as_deref().unwrap();
+        assert!(
+            message.contains("4 would not be an increase. To get fewer, create another topic"),
+            "{message}"
+        );
     }
 
     #[test]
