@@ -144,6 +144,13 @@ impl FrequentKeys {
         self.samples *= kept;
     }
 
+    /// Returns whether one key has at least half of the work. Records without a key have none in common.
+    pub(super) fn has_dominant_key(&self) -> bool {
+        let is_dominant =
+            |counted: &KeyCounter| counted.key.fingerprint.is_some() && 2.0 * counted.work >= self.work;
+        self.samples >= SAMPLES_MIN && self.counted[..self.used].iter().any(is_dominant)
+    }
+
     /// Returns the frequent keys, most frequent first.
     pub fn report(&self) -> Vec<FrequentKey> {
         if self.samples < SAMPLES_MIN {

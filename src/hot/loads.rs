@@ -4,9 +4,10 @@ use core::time::Duration;
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::hot::HOT_KEY_LIMIT;
 
 use super::keys::{FrequentKeys, Sample};
-use super::watch::Limit;
+use super::watch::{Limit, SUSPICION_HOT, SUSPICION_MAX};
 use super::{BATCH_WORK, work_of};
 
 /// The number of partitions tracked. Every partition with more than `1 / LOADS_MAX` of the work is among them.
@@ -19,6 +20,10 @@ const USUAL_HALF_LIFE: f64 = 60.0;
 const USUAL_AFTER: f64 = 10.0;
 /// A partition that has not been written for this long is no longer tracked.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// From this many records per second, a partition with a dominant key is hot even if its shard keeps up: only one consumer of a group can
+/// read them. Well below a flash sale's 100,000, so that uneven arrival does not hide one.
+const HOT_KEY_RECORDS_MIN: f64 = 50_000.0;
 
 /// The properties of a batch that are counted.
 #[derive(Clone, Copy, Debug)]
@@ -79,9 +84,33 @@ pub struct Load {
     pub is_sent_on: bool,
     /// If the partition is hot: since when, and which resource is saturated.
     pub heat: Option<(Mono, Limit)>,
+    /// Like `suspicion` and `heat`, for a high rate with a dominant key. That is only reported, and throttles nobody.
+    key_suspicion: u8,
+    hot_key_since: Option<Mono>,
 }
 
 impl Load {
+    /// If the partition is reported as hot, returns since when, and the name of its limit.
+    pub fn reported_heat(&self) -> Option<(Mono, &'static str)> {
+        let saturated = self.heat.map(|(since, limit)| (since, limit.name()));
+        saturated.or(self.hot_key_since.map(|since| (since, HOT_KEY_LIMIT)))
+    }
+
+    /// Ends a sampling interval that had `rate` records per second and was as long as `samples` usual ones.
+    fn look_for_hot_key(&mut self, now: Mono, rate: f64, samples: u8) {
+        // The interval's own rate shows a spike at once, and the decayed one bridges the gaps between bursts.
+        let is_fast = rate.max(self.past.records / self.seconds) >= HOT_KEY_RECORDS_MIN;
+        if is_fast && !self.is_sent_on && self.keys.has_dominant_key() {
+            self.key_suspicion = (self.key_suspicion + 1).min(SUSPICION_MAX);
+            if self.key_suspicion >= SUSPICION_HOT && self.hot_key_since.is_none() {
+                (self.hot_key_since, self.key_suspicion) = (Some(now), SUSPICION_MAX);
+            }
+        } else {
+            self.key_suspicion = self.key_suspicion.saturating_sub(samples);
+            self.hot_key_since = self.hot_key_since.filter(|_| self.key_suspicion > 0);
+        }
+    }
+
     /// Returns the partition's usual work per second, with which its shard kept up.
     pub(super) fn usual_rate(&self) -> f64 {
         self.baseline.0 / self.baseline.1.max(USUAL_AFTER)
@@ -142,6 +171,8 @@ impl Loads {
                 was_unsuspected: true,
                 is_sent_on: false,
                 heat: None,
+                key_suspicion: 0,
+                hot_key_since: None,
             });
         }
         let cool = self.0.iter_mut().filter(|load| load.heat.is_none());
@@ -149,12 +180,13 @@ impl Loads {
         (least.partition, least.fresh, least.past) = (partition, Counts::default(), Counts::default());
         (least.seconds, least.all_work, least.suspicion, least.was_unsuspected) = (0.0, 0.0, 0, true);
         (least.behind, least.baseline) = (0, (0.0, 0.0));
+        (least.key_suspicion, least.hot_key_since) = (0, None);
         least.keys.clear();
         least
     }
 
-    /// Ends a sampling interval of `seconds` in which the shard did `work`, and decays the counts.
-    pub(super) fn fade(&mut self, now: Mono, seconds: f64, work: f64) {
+    /// Ends a sampling interval of `seconds`, as long as `samples` usual ones, in which the shard did `work`, and decays the counts.
+    pub(super) fn fade(&mut self, now: Mono, seconds: f64, samples: u8, work: f64) {
         let kept = 0.5_f64.powf(seconds / RATES_HALF_LIFE);
         let keys_kept = 0.5_f64.powf(seconds / KEYS_HALF_LIFE);
         let calm_kept = 0.5_f64.powf(seconds / USUAL_HALF_LIFE);
@@ -174,6 +206,7 @@ impl Loads {
             }
             load.behind = 0;
             load.rank *= kept;
+            load.look_for_hot_key(now, fresh.records / seconds, samples);
             load.keys.fade(keys_kept);
         }
     }

@@ -322,3 +322,46 @@ fn forwarded_load_is_ignored_when_the_disk_is_the_bottleneck() {
     shard.run(4, &offered);
     assert!((0..20).all(|_| shard.run(1, &offered) <= CAPACITY / 30));
 }
+
+/// Writes `records[i]` records in the `i`th sampling interval, beside another partition, to a shard that is far from saturated. Returns
+/// the limit that is reported after each interval.
+fn sale(records: &[u32], key_of: fn(u32) -> Option<[u8; 4]>) -> Vec<Option<&'static str>> {
+    const BATCH_RECORDS: u32 = 500;
+    let (mut shard, mut sample) = (Shard::new(), Sample::default());
+    let look = |&records: &u32| {
+        for first in (0..records).step_by(BATCH_RECORDS as usize) {
+            sample.begin(BATCH_RECORDS);
+            for index in 0..BATCH_RECORDS {
+                sample.offer(index, key_of(first + index).as_ref().map(|key| &key[..]), Some(&[7; 200]));
+            }
+            let batch = Batch { records: BATCH_RECORDS, bytes: 100_000, is_sent_on: false };
+            shard.watch.handle_batch(shard.now, partition(42), batch, &sample, Backlog::default());
+        }
+        shard.run(1, &[1]);
+        assert_eq!(shard.watch.pace(), None, "the shard keeps up");
+        shard.watch.loads.0.iter().find_map(|load| Some(load.reported_heat()?.1))
+    };
+    records.iter().map(look).collect()
+}
+
+#[test]
+fn one_key_at_100_000_records_a_second_is_hot_on_a_shard_that_keeps_up_however_unevenly_it_arrives() {
+    for second in [[25_000; 4], [50_000, 0, 50_000, 0], [100_000, 0, 0, 0]] {
+        let limits = sale(&[second.repeat(4), vec![0; 16]].concat(), |_| Some(*b"sale"));
+        assert_eq!((limits[2], limits[31]), (None, None), "{second:?}");
+        assert_eq!(limits[3..16], [Some("key"); 13], "{second:?}");
+    }
+}
+
+#[test]
+fn many_keys_no_key_a_low_rate_and_a_single_burst_make_no_hot_key() {
+    let burst = [vec![500; 8], vec![60_000], vec![500; 8]].concat();
+    for limits in [
+        sale(&[25_000; 8], |number| Some(number.to_le_bytes())),
+        sale(&[25_000; 8], |_| None),
+        sale(&[10_000; 8], |_| Some(*b"sale")),
+        sale(&burst, |_| Some(*b"sale")),
+    ] {
+        assert!(limits.iter().all(Option::is_none), "{limits:?}");
+    }
+}

@@ -17,8 +17,8 @@ use super::work_of;
 /// The sampling interval.
 pub const HOT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// This many suspicious samples make a partition hot, and twice as many others cool it down.
-const SUSPICION_HOT: u8 = 4;
-const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
+pub(super) const SUSPICION_HOT: u8 = 4;
+pub(super) const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
 
 /// An event loop with a utilization of `BUSY` is overloaded. So is one at `BUSY_IN_QUEUE` if nearly every batch finds a queue, since it
 /// waits for its disk in between.
@@ -270,7 +270,7 @@ impl Watch {
             is_uncongested,
             senders_max: self.senders_max,
         };
-        self.loads.fade(now, seconds, work);
+        self.loads.fade(now, seconds, samples, work);
         self.update_throttle(seen, limit.is_some());
     }
 

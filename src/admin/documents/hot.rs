@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use ringmain_wire::native::hot::{BusyPartition, FrequentKey, HotResponse, ShardHeat};
+use ringmain_wire::native::hot::{BusyPartition, FrequentKey, HOT_KEY_LIMIT, HotResponse, ShardHeat};
 use ringmain_wire::plural::{grouped, size};
 
 use super::bytes::OwnedBytes;
@@ -39,10 +39,10 @@ responses! {
         bytes_per_second: u64,
         /// The partition's fraction of its shard's writes, from 0 to 1. Not utilization: it can be 1 on a nearly idle shard.
         share_of_shard: f64,
-        /// Whether the partition gets as much as its shard can handle.
+        /// Whether the partition gets as much as its shard can handle, or has a hot key.
         hot: bool,
         /// The bottleneck of a hot partition: `processor`, `disk` or `copies` (replication); `forwarding` at a node that forwards its
-        /// batches to the leader.
+        /// batches to the leader; `key` if one key has very many records, although the shard keeps up.
         limit: Option<String>,
         hot_for_seconds: Option<u64>,
         /// Whether the partition's producers are throttled to protect the other partitions of its shard.
@@ -160,11 +160,14 @@ fn percent(thousandths: u16) -> u16 {
 fn describe_problem(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
     let heat = busy.heat.as_ref()?;
     let shard = format!("node {}, shard {}", at.node, at.shard);
-    let limit = match heat.limit.as_str() {
-        "processor" => format!("the processor of {shard} can take"),
-        "disk" => format!("the disk of {shard} can take"),
-        FORWARDING => format!("{shard} can send on to the node that leads it"),
-        _ => format!("replication from {shard} can take"),
+    let problem = match heat.limit.as_str() {
+        "processor" => format!("gets as much as the processor of {shard} can take"),
+        "disk" => format!("gets as much as the disk of {shard} can take"),
+        FORWARDING => format!("gets as much as {shard} can send on to the node that leads it"),
+        HOT_KEY_LIMIT => {
+            format!("has a hot key: {shard} keeps up, but only one member of a group can read it")
+        }
+        _ => format!("gets as much as replication from {shard} can take"),
     };
     let keys = match busy.keys.as_deref() {
         None => "Its keys are shown only to users who may read the topic.".to_owned(),
@@ -178,7 +181,7 @@ fn describe_problem(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         ""
     };
     Some(format!(
-        "Partition {} of {} gets as much as {limit}. It is written {} records and {} a second. {keys}{waits}",
+        "Partition {} of {} {problem}. It is written {} records and {} a second. {keys}{waits}",
         busy.index,
         busy.topic,
         grouped(busy.records_per_second),

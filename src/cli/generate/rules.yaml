@@ -74,8 +74,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Partition {{ $labels.partition }} of {{ $labels.topic }} is saturating its shard"
-          description: "Its producers are delayed, and its consumers may lag. `ringmain topic hot` identifies the key and suggests remedies. See docs/hot-partitions.md."
+          summary: "Partition {{ $labels.partition }} of {{ $labels.topic }} is saturating its shard, or has a hot key"
+          description: "Its producers may be delayed, and its consumers may lag. `ringmain topic hot` identifies the key and suggests remedies. See docs/hot-partitions.md."
       - alert: RingmainOutsideCluster
         expr: max by (instance) (ringmain_outside_cluster) > 0
         for: 5m

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use ringmain_admin::documents::{BusyDocument, HotDocument};
-use ringmain_wire::native::hot::HotRequest;
+use ringmain_wire::native::hot::{HOT_KEY_LIMIT, HotRequest};
 use ringmain_wire::plural::{grouped, size};
 
 use super::unknown;
@@ -21,7 +21,7 @@ Examples:
   ringmain topic hot orders --format json
 
 Lists the partitions of the whole cluster that have taken a tenth of a shard's writing or more in the last seconds. One is hot if it \
-gets as much as its shard can take. Keys are shown to users who may read the topic.")]
+gets as much as its shard can take, or 50,000 records a second mostly with one key. Keys are shown to users who may read the topic.")]
 pub struct HotArguments {
     /// Only partitions of this topic.
     topic: Option<String>,
@@ -73,6 +73,7 @@ pub fn text(document: &HotDocument) -> String {
         let state = match (busy.hot, busy.pushed_back) {
             (true, true) if busy.is_sent_on() => "hot to send on, pushed back",
             (true, false) if busy.is_sent_on() => "hot to send on",
+            (true, _) if busy.limit.as_deref() == Some(HOT_KEY_LIMIT) => "hot key",
             (true, true) => "hot, pushed back",
             (true, false) => "hot",
             (false, _) => "keeps up",
@@ -114,9 +115,20 @@ pub fn text(document: &HotDocument) -> String {
 #[cfg(test)]
 mod tests {
     use ringmain_wire::ids::PartitionIndex;
-    use ringmain_wire::native::hot::{BusyPartition, HotResponse, ShardHeat};
+    use ringmain_wire::native::hot::{BusyPartition, Heat, HotResponse, ShardHeat};
 
     use super::*;
+
+    #[test]
+    fn a_hot_key_does_not_read_as_a_saturated_shard() {
+        let heat = Some(Heat { limit: HOT_KEY_LIMIT.to_owned(), ..Heat::default() });
+        let partitions = vec![BusyPartition { heat, ..BusyPartition::default() }];
+        let shards = vec![ShardHeat { partitions, ..ShardHeat::default() }];
+        let printed = text(&HotDocument::new(HotResponse { shards, unheard: Vec::new() }));
+        for part in ["%  hot key", "has a hot key: node 0, shard 0 keeps up", "Salt the key"] {
+            assert!(printed.contains(part), "{printed}");
+        }
+    }
 
     #[test]
     fn the_share_of_a_quiet_shard_does_not_read_as_utilization() {

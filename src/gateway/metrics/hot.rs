@@ -16,7 +16,7 @@ pub(super) fn write(exposition: &mut Exposition, response: &HotResponse) {
     exposition.family(
         name,
         Kind::Gauge,
-        "1 while a partition gets as much as its shard here can accept or forward.",
+        "1 while a partition gets as much as its shard here can accept or forward, or has a hot key.",
     );
     for (labels, heat) in hot() {
         exposition.sample(name, &format!("{labels},{}", label("limit", &heat.limit)), 1);

@@ -195,17 +195,19 @@ pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
 fn log_heat(host: &mut ShardHost, now: Mono) {
     let hot = &mut host.hot;
     if hot.logged.is_none_or(|logged| now.since(logged) >= LOG_INTERVAL)
-        && let Some(&Load { partition, heat: Some((since, limit)), .. }) = hot.watch.hot().next()
-        && since == now
+        && let Some((partition, (_, limit))) =
+            hot.watch.loads.0.iter().find_map(|load| {
+                Some((load.partition, load.reported_heat().filter(|&(since, _)| since == now)?))
+            })
         && let Some(topic) = host.state.catalog.visible_topic_of(partition)
     {
         hot.logged = Some(now);
         tracing::info!(
             topic = %topic.name,
             partition = partition.index.get(),
-            limit = limit.name(),
+            limit,
             pushed_back = hot.pace.is_some(),
-            "a partition gets as much as its shard can take; `ringmain topic hot` says what helps"
+            "a partition gets as much as its shard can take, or has a hot key; `ringmain topic hot` says what helps"
         );
     }
 }
@@ -222,8 +224,11 @@ pub(crate) fn local_heat(host: &ShardHost) -> ShardHeat {
             && load.seconds > 0.0
             && share >= REPORTED_FRACTION_MIN
             && a_second(load.past.records) > 0;
-        let topic =
-            host.state.catalog.visible_topic_of(load.partition).filter(|_| is_busy || load.heat.is_some())?;
+        let topic = host
+            .state
+            .catalog
+            .visible_topic_of(load.partition)
+            .filter(|_| is_busy || load.reported_heat().is_some())?;
         Some(BusyPartition {
             topic: topic.name.clone(),
             index: load.partition.index,
@@ -232,10 +237,10 @@ pub(crate) fn local_heat(host: &ShardHost) -> ShardHeat {
             batches_per_second: a_second(load.past.batches),
             bytes_per_second: a_second(load.past.bytes),
             share,
-            heat: load.heat.map(|(since, limit)| Heat {
-                limit: limit.name().to_owned(),
+            heat: load.reported_heat().map(|(since, limit)| Heat {
+                limit: limit.to_owned(),
                 for_ms: u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX),
-                is_pushed_back,
+                is_pushed_back: is_pushed_back && load.heat.is_some(),
             }),
             keys: Some(load.keys.report()),
         })
@@ -246,7 +251,10 @@ pub(crate) fn local_heat(host: &ShardHost) -> ShardHeat {
 
 pub(crate) fn heat_counters(host: &ShardHost) -> [Counter; 3] {
     let counters = [
-        ("partitions_hot", current_watch(host).1.hot().count() as u64),
+        (
+            "partitions_hot",
+            current_watch(host).1.loads.0.iter().filter_map(Load::reported_heat).count() as u64,
+        ),
         ("pushed_back_total", host.hot.pushed_back),
         ("pushed_back_ms", u64::try_from(host.hot.waited.as_millis()).unwrap_or(u64::MAX)),
     ];

@@ -161,6 +161,30 @@ fn shard_that_has_been_idle_reports_no_hot_partitions() {
     assert_eq!(reported(&mut node), []);
 }
 
+#[test]
+fn a_hot_key_is_reported_and_not_throttled_while_its_shard_keeps_up() {
+    let mut node = node();
+    let mut builder = BatchBuilder::new(Codec::None);
+    (0..2_500).for_each(|_| {
+        builder.append(node.now.wall, Some(b"sale-item-123"), None, &[]);
+    });
+    let batch = builder.finish().unwrap();
+    let parts = vec![ProducePart {
+        topic: ORDERS,
+        partition: PartitionIndex(0),
+        length: u32::try_from(batch.len()).unwrap(),
+    }];
+    let orders = request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &batch);
+    let buyer = greet(&mut node, 0);
+    for _ in 0..7 {
+        (0..10).for_each(|_| node.send(buyer, &orders));
+        assert_eq!(acknowledged(&mut node, buyer), 10);
+        node.pass(HOT_SAMPLE_INTERVAL);
+    }
+    let heat = reported(&mut node).remove(0).heat.unwrap();
+    assert_eq!((heat.limit.as_str(), heat.is_pushed_back), ("key", false));
+}
+
 /// Puts a bulk load on the first shard, with or without a neighbour. Then, while the disk writes nothing, one connection of `shard` sends
 /// 200 large batches and another sends a small one. Returns how many requests were forwarded and how many batches appended by then.
 fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) {

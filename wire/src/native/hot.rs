@@ -5,6 +5,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::messages::bodies;
 use crate::ids::{NodeId, PartitionIndex, ShardId};
 
+/// The [limit](Heat::limit) of a partition that gets many records with one key, although its shard keeps up.
+pub const HOT_KEY_LIMIT: &str = "key";
+
 bodies! {
     /// Request of [`Api::HotPartitions`](super::frame::Api::HotPartitions).
     pub struct HotRequest {
@@ -44,14 +47,15 @@ bodies! {
         pub bytes_per_second: u64,
         /// Its fraction of the shard's writes, in thousandths.
         pub share: u16,
-        /// The overload status; `None` if the shard keeps up with the partition.
+        /// `None` unless the partition is hot.
         pub heat: Option<Heat>,
         /// The keys that cause most of its load, heaviest first. `None` if the client may not read the topic.
         pub keys: Option<Vec<FrequentKey>>,
     }
-    /// Describes a partition that receives more than its shard can handle.
+    /// Describes a partition that receives more than its shard can handle, or very many records with one key.
     pub struct Heat {
-        /// The bottleneck: `processor`, `disk` or `copies` (replication); `forwarding` on a node that does not lead the partition.
+        /// The bottleneck: `processor`, `disk` or `copies` (replication); `forwarding` on a node that does not lead the partition;
+        /// [`HOT_KEY_LIMIT`].
         pub limit: String,
         /// How long the overload has lasted, in milliseconds.
         pub for_ms: u64,
