@@ -36,6 +36,8 @@ pub use ringmain_wire::native::settings::{SettingOverride, SettingsResponse};
 pub use ringmain_wire::native::status::{
     ClusterStatusResponse, DiskUsage, NodeStatus, PartitionSizes, UnhealthyPartition,
 };
+#[doc(hidden)]
+pub use ringmain_wire::native::traffic::{ApiTraffic, Traffic, TrafficBytes, TrafficResponse};
 pub use ringmain_wire::native::trash::DeletedTopic;
 pub use ringmain_wire::native::users::{
     AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,

@@ -5,4 +5,5 @@ pub mod control_plane;
 pub mod outbox;
 pub mod stages;
 pub mod timers;
+pub mod traffic;
 pub mod turns;

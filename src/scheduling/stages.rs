@@ -84,6 +84,11 @@ impl Stages {
         self.total.record(now.since(times.arrived), 1);
     }
 
+    /// Returns the latency of whole requests.
+    pub fn report_total(&self) -> StageLatency {
+        stage("total", &self.total)
+    }
+
     /// Returns the latencies of all stages, in the order in which a request passes through them.
     pub fn report(&self, shard: ShardId, store: &StoreStages) -> ShardStages {
         let stages = [

@@ -8,6 +8,7 @@ use ringmain_shard::time::Mono;
 
 use crate::allowance::Allowance;
 use crate::control_plane::ControlSchedule;
+use crate::traffic::TrafficCounters;
 
 /// The target maximum duration of an iteration that does deferrable work.
 const ITERATION_TIME_MAX: Duration = Duration::from_millis(2);
@@ -47,6 +48,8 @@ pub struct Iterations {
     postponed: Vec<ConnectionId>,
     /// Which iterations run the control plane.
     pub control: ControlSchedule,
+    /// The requests and bytes that the iterations have served.
+    pub traffic: TrafficCounters,
 }
 
 impl Default for Iterations {
@@ -58,6 +61,7 @@ impl Default for Iterations {
             previous_longest,
             since,
             long_iterations: 0,
+            traffic: TrafficCounters::default(),
             steps: STEPS,
             left,
             postponed,

@@ -8,6 +8,7 @@ use ringmain_wire::native::leaders::{LeadersResponse, NodeEndpoints};
 use ringmain_wire::native::messages::{
     DescribeTopicRequest, MetadataRequest, TopicMetadata, TopicSize, TopicSizesResponse,
 };
+use ringmain_wire::native::traffic::{TrafficRequest, TrafficResponse};
 use tokio::sync::oneshot;
 
 use super::{CancelGuard, Client, Phase};
@@ -85,6 +86,15 @@ impl Client {
     /// As above.
     pub async fn hot_partitions(&self, request: HotRequest) -> Result<HotResponse, ClientError> {
         self.send_admin(AdminRequest::query(Api::HotPartitions, request)).await
+    }
+
+    /// Returns the totals of every node's traffic, or the responding node's traffic with its APIs and topics.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn traffic(&self, this_node_only: bool) -> Result<TrafficResponse, ClientError> {
+        self.send_admin(AdminRequest::query(Api::Traffic, TrafficRequest { this_node_only })).await
     }
 
     pub(super) async fn send_admin<T: Body>(&self, request: AdminRequest) -> Result<T, ClientError> {

@@ -217,16 +217,16 @@ macro_rules! convert {
 }
 
 macro_rules! convert_question {
-    ($value:expr, $from:ty => $to:ty) => {
+    ($value:expr, $from:ty => $to:ty $(; $($other:tt)*)?) => {
         convert!($value, $from => $to: Stats, Stages, Replicas(topic), Cluster, Drivers, Sizes, Quorum, Layout { with_topics }, Loss,
-            Drain { node, is_drained }, Heat { this_node_only }, Status { all_sizes })
+            Drain { node, is_drained }, Heat { this_node_only }, Status { all_sizes } $(; $($other)*)?)
     };
 }
 
 macro_rules! convert_report {
-    ($value:expr, $from:ty => $to:ty) => {
+    ($value:expr, $from:ty => $to:ty $(; $($other:tt)*)?) => {
         convert!($value, $from => $to: Stats(it), Stages(it), Replicas(it), Cluster(it), Drivers(it), Sizes(it), Quorum(it), Layout(it),
-            Loss(it, is_first), Drain(it, is_first), Heat(it), Status(it))
+            Loss(it, is_first), Drain(it, is_first), Heat(it), Status(it) $(; $($other)*)?)
     };
 }
 
@@ -242,10 +242,16 @@ impl Mail {
     pub(super) fn of(mail: internal::Mail) -> Self {
         convert_mail! { mail, internal::Mail => Mail;
             internal::Mail::StatsRequest { request, query } => {
-                Self::AskStats { request, question: convert_question!(query, internal::ShardQuery => Question) }
+                let question = convert_question!(query, internal::ShardQuery => Question;
+                    internal::ShardQuery::Traffic { .. } => return Self::Fetches { letter: Envelope(mail) });
+                Self::AskStats { request, question }
             }
             internal::Mail::Stats { request, report } => {
-                Self::Stats { request, report: convert_report!(*report, internal::ShardReport => ShardReport) }
+                let report = convert_report!(*report, internal::ShardReport => ShardReport;
+                    report @ internal::ShardReport::Traffic(_) => {
+                        return Self::Fetches { letter: Envelope(internal::Mail::Stats { request, report: Box::new(report) }) };
+                    });
+                Self::Stats { request, report }
             }
             internal::Mail::Command { request, ref command } if let Some(command) = Command::of((**command).clone()) => {
                 Self::Command { request, command }

@@ -10,10 +10,12 @@ use ringmain_peer::Peer;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::cluster::PartitionReplicas;
 use ringmain_wire::native::hot::ShardHeat;
+use ringmain_wire::native::traffic::Traffic;
 use ringmain_wire::peer::ShardStatus;
 
 use super::remote::{RemoteRequest, requesting_shard_of};
 use crate::host::ShardHost;
+use crate::host::mail::ShardReport;
 use crate::metadata::messages::MetadataMessage;
 
 /// A relay message in an envelope between shards.
@@ -45,6 +47,8 @@ pub enum Relayed {
     Heat(ShardHeat),
     /// What a shard stores and leads.
     Status(Box<ShardStatus>),
+    /// What a shard has served.
+    Traffic(Box<Traffic>),
 }
 
 impl ShardHost {
@@ -102,13 +106,18 @@ impl ShardHost {
             Relayed::Replicas(partitions) => self.complete_replicas_query(request, partitions),
             Relayed::Group(frame) => self.complete_forwarded_group_request(request, frame),
             Relayed::Heat(heat) => self.complete_heat_query(request, Some(heat)),
-            Relayed::Status(status) => super::shard_status::complete(self, request, Some(status)),
+            Relayed::Status(status) => {
+                super::shard_status::complete(self, request, ShardReport::Status(Some(status)))
+            }
+            Relayed::Traffic(traffic) => {
+                super::shard_status::complete(self, request, ShardReport::Traffic(traffic))
+            }
             Relayed::NoResponse => {
                 // Treat it as an empty response. The number matches only one of these kinds.
                 self.complete_replicas_query(request, Vec::new());
                 self.complete_forwarded_group_request(request, Bytes::new());
                 self.complete_heat_query(request, None);
-                super::shard_status::complete(self, request, None);
+                super::shard_status::complete(self, request, ShardReport::Status(None));
             }
         }
     }

@@ -37,7 +37,7 @@ pub(crate) enum RemoteRequest {
     Replicas(RequestNumber),
     /// A query for a shard's busiest partitions, for a client's request.
     Heat(RequestNumber),
-    /// A query for what a shard stores and leads, for a client's request.
+    /// A query for what a shard stores and leads, or has served, for a client's request.
     Status(RequestNumber),
     /// A read of records that have no local replica.
     Read(ReadPosition),

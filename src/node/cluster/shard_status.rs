@@ -1,4 +1,4 @@
-//! Collects what the shards of all nodes store and lead, over the links between nodes.
+//! Collects what the shards of all nodes store, lead and have served, over the links between nodes.
 
 use core::time::Duration;
 
@@ -6,7 +6,7 @@ use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{LedPartition, STATUS_VERSION, ShardStatus, StatusRequest, StatusResponse};
+use ringmain_wire::peer::{LedPartition, ShardStatus, StatusRequest, StatusResponse, TrafficReport};
 
 use super::relay::Relayed;
 use super::remote::RemoteRequest;
@@ -54,39 +54,51 @@ pub(crate) fn local(host: &ShardHost) -> ShardStatus {
     }
 }
 
-/// Queries all shards of the other nodes that are up and support it. Returns the number of responses to expect.
-pub(crate) fn query(host: &mut ShardHost, number: RequestNumber) -> usize {
+/// Queries all shards of the other nodes that are up and support `kind`, the request for their status or their traffic. Returns the
+/// number of responses to expect.
+pub(crate) fn query(host: &mut ShardHost, number: RequestNumber, kind: Kind) -> usize {
     let Some(links) = &host.state.links else { return 0 };
     let shards_of =
         |node| (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) });
     let nodes =
-        links.others().filter(|&node| links.version(node) >= STATUS_VERSION && is_up(&host.state, node));
+        links.others().filter(|&node| links.version(node) >= kind.since() && is_up(&host.state, node));
     let peers = nodes.flat_map(shards_of).collect();
-    let request = |request| encode(Kind::StatusRequest, &StatusRequest { request }, []);
+    let request = |request| encode(kind, &StatusRequest { request }, []);
     host.query_peers(peers, QUERY_TIMEOUT, request, || RemoteRequest::Status(number))
 }
 
 pub(super) fn handle_request(host: &mut ShardHost, from: Peer, frame: &PeerFrame<'_>) {
     let Ok(StatusRequest { request }) = frame::decode(frame.body) else { return };
-    let mut status = local(host);
+    let Some(links) = &host.state.links else { return };
+    let response = if frame.kind == Kind::TrafficRequest {
+        let traffic = host.clients.turns.traffic.report(host.state.identity.node, &host.stages, false);
+        encode(Kind::TrafficReport, &TrafficReport { request, traffic }, [])
+    } else {
+        let status =
+            ShardStatus { requester_host: links.working_host(from.node).map(str::to_owned), ..local(host) };
+        encode(Kind::StatusResponse, &StatusResponse { request, status }, [])
+    };
     if let Some(links) = &mut host.state.links {
-        status.requester_host = links.working_host(from.node).map(str::to_owned);
         // If the link is down, the other node has abandoned the request.
-        let _ = links.send(from, encode(Kind::StatusResponse, &StatusResponse { request, status }, []));
+        let _ = links.send(from, response);
     }
 }
 
 pub(super) fn handle_response(host: &mut ShardHost, frame: &PeerFrame<'_>) {
+    if frame.kind == Kind::TrafficReport {
+        let Ok(TrafficReport { request, traffic }) = frame::decode(frame.body) else { return };
+        return host.handle_relayed(request, Relayed::Traffic(Box::new(traffic)));
+    }
     let Ok(StatusResponse { request, status }) = frame::decode(frame.body) else { return };
     host.handle_relayed(request, Relayed::Status(Box::new(status)));
 }
 
-/// Completes a query of this shard with its result, or with `None` if there was no response.
-pub(super) fn complete(host: &mut ShardHost, request: u64, status: Option<Box<ShardStatus>>) {
+/// Completes a query of this shard with its result.
+pub(super) fn complete(host: &mut ShardHost, request: u64, report: ShardReport) {
     let is_requested = |request: &RemoteRequest| matches!(request, RemoteRequest::Status(_));
     let pending =
         host.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_requested));
     if let Some(RemoteRequest::Status(number)) = pending {
-        host.handle_report(number, ShardReport::Status(status));
+        host.handle_report(number, report);
     }
 }

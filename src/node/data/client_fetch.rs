@@ -236,6 +236,16 @@ impl ShardHost {
         };
         connection.set_fetch(None);
         let order = &mut connection.fetch_order;
+        if giving > 0 {
+            let exists = |id| self.state.catalog.visible(id).is_some();
+            for (position, partition) in order.partitions() {
+                self.clients.turns.traffic.handle_fetched(
+                    partition.topic,
+                    parts[*position as usize].0.bytes,
+                    exists,
+                );
+            }
+        }
         order.finish(|position| parts[position as usize].0.bytes);
         order.shards_with_records = Some(giving).filter(|&giving| giving > 0).or(order.shards_with_records);
         let may_wait = is_empty && connection.phase() != Phase::Closing;

@@ -37,6 +37,11 @@ impl FetchOrder {
         self.serving.iter().map(|&(index, _)| index)
     }
 
+    /// The partitions of the fetch under way, each with its index in the request.
+    pub(super) fn partitions(&self) -> &[(u32, PartitionId)] {
+        &self.serving
+    }
+
     /// Records which partitions were served, given the response's bytes for each index.
     ///
     /// The first partition with records counts as served and moves to the very back, so a partition that gets nothing eventually comes

@@ -43,6 +43,8 @@ pub(crate) struct ProduceGather {
     arrived: Mono,
     /// This is a chunk of a larger request, which gets its response when all chunks have completed.
     is_chunk: bool,
+    /// The request has further batches, which its protocol has refused.
+    has_refused: bool,
     /// The slots of [`RequestKind::BulkProduce`] that it takes for each shard to which it forwards batches.
     bulk_slots: usize,
 }
@@ -115,6 +117,7 @@ impl ShardHost {
         }
         let is_for_leader = context.as_ref().is_some_and(ResponseContext::is_for_leader);
         let api = context.as_ref().and_then(ResponseContext::native_api);
+        let has_refused = context.as_ref().is_some_and(|context| context.encoder.has_refused_batches());
         let context = context.filter(|_| acks != Acks::None);
         let reply = context.map(|context| Reply { key: connection.reserve_response(), context });
         let missing = parts.clone().count();
@@ -125,6 +128,7 @@ impl ShardHost {
             missing,
             arrived,
             is_chunk,
+            has_refused,
             bulk_slots,
         }));
         self.trace_received(arrived);
@@ -328,12 +332,16 @@ impl ShardHost {
             return;
         }
         let Some(Waiting::Produce(producing)) = self.requests.remove(number) else { return };
-        let ProduceGather { connection, reply, parts, arrived, is_chunk, .. } = producing;
+        let ProduceGather { connection, reply, parts, arrived, is_chunk, has_refused, .. } = producing;
+        let has_failed = parts.iter().any(|part| part.result.is_err());
+        if !is_chunk && (has_failed || has_refused) {
+            self.clients.turns.traffic.handle_failed_produce();
+        }
         if is_chunk {
             self.data.chunked_produces.handle_completed(now, connection, parts);
         } else if let Some(reply) = reply {
             reply.respond(self, Response::Produced(parts, ProduceTimes { arrived, settled: now }));
-        } else if parts.iter().any(|part| part.result.is_err()) {
+        } else if has_failed {
             // There is no response to carry the error. As in Kafka, the client notices the closed connection and refreshes its metadata.
             self.clients.connections.entry(connection).and_modify(Connection::close);
             self.clients.touched.push(connection);
@@ -440,6 +448,7 @@ impl ShardHost {
             TimestampType::LogAppendTime => Some(now.wall),
         };
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
+        let produced_bytes = batch.len();
         let terms = Terms { until, newcomers: order.newcomers(), enrolled };
         let (header, batch) = if topic.settings_in_force().is_encrypted {
             match keyring(&self.state.store).encrypt(&header, batch) {
@@ -454,6 +463,15 @@ impl ShardHost {
             match self.state.store.produce_with_terms(terms, partition, batch, append_time, Some(ticket)) {
                 ProduceOutcome::Waiting => {
                     note_written(self, now.mono, partition, header.records, bytes);
+                    let uncompressed =
+                        self.data.record_validator.uncompressed_bytes().unwrap_or(produced_bytes);
+                    let exists = |id| self.state.catalog.visible(id).is_some();
+                    self.clients.turns.traffic.handle_produced(
+                        partition.topic,
+                        produced_bytes,
+                        uncompressed,
+                        exists,
+                    );
                     None
                 }
                 ProduceOutcome::Duplicate(appended) => Some(Ok(appended)),

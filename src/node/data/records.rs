@@ -5,7 +5,7 @@ use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_traces::SampleCollector;
-use ringmain_wire::batch::{BatchError, BatchHeader, RecordCheck, RecordFacts};
+use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordCheck, RecordFacts};
 use ringmain_wire::ids::TimestampMs;
 
 use super::{PartError, RefusedRecord};
@@ -67,6 +67,11 @@ impl RecordValidator {
     /// Returns a sample of the keys of the last validated batch.
     pub(crate) fn sample(&self) -> &Sample {
         &self.sample
+    }
+
+    /// Returns the size that the last validated batch has without compression, if it is compressed.
+    pub(super) fn uncompressed_bytes(&self) -> Option<usize> {
+        Some(self.check.decompressed_bytes()).filter(|&bytes| bytes > 0).map(|bytes| HEADER_BYTES + bytes)
     }
 
     /// Validates the records of a batch that arrived at `now` and whose header and checksum are valid. Returns their largest timestamp.

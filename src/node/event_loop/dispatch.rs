@@ -150,13 +150,19 @@ impl ShardHost {
             // A frame that was blocked may now proceed, in which case nothing else would clear the flag.
             connection.set_stalled(false);
             let (frame_bytes_max, rest) = (connection.frame_bytes_max(), &bytes[consumed..]);
+            let api = connection.begin_request(rest);
             let from = &connection.client().clone();
             let handle_frame = match connection.protocol() {
                 Protocol::Native => self.clients.protocols.handle_native_frame,
                 Protocol::Kafka => self.clients.protocols.handle_kafka_frame,
             };
             match handle_frame(self, now, from, rest, frame_bytes_max, effects) {
-                Some((Flow::Next, length)) => consumed += length,
+                Some((Flow::Next, length)) => {
+                    consumed += length;
+                    if let Some(api) = api {
+                        self.clients.turns.traffic.handle_request(api);
+                    }
+                }
                 Some((Flow::Wait, _)) => {
                     self.clients.connections.entry(id).and_modify(|connection| connection.set_stalled(true));
                     break;

@@ -23,6 +23,7 @@ use crate::host::frame_budget::{FrameBudget, buffer_bytes};
 use ringmain_access::quotas::connection_state::QuotaState;
 use ringmain_access::session::Admission;
 use ringmain_scheduling::stages::ProduceTimes;
+use ringmain_scheduling::traffic::{ApiIndex, TrafficCounters};
 
 use super::requester::Requester;
 use crate::data::fetch_order::FetchOrder;
@@ -71,6 +72,14 @@ pub struct ResponseKey {
     pub position: u64,
 }
 
+/// The place of one response.
+#[derive(Debug)]
+struct ResponseSlot {
+    /// The request's API and arrival. Of several slots for one request, only the first has them.
+    request: Option<(ApiIndex, Mono)>,
+    response: Option<EncodedResponse>,
+}
+
 /// The state of one client connection.
 #[derive(Debug)]
 pub struct Connection {
@@ -91,8 +100,10 @@ pub struct Connection {
     stalled: bool,
     /// A request that spans several iterations. Later requests wait until it has been responded to.
     long_request: Option<ResponseKey>,
+    /// The API of the frame that is being handled, until it has a response slot.
+    api: Option<ApiIndex>,
     /// Response slots in request order; the first has position `first_position`.
-    responses: VecDeque<Option<EncodedResponse>>,
+    responses: VecDeque<ResponseSlot>,
     first_position: u64,
     /// Total size of the responses that are ready but not yet being sent.
     ready_bytes: usize,
@@ -145,6 +156,7 @@ impl Connection {
             fetch: None,
             stalled: false,
             long_request: None,
+            api: None,
             responses: VecDeque::new(),
             first_position: 0,
             ready_bytes: 0,
@@ -209,7 +221,8 @@ impl Connection {
 
     /// Returns the bytes encoded for pending responses, excluding borrowed records.
     pub fn made_bytes(&self) -> usize {
-        let segments = self.responses.iter().flatten().flat_map(EncodedResponse::segments);
+        let segments =
+            self.responses.iter().flat_map(|slot| &slot.response).flat_map(EncodedResponse::segments);
         let made = segments.filter(|segment| segment.owner.is_none());
         made.map(|segment| segment.bytes.len()).sum()
     }
@@ -308,10 +321,21 @@ impl Connection {
         !self.received.is_empty()
     }
 
+    /// Begins to handle the frame at the start of `bytes`, and returns its API.
+    pub(crate) fn begin_request(&mut self, bytes: &[u8]) -> Option<ApiIndex> {
+        self.api = match self.protocol {
+            Protocol::Native => ApiIndex::of_native(bytes),
+            Protocol::Kafka if self.admission.uses_raw_sasl => None,
+            Protocol::Kafka => ApiIndex::of_kafka(bytes),
+        };
+        self.api
+    }
+
     /// Reserves the next response slot.
     pub fn reserve_response(&mut self) -> ResponseKey {
         let position = self.first_position + self.responses.len() as u64;
-        self.responses.push_back(None);
+        let request = self.api.take().map(|api| (api, self.arrived));
+        self.responses.push_back(ResponseSlot { request, response: None });
         ResponseKey { connection: self.client.connection, position }
     }
 
@@ -328,7 +352,7 @@ impl Connection {
         let index = usize::try_from(key.position - self.first_position).expect("few answers wait");
         self.ready_bytes += response.bytes();
         let position = self.responses.get_mut(index).expect("an answer has a reserved place");
-        assert!(position.replace(response).is_none(), "a request is answered once");
+        assert!(position.response.replace(response).is_none(), "a request is answered once");
         self.long_request.take_if(|request| *request == key).is_some()
     }
 
@@ -360,13 +384,19 @@ impl Connection {
     /// Drains the segments of unsent responses so that their memory can be returned.
     pub fn unsent_responses(&mut self) -> impl Iterator<Item = Segment> {
         self.ready_bytes = 0;
-        self.responses.drain(..).flatten().flat_map(EncodedResponse::into_segments)
+        self.responses.drain(..).filter_map(|slot| slot.response).flat_map(EncodedResponse::into_segments)
     }
 
     /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or
     /// the close if nothing is left to do.
-    pub fn poll<M>(&mut self, now: Mono, budget: &mut FrameBudget, effects: &mut Effects<M>) {
-        self.poll_send(now, effects);
+    pub fn poll<M>(
+        &mut self,
+        now: Mono,
+        budget: &mut FrameBudget,
+        traffic: &mut TrafficCounters,
+        effects: &mut Effects<M>,
+    ) {
+        self.poll_send(now, traffic, effects);
         self.poll_frame_budget(budget);
         if self.phase == Phase::Closing {
             if self.is_idle() && !self.close_requested && self.admission.may_close(now) {
@@ -387,20 +417,25 @@ impl Connection {
         }
     }
 
-    fn poll_send<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
-        if self.sending.is_some() || self.close_requested || !matches!(self.responses.front(), Some(Some(_)))
+    fn poll_send<M>(&mut self, now: Mono, traffic: &mut TrafficCounters, effects: &mut Effects<M>) {
+        if self.sending.is_some()
+            || self.close_requested
+            || self.responses.front().is_none_or(|slot| slot.response.is_none())
         {
             return;
         }
         let ((mut segments, mut sending), mut bytes) = (core::mem::take(&mut self.spare), 0);
-        while let Some(Some(response)) = self.responses.front() {
+        while let Some(ResponseSlot { request, response: Some(response) }) = self.responses.front() {
             let (response_segments, response_bytes) = (response.segments().len(), response.bytes());
             let full = segments.len() + response_segments > SEND_SEGMENTS_MAX
                 || bytes + response_bytes > SEND_BYTES_MAX;
             if full && !segments.is_empty() {
                 break;
             }
-            let response = self.responses.pop_front().flatten();
+            if let Some((api, arrived)) = *request {
+                traffic.handle_response(now, api, arrived);
+            }
+            let response = self.responses.pop_front().and_then(|slot| slot.response);
             self.first_position += 1;
             bytes += response_bytes;
             self.ready_bytes -= response_bytes;

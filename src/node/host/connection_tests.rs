@@ -35,7 +35,7 @@ fn half_way(slot: u32) -> Connection {
 /// Polls the connection and returns the capacity of its receive buffer, or `None` if it is not being read.
 fn poll(connection: &mut Connection, budget: &mut FrameBudget) -> Option<usize> {
     let mut effects: Effects<()> = Vec::new();
-    connection.poll(Mono(0), budget, &mut effects);
+    connection.poll(Mono(0), budget, &mut TrafficCounters::default(), &mut effects);
     match effects.pop() {
         Some(Effect::Receive { into, .. }) => Some(into.map_or(0, |into| into.capacity())),
         _ => None,

@@ -229,6 +229,7 @@ impl SizeClass {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
+    use ringmain_scheduling::traffic::TrafficCounters;
     use ringmain_shard::effect::{Effect, Effects};
     use ringmain_shard::event::Listener;
 
@@ -325,7 +326,7 @@ mod tests {
     /// Polls the connection and returns the capacity of its receive buffer, or `None` if it is not being read.
     fn poll(client: &mut Connection, room: &mut FrameBudget) -> Option<usize> {
         let mut effects: Effects<()> = Vec::new();
-        client.poll(Mono(0), room, &mut effects);
+        client.poll(Mono(0), room, &mut TrafficCounters::default(), &mut effects);
         match effects.pop() {
             Some(Effect::Receive { into: Some(into), .. }) => Some(into.capacity()),
             _ => None,
@@ -376,7 +377,7 @@ mod tests {
         client.handle_received(Mono(0));
         client.put_back(arrived, frame_bytes);
         let later = Mono(0) + Duration::from_secs(60);
-        client.poll::<()>(later, &mut room, &mut Vec::new());
+        client.poll::<()>(later, &mut room, &mut TrafficCounters::default(), &mut Vec::new());
         assert!(room.is_held_by(id(0)));
         let waiting = (1..100).find(|&slot| !room.try_acquire(id(slot), MEDIUM_FRAME_BYTES, later));
         assert!(waiting.is_some());

@@ -13,6 +13,7 @@ use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
+use ringmain_wire::native::traffic::Traffic;
 use ringmain_wire::peer::ShardStatus;
 
 use crate::data::fetch_messages::FetchMail;
@@ -80,6 +81,11 @@ pub enum ShardQuery {
         /// The client wants the sizes of all partitions.
         all_sizes: bool,
     },
+    /// The requests and bytes that the shard has served.
+    Traffic {
+        /// Include APIs and topics, and do not query other nodes.
+        this_node_only: bool,
+    },
 }
 
 /// A shard's response to a query about its state.
@@ -107,8 +113,10 @@ pub enum ShardReport {
     Drain(Box<DrainResponse>, bool),
     /// The response to [`ShardQuery::Heat`]; `None` for a shard of another node that did not respond.
     Heat(Option<ShardHeat>),
-    /// The response to [`ShardQuery::Status`]; `None` for a shard of another node that did not respond.
+    /// The response to [`ShardQuery::Status`]; `None` for a shard of another node that did not respond to that or to [`ShardQuery::Traffic`].
     Status(Option<Box<ShardStatus>>),
+    /// The response to [`ShardQuery::Traffic`].
+    Traffic(Box<Traffic>),
 }
 
 /// The state of the metadata log.

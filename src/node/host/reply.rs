@@ -90,6 +90,11 @@ pub trait ResponseEncoder: Debug {
         response: Response<'_>,
     );
 
+    /// Returns whether the protocol has refused some batches of a produce request itself.
+    fn has_refused_batches(&self) -> bool {
+        false
+    }
+
     /// Adds the next group to a listing. Returns false if the protocol takes all groups at the end instead.
     fn add_group(&mut self, _group: &GroupSummary) -> bool {
         false

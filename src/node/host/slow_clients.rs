@@ -72,7 +72,7 @@ impl Clients {
     /// Starts a connection's pending send, receive or close.
     pub(crate) fn poll_connection(&mut self, now: Mono, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.poll(now, &mut self.frame_memory_budget, effects);
+        connection.poll(now, &mut self.frame_memory_budget, &mut self.turns.traffic, effects);
         if connection.is_sending() {
             self.timers.schedule(Task::SlowClients, now + CHECK_INTERVAL);
         }

@@ -1,6 +1,7 @@
 //! Gathers statistics and latencies from the shards of this node. Any shard can receive the request and queries the others.
 
 use ringmain_metadata::health::encode_lag_counter;
+use ringmain_peer::Kind;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{MemoryOwner, StoreCounters};
@@ -10,6 +11,7 @@ use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
+use ringmain_wire::native::traffic::Traffic;
 use ringmain_wire::peer::ShardStatus;
 
 use super::ShardHost;
@@ -61,6 +63,8 @@ pub struct ShardReports {
     pub heat: Vec<ShardHeat>,
     /// What each shard stores and leads.
     pub status: Vec<ShardStatus>,
+    /// What each shard has served.
+    pub traffic: Vec<Traffic>,
 }
 
 /// Totals computed in one pass over all partitions.
@@ -113,7 +117,10 @@ impl ShardHost {
             ShardQuery::Replicas(topic) => self.query_remote_replicas(number, topic),
             ShardQuery::Quorum => self.query_remote_replicas(number, TopicId::METADATA),
             ShardQuery::Heat { this_node_only: false } => self.query_remote_heat(number),
-            ShardQuery::Status { .. } => shard_status::query(self, number),
+            ShardQuery::Status { .. } => shard_status::query(self, number, Kind::StatusRequest),
+            ShardQuery::Traffic { this_node_only: false } => {
+                shard_status::query(self, number, Kind::TrafficRequest)
+            }
             _ => 0,
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -151,6 +158,7 @@ impl ShardHost {
             ShardReport::Sizes(sizes) => gather.reports.sizes.extend(sizes),
             ShardReport::Heat(heat) => gather.reports.heat.extend(heat),
             ShardReport::Status(status) => gather.reports.status.extend(status.map(|status| *status)),
+            ShardReport::Traffic(traffic) => gather.reports.traffic.push(*traffic),
             ShardReport::Quorum(log) => gather.reports.metadata = log,
             ShardReport::Layout(layout) => gather.reports.layout = layout,
             ShardReport::Loss(mut loss, is_first) => {
@@ -184,6 +192,11 @@ impl ShardHost {
             ShardQuery::Stats => ShardReport::Stats(self.local_stats()),
             ShardQuery::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
             ShardQuery::Status { .. } => ShardReport::Status(Some(Box::new(shard_status::local(self)))),
+            ShardQuery::Traffic { this_node_only } => {
+                let traffic =
+                    self.clients.turns.traffic.report(self.state.identity.node, &self.stages, this_node_only);
+                ShardReport::Traffic(Box::new(traffic))
+            }
             ShardQuery::Sizes => ShardReport::Sizes(self.state.sizes()),
             ShardQuery::Stages => {
                 ShardReport::Stages(self.stages.report(self.state.identity.shard, self.state.store.stages()))

@@ -116,9 +116,12 @@ fn complete_chunked_produce(host: &mut ShardHost, now: Mono, id: ConnectionId) {
     let accepted = topics.accepted(0..topics.partitions()).len();
     let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::PENDING };
     results.resize(accepted, left_out);
+    let has_failed = topics.has_refused() || results.iter().any(|part| part.result.is_err());
+    if has_failed {
+        host.clients.turns.traffic.handle_failed_produce();
+    }
     let Some(key) = response else {
-        let has_refused = accepted < topics.partitions();
-        if has_refused || results.iter().any(|part| part.result.is_err()) {
+        if has_failed {
             close_for_refused(&mut host.clients, id);
         }
         return;

@@ -83,6 +83,8 @@ mod throttles;
 #[cfg(test)]
 mod topic_id_tests;
 mod topics;
+#[cfg(test)]
+mod traffic_tests;
 mod transactions;
 mod txn_offset_commit;
 mod users;

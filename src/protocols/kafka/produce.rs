@@ -150,6 +150,9 @@ fn respond_all_refused(
     // Leadership may have moved to another node since the request began to wait for capacity.
     host.data.congestion.forget(context.from.connection);
     host.charge_produced(context.now.mono, context.from.connection, context.body.len());
+    if topics.has_refused() {
+        host.clients.turns.traffic.handle_failed_produce();
+    }
     if acks != Acks::None {
         let throttle_time_ms = host.throttle_time_ms(context.from.connection);
         return respond(&mut host.clients, context, &topics.produced([], throttle_time_ms));

@@ -196,6 +196,10 @@ impl From<ResponseContext> for reply::ResponseContext {
 }
 
 impl ResponseEncoder for ResponseContext {
+    fn has_refused_batches(&self) -> bool {
+        matches!(&self.saved, SavedRequest::Produce(topics) if topics.has_refused())
+    }
+
     fn respond(
         self: Box<Self>,
         host: &mut ShardHost,

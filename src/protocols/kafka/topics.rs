@@ -160,6 +160,11 @@ impl Topics {
         self.refused.contains_key(&position)
     }
 
+    /// Returns whether any partition was rejected.
+    pub(super) fn has_refused(&self) -> bool {
+        !self.refused.is_empty()
+    }
+
     /// Records that the batch at this position follows a rejected batch.
     pub(super) fn mark_after_refused(&mut self, position: usize) {
         self.after_refused.insert(position);

@@ -26,7 +26,13 @@ pub(super) fn fence_native(
     match api {
         // A cluster without a majority must be diagnosable and recoverable. The last known users and ACLs decide who may do that.
         Api::Hello | Api::Impersonate | Api::CheckPassword => return false,
-        Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::ClusterStatus | Api::Layout
+        Api::Stats
+        | Api::Stages
+        | Api::Drivers
+        | Api::DescribeCluster
+        | Api::ClusterStatus
+        | Api::Layout
+        | Api::Traffic
             if may_diagnose =>
         {
             return false;
@@ -59,9 +65,13 @@ pub(super) fn fence_native(
                 NativeHeader::of(frame).encode(&HotResponse::default()),
             );
         }
-        _ => host
-            .clients
-            .respond_immediately(from.connection, super::encode_refusal(NativeHeader::of(frame), &refusal)),
+        _ => {
+            super::traffic::count_refusal(&mut host.clients, api.number());
+            host.clients.respond_immediately(
+                from.connection,
+                super::encode_refusal(NativeHeader::of(frame), &refusal),
+            );
+        }
     }
     true
 }

@@ -26,6 +26,7 @@ mod stats;
 mod status;
 mod storage;
 mod topics;
+mod traffic;
 mod transactions;
 mod trash;
 mod users;
@@ -190,6 +191,7 @@ fn refuse(
     code: ErrorCode,
     message: &str,
 ) {
+    traffic::count_refusal(clients, api);
     clients.respond_immediately(from.connection, frame::encode_error(api, correlation, code, message));
 }
 

@@ -37,6 +37,7 @@ use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::settings::SettingOverride;
 use ringmain_wire::native::status::ClusterStatusRequest;
 use ringmain_wire::native::storage::StorageRequest;
+use ringmain_wire::native::traffic::TrafficRequest;
 use ringmain_wire::native::transactions::{
     AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
     ListTransactionsRequest, ProduceInTransactionRequest,
@@ -328,6 +329,7 @@ fn about_the_cluster() -> Vec<Case> {
             request(Api::ClusterStatus, &ClusterStatusRequest::default(), &[]),
             Operation::Describe,
         ),
+        cluster(Api::Traffic, request(Api::Traffic, &TrafficRequest::default(), &[]), Operation::Describe),
         send(Api::ListUsers),
         send(Api::ListAcls),
         cluster(Api::AlterUser, request(Api::AlterUser, &AlterUserRequest::default(), &[]), Operation::Alter),

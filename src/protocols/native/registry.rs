@@ -73,6 +73,7 @@ const FILES: &[&[Row]] = &[
     super::status::APIS,
     super::storage::APIS,
     super::topics::APIS,
+    super::traffic::APIS,
     super::transactions::APIS,
     super::trash::APIS,
     super::users::APIS,

@@ -7,6 +7,7 @@ use ringmain_node::host::connection::{ResponseKey, Segment};
 use ringmain_node::host::logins::credentials_digest;
 use ringmain_node::host::reply::{Response, ResponseContext, ResponseEncoder, send_fetch_response};
 use ringmain_wire::native::frame::NativeHeader;
+use ringmain_wire::peer::TransactionReply;
 
 use super::permissions::without_hidden_offsets;
 use super::stats::native_reports;
@@ -44,6 +45,10 @@ impl ResponseEncoder for Encoder {
                 host.respond(key, vec![Segment::made(groups::native::encode_listing(header, listed))]);
             }
             response => {
+                if matches!(&response, Response::Transactions(replies) if !matches!(replies[..], [TransactionReply::Appended(_)]))
+                {
+                    super::traffic::count_refusal(&mut host.clients, header.api);
+                }
                 if let Some(bytes) = encode(host, key, header, response) {
                     host.clients.respond_owned(key, bytes);
                 }

@@ -164,6 +164,9 @@ pub(crate) fn native_reports(
         ShardQuery::Status { all_sizes } => {
             header.encode(&super::status::merge(authorizer, from, all_sizes, &reports.status))
         }
+        ShardQuery::Traffic { this_node_only } => {
+            header.encode(&super::traffic::merge(authorizer, this_node_only, reports.traffic))
+        }
         ShardQuery::Quorum => unreachable!("no native client asks for that"),
     }
 }

@@ -164,6 +164,8 @@ apis! {
     66 IncrementalFetch "incremental_fetch";
     /// Like `QueueFetch`, with a delay and an error text for the records that it releases or rejects.
     67 QueueFail "queue_fail";
+    /// Returns the requests and bytes that nodes have served.
+    68 Traffic "traffic";
 }
 
 impl Api {

@@ -25,6 +25,7 @@ pub mod quotas;
 pub mod settings;
 pub mod status;
 pub mod storage;
+pub mod traffic;
 pub mod transactions;
 pub mod trash;
 pub mod users;

@@ -6,6 +6,7 @@ use crate::ids::{LeaderEpoch, NodeId, PartitionId, TimestampMs, TopicId};
 use crate::native::cluster::PartitionReplicas;
 use crate::native::hot::ShardHeat;
 use crate::native::status::DiskUsage;
+use crate::native::traffic::Traffic;
 
 /// Body of [`Kind::ReplicasRequest`](super::Kind::ReplicasRequest).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -55,7 +56,7 @@ pub struct SyncReport {
     pub is_in_sync: bool,
 }
 
-/// Body of [`Kind::StatusRequest`](super::Kind::StatusRequest).
+/// Body of [`Kind::StatusRequest`](super::Kind::StatusRequest) and [`Kind::TrafficRequest`](super::Kind::TrafficRequest).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct StatusRequest {
     /// The sender's request ID.
@@ -69,6 +70,15 @@ pub struct StatusResponse {
     pub request: u64,
     /// The sender's status.
     pub status: ShardStatus,
+}
+
+/// Body of [`Kind::TrafficReport`](super::Kind::TrafficReport).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct TrafficReport {
+    /// The ID of the request.
+    pub request: u64,
+    /// The sender's totals, without APIs and topics.
+    pub traffic: Traffic,
 }
 
 /// What one shard stores and leads.

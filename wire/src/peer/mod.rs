@@ -48,7 +48,7 @@ pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport
 pub use self::identity::{Identify, Identity, Instance};
 pub use self::inquiry::{
     Clock, HeatRequest, HeatResponse, LedPartition, Replicas, ReplicasRequest, ShardStatus, StatusRequest,
-    StatusResponse, SyncReport,
+    StatusResponse, SyncReport, TrafficReport,
 };
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
@@ -114,6 +114,8 @@ pub const STATUS_VERSION: u16 = 18;
 pub const SETTINGS_VERSION: u16 = 18;
 /// The first version that repairs the bucket, stores the gaps of restores, and resumes lost partitions from the bucket.
 pub const RESTORES_VERSION: u16 = 19;
+/// The first version that reports its traffic.
+pub const TRAFFIC_VERSION: u16 = 19;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -249,6 +251,10 @@ pub enum Kind {
     StatusRequest = KINDS_FROM + 54,
     /// Its response: [`StatusResponse`].
     StatusResponse = KINDS_FROM + 55,
+    /// Requests the totals of the receiver's traffic: [`StatusRequest`].
+    TrafficRequest = KINDS_FROM + 56,
+    /// Its response: [`TrafficReport`].
+    TrafficReport = KINDS_FROM + 57,
 }
 
 impl Kind {
@@ -310,6 +316,8 @@ impl Kind {
         Self::ShareResponse,
         Self::StatusRequest,
         Self::StatusResponse,
+        Self::TrafficRequest,
+        Self::TrafficReport,
     ];
 
     /// Returns the wire encoding.
@@ -350,6 +358,7 @@ impl Kind {
                 | Self::ShareResponse
                 | Self::HeatResponse
                 | Self::StatusResponse
+                | Self::TrafficReport
         )
     }
 
@@ -371,6 +380,7 @@ impl Kind {
             Self::Drained => DRAIN_VERSION,
             Self::ShareRequest | Self::ShareResponse => QUEUES_VERSION,
             Self::StatusRequest | Self::StatusResponse => STATUS_VERSION,
+            Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

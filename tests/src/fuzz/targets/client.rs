@@ -270,6 +270,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::DescribeReplicas
         | Api::Drivers
         | Api::ClusterStatus
+        | Api::Traffic
         | Api::AlterUser
         | Api::ListUsers
         | Api::Login
