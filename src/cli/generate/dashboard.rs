@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 /// A chart with its title, unit and queries. Every node of a cluster reports the same topic and group metrics, so those are not summed over
-/// nodes.
+/// nodes, except for the bytes of topics.
 struct Panel {
     title: &'static str,
     unit: &'static str,
@@ -17,6 +17,70 @@ const PANELS: &[Panel] = &[
         lines: &[(
             "max by (topic) (rate(ringmain_topic_records_appended_total{instance=~\"$instance\"}[$over]))",
             "{{topic}}",
+        )],
+    },
+    Panel {
+        title: "Bytes in and out",
+        unit: "Bps",
+        lines: &[
+            ("sum(rate(ringmain_produced_bytes_total{instance=~\"$instance\"}[$over]))", "in"),
+            ("sum(rate(ringmain_fetched_bytes_total{instance=~\"$instance\"}[$over]))", "out"),
+        ],
+    },
+    Panel {
+        title: "Nodes missing from the sums",
+        unit: "short",
+        lines: &[(
+            "count(up{job=\"ringmain\"}) - count(ringmain_produced_bytes_total{job=\"ringmain\"})",
+            "not reporting",
+        )],
+    },
+    Panel {
+        title: "Bytes in, by topic",
+        unit: "Bps",
+        lines: &[(
+            "sum by (topic) (rate(ringmain_topic_produced_bytes_total{instance=~\"$instance\"}[$over]))",
+            "{{topic}}",
+        )],
+    },
+    Panel {
+        title: "Bytes out, by topic",
+        unit: "Bps",
+        lines: &[(
+            "sum by (topic) (rate(ringmain_topic_fetched_bytes_total{instance=~\"$instance\"}[$over]))",
+            "{{topic}}",
+        )],
+    },
+    Panel {
+        title: "Compression ratio, by topic",
+        unit: "short",
+        lines: &[(
+            "sum by (topic) (rate(ringmain_topic_produced_uncompressed_bytes_total{instance=~\"$instance\"}[$over])) / sum by (topic) (rate(ringmain_topic_produced_bytes_total{instance=~\"$instance\"}[$over]))",
+            "{{topic}}",
+        )],
+    },
+    Panel {
+        title: "Requests per second, by API",
+        unit: "reqps",
+        lines: &[(
+            "sum by (protocol, api) (rate(ringmain_requests_total{instance=~\"$instance\"}[$over]))",
+            "{{protocol}} {{api}}",
+        )],
+    },
+    Panel {
+        title: "Request latency by API, 99th percentile",
+        unit: "s",
+        lines: &[(
+            "histogram_quantile(0.99, sum by (protocol, api, le) (rate(ringmain_request_duration_seconds_bucket{instance=~\"$instance\"}[$over])))",
+            "{{protocol}} {{api}}",
+        )],
+    },
+    Panel {
+        title: "Failed produce requests per second",
+        unit: "reqps",
+        lines: &[(
+            "sum by (instance) (rate(ringmain_produce_requests_failed_total{instance=~\"$instance\"}[$over]))",
+            "{{instance}}",
         )],
     },
     Panel {
@@ -282,4 +346,25 @@ fn chart(index: usize, panel: &Panel) -> Value {
 
 fn datasource() -> Value {
     json!({ "type": "prometheus", "uid": "${datasource}" })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn traffic_metrics_have_panels_and_are_documented() {
+        let (dashboard, page) = (super::text(), include_str!("../../../docs/metrics.md"));
+        for name in [
+            "produced_bytes_total",
+            "fetched_bytes_total",
+            "topic_produced_bytes_total",
+            "topic_produced_uncompressed_bytes_total",
+            "topic_fetched_bytes_total",
+            "produce_requests_failed_total",
+            "requests_total",
+            "request_duration_seconds",
+        ] {
+            assert!(dashboard.contains(&format!("rate(ringmain_{name}")), "no panel for {name}");
+            assert!(page.contains(&format!("\n| `ringmain_{name}` |")), "docs/metrics.md lacks {name}");
+        }
+    }
 }

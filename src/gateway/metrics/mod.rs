@@ -1,6 +1,6 @@
 //! Serves `GET /metrics` for Prometheus: the data of `ringmain cluster info --counters`, plus topic, HTTP and process metrics.
 //!
-//! Labels are shards, memory owners, stages, routes, topics, partitions and groups. The number of client-chosen label values is bounded.
+//! Labels are shards, memory owners, stages, APIs, routes, topics, partitions and groups. The number of client-chosen label values is bounded.
 //!
 //! A scrape always includes this node's own data. It waits only briefly for other nodes, because it is needed most when they are down.
 
@@ -13,6 +13,7 @@ mod queues;
 mod replicas;
 mod shards;
 mod topics;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -86,18 +87,21 @@ pub(super) async fn scrape(
     let cluster = caller.here.client().await?.describe_cluster().await?;
     let here = app.node.here.client().await?;
     let heat = here.hot_partitions(HotRequest { this_node_only: true });
-    let (stats, stages, owners, heat) =
-        tokio::try_join!(here.stats(), here.stages(), here.known_topics(), heat)?;
+    let (stats, stages, owners, heat, served) =
+        tokio::try_join!(here.stats(), here.stages(), here.known_topics(), heat, here.traffic(true))?;
+    let (topics, left_out) = topics::within_partition_limit(owners);
     let mut exposition = Exposition::default();
     shards::write_stats(&mut exposition, &stats);
     shards::write_stages(&mut exposition, &stages);
     hot::write(&mut exposition, &heat);
+    for node in &served.nodes {
+        traffic::write(&mut exposition, node, &topics);
+    }
     write_traffic(&mut exposition, &app.traffic);
     process::write(&mut exposition, &app.data_dir);
     if is_once && cluster.controller != cluster.node {
         return Ok(([("content-type", CONTENT_TYPE)], exposition.finish()).into_response());
     }
-    let (topics, left_out) = topics::within_partition_limit(owners);
     let topics = Arc::new(topics);
     let is_alone = is_alone(&cluster.nodes);
     let until = now() + if is_alone { REQUEST_TIMEOUT } else { PEERS_TIMEOUT };

@@ -51,7 +51,11 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     ),
     ("throttled_total", "throttled_total", "Requests and new connections that were above a quota."),
     ("throttled_ms", "throttled_seconds_total", "Total quota throttle time of connections."),
-    ("partitions_hot", "partitions_hot", "Partitions that get as much as the shard can accept or forward."),
+    (
+        "partitions_hot",
+        "partitions_hot",
+        "Partitions that get as much as the shard can accept or forward, or have a hot key.",
+    ),
     ("pushed_back_total", "pushed_back_total", "Times that a producer of a hot partition had to wait."),
     ("pushed_back_ms", "pushed_back_seconds_total", "Total throttle time of producers of hot partitions."),
     ("disk_bytes", "disk_bytes", "Size of the data disk; only the first shard reports it."),
@@ -410,20 +414,24 @@ pub(super) fn write_stages(exposition: &mut Exposition, stages: &StagesResponse)
     }
 }
 
-fn histogram(exposition: &mut Exposition, name: &str, labels: &str, latency: &StageLatency) {
+/// Returns the cumulative buckets of a latency metric, by upper bound in nanoseconds.
+pub(super) fn cumulative_buckets(latency: &StageLatency) -> impl Iterator<Item = (u64, u64)> {
     let mut below = latency.buckets.iter().peekable();
     let mut count = 0;
-    let buckets = BUCKET_BITS.map(|bits| {
+    BUCKET_BITS.map(move |bits| {
         let upto = 1 << bits;
         while let Some(bucket) = below.next_if(|bucket| bucket.upto_ns <= upto) {
             count += bucket.count;
         }
         (upto, count)
-    });
+    })
+}
+
+fn histogram(exposition: &mut Exposition, name: &str, labels: &str, latency: &StageLatency) {
     // The midpoint of a bucket, whose bounds are an eighth apart.
     let nanos = |upto: u64| upto as f64 * (15.0 / 16.0);
     let sum: f64 = latency.buckets.iter().map(|bucket| nanos(bucket.upto_ns) * bucket.count as f64).sum();
-    exposition.histogram(name, labels, buckets, sum / 1e9, latency.count());
+    exposition.histogram(name, labels, cumulative_buckets(latency), sum / 1e9, latency.count());
 }
 
 #[cfg(test)]
