@@ -15,6 +15,7 @@ use ringmain_client::Client;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::messages::StageLatency;
+use ringmain_wire::native::traffic::TrafficResponse;
 use tokio::time::{Instant, sleep};
 
 use super::callers::RequestCaller;
@@ -28,7 +29,7 @@ const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const PARTITIONS_MAX: usize = 10_000;
 
 responses! {
-    /// The node's current rates.
+    /// The current rates of the node and of its cluster.
     struct RatesDocument {
         /// Null if there are too many partitions to sample.
         records_per_second: Option<f64>,
@@ -42,6 +43,20 @@ responses! {
         /// Native connections.
         connections: u64,
         topics: Vec<TopicRateDocument>,
+        cluster: ClusterRatesDocument,
+    }
+
+    /// The current rates of all nodes together.
+    struct ClusterRatesDocument {
+        /// Bytes of batches from producers, without replication.
+        produced_bytes_per_second: f64,
+        /// Bytes of batches to consumers.
+        fetched_bytes_per_second: f64,
+        /// Null if nothing was produced.
+        produce_p50_us: Option<f64>,
+        produce_p99_us: Option<f64>,
+        /// The nodes that these figures lack: they have not responded, have just started, or run a release that cannot report them.
+        unheard_nodes: Vec<u32>,
     }
 
     /// The record count and rate of a topic.
@@ -62,6 +77,8 @@ struct Sample {
     bytes: u64,
     connections: u64,
     latency: StageLatency,
+    /// The totals of every node.
+    cluster: TrafficResponse,
     /// The partitions of each topic, or `None` if there are too many.
     topics: Option<BTreeMap<String, Vec<PartitionId>>>,
     /// The stored offsets of each available partition.
@@ -155,8 +172,8 @@ pub(super) async fn rates(
 
 impl Sample {
     async fn take(client: &Client) -> Result<Self, Problem> {
-        let (stats, stages, metadata) =
-            tokio::try_join!(client.stats(), client.stages(), client.known_topics())?;
+        let (stats, stages, metadata, cluster) =
+            tokio::try_join!(client.stats(), client.stages(), client.known_topics(), client.traffic(false))?;
         let counters = || stats.shards.iter().flat_map(|shard| &shard.counters);
         let total =
             |name| counters().filter(|counter| counter.name == name).map(|counter| counter.value).sum();
@@ -177,6 +194,7 @@ impl Sample {
             bytes: total("batch_bytes_appended_total"),
             connections: total("connections"),
             latency: latency.unwrap_or_default(),
+            cluster,
             topics: is_sampled.then(|| topics.collect()),
             offsets: ends
                 .into_iter()
@@ -214,15 +232,76 @@ impl Sample {
             produce_p99_us: microseconds(99),
             connections: self.connections,
             topics,
+            cluster: ClusterRatesDocument::between(&before.cluster, &self.cluster, seconds),
+        }
+    }
+}
+
+impl ClusterRatesDocument {
+    fn between(before: &TrafficResponse, now: &TrafficResponse, seconds: f64) -> Self {
+        let (mut produced, mut fetched, mut latency) = (0, 0, StageLatency::default());
+        let mut unheard_nodes: Vec<u32> = now.unheard.iter().map(|node| node.get()).collect();
+        for node in &now.nodes {
+            // A count that has fallen shows a restart.
+            let earlier = before.nodes.iter().find(|earlier| {
+                earlier.node == node.node
+                    && earlier.bytes.produced <= node.bytes.produced
+                    && earlier.bytes.fetched <= node.bytes.fetched
+                    && earlier.produce_latency.count() <= node.produce_latency.count()
+            });
+            let Some(earlier) = earlier else {
+                unheard_nodes.push(node.node.get());
+                continue;
+            };
+            produced += node.bytes.produced - earlier.bytes.produced;
+            fetched += node.bytes.fetched - earlier.bytes.fetched;
+            latency.add(&node.produce_latency.since(&earlier.produce_latency));
+        }
+        unheard_nodes.sort_unstable();
+        let microseconds = |part| latency.percentile_ns(part, 100).map(|nanos| nanos as f64 / 1e3);
+        Self {
+            produced_bytes_per_second: produced as f64 / seconds,
+            fetched_bytes_per_second: fetched as f64 / seconds,
+            produce_p50_us: microseconds(50),
+            produce_p99_us: microseconds(99),
+            unheard_nodes,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::ids::{PartitionIndex, TopicId};
+    use ringmain_wire::ids::{NodeId, PartitionIndex, TopicId};
+    use ringmain_wire::native::messages::LatencyBucket;
+    use ringmain_wire::native::traffic::{Traffic, TrafficBytes};
 
     use super::*;
+
+    #[test]
+    fn cluster_rates_merge_the_nodes_and_name_those_that_are_silent_new_or_restarted() {
+        let node = |(node, count): (u32, u64)| {
+            let upto_ns = 1_000 * u64::from(node);
+            let buckets = vec![LatencyBucket { upto_ns, count }];
+            Traffic {
+                node: NodeId(node),
+                bytes: TrafficBytes { produced: count, uncompressed: count, fetched: 2 * count },
+                produce_latency: StageLatency { longest_ns: upto_ns, buckets, ..StageLatency::default() },
+                ..Traffic::default()
+            }
+        };
+        let before = TrafficResponse {
+            nodes: [(1, 10), (2, 500), (3, 50), (5, 9)].map(node).into(),
+            unheard: vec![NodeId(4)],
+        };
+        let now = TrafficResponse {
+            nodes: [(1, 100), (2, 510), (3, 7), (4, 900)].map(node).into(),
+            unheard: vec![NodeId(5)],
+        };
+        let rates = ClusterRatesDocument::between(&before, &now, 2.0);
+        assert_eq!((rates.produced_bytes_per_second, rates.fetched_bytes_per_second), (50.0, 100.0));
+        assert_eq!((rates.produce_p50_us, rates.produce_p99_us), (Some(1.0), Some(2.0)));
+        assert_eq!(rates.unheard_nodes, [3, 4, 5]);
+    }
 
     #[test]
     fn rates_count_only_partitions_that_are_in_both_samples() {
@@ -233,6 +312,7 @@ mod tests {
             bytes: 1_000 * seconds,
             connections: 3,
             latency: StageLatency::default(),
+            cluster: TrafficResponse::default(),
             topics: Some([("orders".to_owned(), ids.to_vec())].into()),
             offsets: ids.into_iter().zip(ends.iter().map(|&end| 10..end)).collect(),
         };

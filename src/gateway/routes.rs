@@ -108,7 +108,7 @@ const ROUTES: &[Route] = &[
     Route {
         method: "get",
         path: "/v1/cluster/rates",
-        summary: "The node's current rates, from two samples a second apart.",
+        summary: "The current rates of the node and its cluster, from two samples a second apart.",
         query: &[],
         headers: &[],
         takes: &[],

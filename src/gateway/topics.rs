@@ -68,7 +68,8 @@ pub(super) async fn list(
         let this = Arc::clone(&this);
         async move {
             let topics = caller.broker.client().await?.list_topics(internal).await?;
-            Ok(TopicsDocument::new(&topics).with_sizes(&this.sizes.get(&this.node).await?))
+            let sizes = this.sizes.get(&this.node).await?;
+            Ok(TopicsDocument::new(&topics).with_sizes(&sizes.local).with_cluster_sizes(&sizes.cluster))
         }
     })
     .await
@@ -119,7 +120,8 @@ pub(super) async fn describe(
             let sizes = this.sizes.get(&this.node).await?;
             Ok(TopicDocument::new(&topic, &ends)
                 .with_replicas(&replicas)
-                .with_size(&sizes)
+                .with_size(&sizes.local)
+                .with_cluster_size(&sizes.cluster)
                 .with_tier(client)
                 .await
                 .with_gaps(client)

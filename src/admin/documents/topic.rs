@@ -7,6 +7,7 @@ use ringmain_metadata::config::{self, IN_SYNC_MIN, SettingsInForce};
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
 use ringmain_wire::native::cluster::{NO_NODE, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, TopicSize, TopicSummary};
+use ringmain_wire::native::status::PartitionSizes;
 use ringmain_wire::native::trash::DeletedTopic;
 
 use super::{GapDocument, TierDocument, responses};
@@ -28,6 +29,9 @@ responses! {
         replication_factor: u16,
         /// The topic's size on the disks of the responding node, without records that are only in the tier; null if not requested.
         bytes_on_disk: Option<u64>,
+        /// The topic's size in the whole cluster. Omitted if not requested.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        cluster_size: Option<ClusterSizeDocument>,
     }
 
     /// A topic.
@@ -56,6 +60,17 @@ responses! {
         gaps: Vec<GapDocument>,
         /// The topic's size on the disks of the responding node, without records that are only in the tier; null if not requested.
         bytes_on_disk: Option<u64>,
+        /// The topic's size in the whole cluster. Omitted if not requested.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        cluster_size: Option<ClusterSizeDocument>,
+    }
+
+    /// The size of one replica of each partition of a topic, without records that are only in the tier. Up to 10 seconds old.
+    struct ClusterSizeDocument {
+        /// The sum of what the partitions' leaders have reported.
+        bytes: u64,
+        /// The number of partitions that the sum lacks: they are new, have no leader, or their leader has not responded.
+        unreported_partitions: u64,
     }
 
     /// A partition.
@@ -152,6 +167,18 @@ fn settings(topic: &TopicDescription) -> SettingsInForce {
     SettingsInForce::of(&configs.collect())
 }
 
+impl ClusterSizeDocument {
+    /// Sums the sizes of a topic's partitions. `sizes` is ordered by topic.
+    fn new(topic: &str, partitions: usize, sizes: &[PartitionSizes]) -> Self {
+        let position = sizes.binary_search_by_key(&topic, |sizes| sizes.topic.as_str());
+        let reported = position.map_or(&[][..], |position| &sizes[position].bytes);
+        Self {
+            bytes: reported.iter().map(|(_, bytes)| bytes).sum(),
+            unreported_partitions: partitions.saturating_sub(reported.len()) as u64,
+        }
+    }
+}
+
 impl TopicsDocument {
     /// Builds the list of topics.
     pub fn new(topics: &[TopicSummary]) -> Self {
@@ -161,6 +188,7 @@ impl TopicsDocument {
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
             bytes_on_disk: None,
+            cluster_size: None,
         };
         Self { topics: topics.iter().map(line).collect() }
     }
@@ -172,6 +200,16 @@ impl TopicsDocument {
             sizes.iter().map(|size| (size.id.to_string(), size.bytes)).collect();
         for topic in &mut self.topics {
             topic.bytes_on_disk = Some(sizes.get(&topic.id).copied().unwrap_or(0));
+        }
+        self
+    }
+
+    /// Adds the topics' sizes in the whole cluster.
+    #[must_use]
+    pub fn with_cluster_sizes(mut self, sizes: &[PartitionSizes]) -> Self {
+        for topic in &mut self.topics {
+            topic.cluster_size =
+                Some(ClusterSizeDocument::new(&topic.name, topic.partitions as usize, sizes));
         }
         self
     }
@@ -213,6 +251,7 @@ impl TopicDocument {
             tier_error: None,
             gaps: Vec::new(),
             bytes_on_disk: None,
+            cluster_size: None,
         }
     }
 
@@ -221,6 +260,15 @@ impl TopicDocument {
     pub fn with_size(self, sizes: &[TopicSize]) -> Self {
         let size = sizes.iter().find(|size| size.id.to_string() == self.id);
         Self { bytes_on_disk: Some(size.map_or(0, |size| size.bytes)), ..self }
+    }
+
+    /// Adds the topic's size in the whole cluster.
+    #[must_use]
+    pub fn with_cluster_size(self, sizes: &[PartitionSizes]) -> Self {
+        Self {
+            cluster_size: Some(ClusterSizeDocument::new(&self.name, self.partitions.len(), sizes)),
+            ..self
+        }
     }
 
     /// Adds the replica states that the partitions' leaders reported.
@@ -251,5 +299,21 @@ impl TopicDocument {
     /// Returns the response to a change, for which the partitions are not queried.
     pub fn without_offsets(topic: &TopicDescription) -> Self {
         Self::new(topic, &Ends::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_size_counts_the_partitions_that_it_lacks() {
+        let sizes = [PartitionSizes {
+            topic: "orders".to_owned(),
+            bytes: vec![(PartitionIndex(0), 5), (PartitionIndex(2), 7)],
+        }];
+        let [orders, unknown] = ["orders", "new"].map(|topic| ClusterSizeDocument::new(topic, 3, &sizes));
+        assert_eq!((orders.bytes, orders.unreported_partitions), (12, 1));
+        assert_eq!((unknown.bytes, unknown.unreported_partitions), (0, 3));
     }
 }

@@ -177,6 +177,9 @@ export const heading = (title, ...buttons) => h("div", { class: "heading" }, h("
 /** A topic's number of records, which is a lower bound while a partition is unavailable. */
 export const recordCount = (topic) => topic?.partial ? `≥ ${number(topic.records)}` : number(topic?.records);
 
+/** A topic's size in the whole cluster: a lower bound while some partitions have not reported theirs. */
+export const topicSize = ({ cluster_size: size }) => `${size.unreported_partitions > 0 ? "≥ " : ""}${bytes(size.bytes)}`;
+
 /** A status label; `tone` is "good", "warn" or "bad". */
 export const badge = (text, tone = undefined) => h("span", { class: `badge ${tone || ""}` }, text);
 

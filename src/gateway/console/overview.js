@@ -65,16 +65,20 @@ function figures({ nodes, partitions, under_replicated, leaderless }) {
   ]);
 }
 
-function traffic(content, signal, { node, nodes }) {
-  const local = nodes.length > 1 ? `, node ${node}` : "";
-  const charts = ["Records per second", `Written per second${local}`, `Produce latency p50${local}`, `Produce latency p99${local}`].map(tile);
-  const [busiest, failure] = [h("div"), h("p", { class: "wrong", role: "status" })];
-  content.append(h("h2", {}, "Traffic"), failure, h("dl", { class: "tiles" }, charts.map(({ element }) => element)), busiest);
+function traffic(content, signal) {
+  const charts = ["Records per second", "Produced per second", "Consumed per second", "Produce latency p50", "Produce latency p99"].map(tile);
+  const [busiest, missing, failure] = [h("div"), h("div"), h("p", { class: "wrong", role: "status" })];
+  content.append(h("h2", {}, "Traffic"), failure, missing, h("dl", { class: "tiles" }, charts.map(({ element }) => element)), busiest);
   watch("/v1/cluster/rates", signal, (rates) => {
     charts[0].show(rates.records_per_second, rate(rates.records_per_second));
-    charts[1].show(rates.bytes_per_second, bytes(rates.bytes_per_second));
-    charts[2].show(rates.produce_p50_us, micros(rates.produce_p50_us));
-    charts[3].show(rates.produce_p99_us, micros(rates.produce_p99_us));
+    const { produced_bytes_per_second: produced, fetched_bytes_per_second: fetched, produce_p50_us: p50, produce_p99_us: p99, unheard_nodes: unheard } = rates.cluster;
+    const atLeast = unheard.length > 0 ? "≥ " : "";
+    charts[1].show(produced, atLeast + bytes(produced));
+    charts[2].show(fetched, atLeast + bytes(fetched));
+    charts[3].show(p50, micros(p50));
+    charts[4].show(p99, micros(p99));
+    update(missing, unheard.length > 0 && h("p", { class: "quiet" },
+      `Bytes and latencies lack ${unheard.length === 1 ? "node" : "nodes"} ${unheard.join(", ")}, which did not report.`));
     const topics = [...rates.topics].sort((one, other) => other.records_per_second - one.records_per_second || other.records - one.records);
     if (rates.records_per_second === null) return update(busiest, empty("There are too many partitions to show rates per topic."));
     update(busiest, topics.length === 0 ? none("topics") : table("Busiest topics", ["Topic", ">Records/s", ">Records"], topics.slice(0, ROWS).map((topic) => [
@@ -105,7 +109,7 @@ export async function overview(content, signal) {
     show();
   });
   content.append(banner, body, hot);
-  traffic(content, signal, status);
+  traffic(content, signal);
   // The health check waits for coordinators and the tier, so the rest of the page must not depend on it.
   await poll(signal, async () => {
     try {

@@ -3,7 +3,7 @@
 import { REPLICA_COLUMNS, replicaCells } from "./cluster.js";
 import { stateOf } from "./groups.js";
 import {
-  ask, badge, button, bytes, confirmByName, dialog, empty, field, h, heading, may, none, notice, number, path, poll, settings, table, tiles, update,
+  ask, badge, button, confirmByName, dialog, empty, field, h, heading, may, none, notice, number, path, poll, settings, table, tiles, topicSize, update,
 } from "./lib.js";
 import { produce, records } from "./records.js";
 
@@ -30,7 +30,7 @@ export async function topic(content, signal, name, wanted) {
   content.append(
     heading(name, may("write", "topic") && button("Produce record", () => produce(found)), may("delete", "topic") && button("Delete topic", remove, "danger")),
     tiles([["Records", `${isPartial ? "≥ " : ""}${number(total)}`], ["Partitions", number(found.partitions.length)],
-      ["Replication factor", number(found.replication_factor)], ["Size on this node", bytes(found.bytes_on_disk)]]),
+      ["Replication factor", number(found.replication_factor)], ["Size", topicSize(found)]]),
     h("nav", { class: "tabs", "aria-label": "About this topic" }, tabs.map(([key, title]) =>
       h("a", { href: path`#/topics/${name}/${key}`, "aria-current": key === tab && "page" }, title))),
     body,

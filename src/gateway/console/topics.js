@@ -1,6 +1,6 @@
 // The topic list, and topic creation.
 
-import { ask, button, bytes, dialog, field, h, heading, may, none, notice, number, path, poll, rate, recordCount, settings, table, update, watch } from "./lib.js";
+import { ask, button, dialog, field, h, heading, may, none, notice, number, path, poll, rate, recordCount, settings, table, topicSize, update, watch } from "./lib.js";
 
 export async function topics(content, signal) {
   const list = h("div");
@@ -16,12 +16,12 @@ export async function topics(content, signal) {
     const rows = found.slice(0, 500).map((topic) => [
       h("th", { scope: "row", class: "name" }, h("a", { href: path`#/topics/${topic.name}` }, topic.name)),
       number(topic.partitions), number(topic.replication_factor),
-      bytes(topic.bytes_on_disk), ...(hasRates ? [recordCount(rates.get(topic.name)), rate(rates.get(topic.name)?.records_per_second)] : []),
+      topicSize(topic), ...(hasRates ? [recordCount(rates.get(topic.name)), rate(rates.get(topic.name)?.records_per_second)] : []),
     ]);
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
     update(list, known.length === 0
       ? none("topics")
-      : table(`Topics: ${shown}`, ["Name", ">Partitions", ">Replicas", ">Size on this node", ...(hasRates ? [">Records", ">Records/s"] : [])], rows));
+      : table(`Topics: ${shown}`, ["Name", ">Partitions", ">Replicas", ">Size", ...(hasRates ? [">Records", ">Records/s"] : [])], rows));
   };
   const load = async () => {
     known = (await ask(`/v1/topics${internal.checked ? "?internal=true" : ""}`, "GET", undefined, signal)).topics;

@@ -17,6 +17,7 @@ use ringmain_wire::kafka::{ErrorCode, Request, Response};
 use serde_json::{Value, json};
 
 use super::directory;
+use super::http_cluster::take_sizes;
 
 const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -252,10 +253,10 @@ fn topics_have_the_verbs_and_the_documents_of_the_command_line() {
     };
     // Only the console shows the disk usage of topics.
     let mut described = http.get("/v1/topics/orders").json();
-    assert!(described["bytes_on_disk"].take().is_u64());
+    take_sizes(&mut described);
     assert_eq!(described, command(&["topic", "describe", "orders"]));
     let mut listed = http.get("/v1/topics").json();
-    assert!(listed["topics"][0]["bytes_on_disk"].take().is_u64());
+    take_sizes(&mut listed["topics"][0]);
     assert_eq!(listed, command(&["topic", "list"]));
     assert_eq!(http.get("/v1/cluster/health").json(), command(&["cluster", "health"]));
     let info = http.get("/v1/cluster").json();

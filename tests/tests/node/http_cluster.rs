@@ -112,6 +112,56 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
     }
 }
 
+/// Removes the sizes from the document of a topic, which only HTTP has.
+pub(super) fn take_sizes(topic: &mut Value) {
+    assert!(topic["bytes_on_disk"].take().is_u64());
+    let size = topic.as_object_mut().and_then(|topic| topic.remove("cluster_size"));
+    assert!(size.is_some_and(|size| size["bytes"].is_u64()));
+}
+
+/// Returns the value of one series of a node; 0 if it is absent.
+fn metric(http: &Http, series: &str) -> u64 {
+    let scraped = http.get("/metrics?cluster=once");
+    assert_eq!(scraped.status, 200, "{scraped:?}");
+    let value = scraped.text().lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    value.map_or(0, |value| value.parse().expect("a count"))
+}
+
+#[test]
+fn every_node_counts_its_own_traffic_and_shows_that_of_the_cluster_with_the_nodes_that_it_lacks() {
+    const PRODUCED: &str = "ringmain_topic_produced_bytes_total{topic=\"orders\"}";
+    let directory = directory();
+    let ports = LoopbackPorts::reserve(3).expect("free ports");
+    let mut nodes = start_three(directory.path(), &ports);
+    let (http, path) = (nodes[0].1.clone(), "/v1/topics/orders/messages");
+    let action = json!({ "name": "orders", "partitions": 3, "replication_factor": 1 });
+    wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &action).status).then_some(()));
+    for partition in 0..3 {
+        let record = json!({ "value": "tea", "partition": partition });
+        wait_for("a record", || (http.post(path, &record).status == 201).then_some(()));
+    }
+    wait_for("its reader", || (http.get(path).status == 200).then_some(()));
+    let produced: Vec<u64> = nodes.iter().map(|(_, http)| metric(http, PRODUCED)).collect();
+    assert!(produced.iter().all(|&bytes| bytes > 0), "each node leads a partition: {produced:?}");
+    assert!(metric(&http, "ringmain_topic_fetched_bytes_total{topic=\"orders\"}") > 0);
+    assert!(metric(&http, "ringmain_request_duration_seconds_count{protocol=\"native\",api=\"hello\"}") > 0);
+
+    let unheard = || http.get("/v1/cluster/rates").json()["cluster"]["unheard_nodes"].clone();
+    wait_for("the rates of all nodes", || (unheard() == json!([])).then_some(()));
+    let topic = wait_for("the size of all partitions", || {
+        Some(http.get("/v1/topics/orders").json())
+            .filter(|topic| topic["cluster_size"]["unreported_partitions"] == 0)
+    });
+    assert!(topic["cluster_size"]["bytes"].as_u64() > topic["bytes_on_disk"].as_u64(), "{topic}");
+
+    nodes.remove(2).0.stop().unwrap();
+    wait_for("rates that name the stopped node", || (unheard() == json!([3])).then_some(()));
+    assert!(metric(&http, PRODUCED) >= produced[0]);
+    for (node, _) in nodes {
+        node.stop().unwrap();
+    }
+}
+
 #[test]
 fn a_disconnected_node_directs_its_readers_elsewhere() {
     let directory = directory();
