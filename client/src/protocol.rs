@@ -10,6 +10,8 @@ pub use ringmain_wire::native::impersonation::{
     CheckPasswordRequest, CheckPasswordResponse, Hidden, ImpersonateRequest as VouchRequest,
     ImpersonatedCaller as VouchedCaller,
 };
+#[doc(hidden)]
+pub use ringmain_wire::native::layout::HostsResponse;
 pub use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutResponse, MoveProgress, NodeLayout, Orphan, PartitionMove, ReassignRequest,
     RecoverRequest, RecoverResponse, Recovery, TopicLayout,

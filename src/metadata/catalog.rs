@@ -390,6 +390,7 @@ impl Catalog {
             Record::Auth(auth) => self.auth = auth.clone(),
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),
+            Record::Hosts(hosts) => self.set_hosts(hosts),
             Record::Protocols(versions) => {
                 self.layout.availability.protocols.extend(versions.iter().copied());
             }

@@ -67,6 +67,8 @@ impl Level {
     pub const COPIES: Self = Self(11);
     /// Adds snapshots of the metadata.
     pub const SNAPSHOTS: Self = Self(11);
+    /// Adds the hosts of nodes, and even placement within racks.
+    pub const HOSTS: Self = Self(11);
     /// The highest level that this release reads.
     pub const NEWEST: Self = Self::RESTORES;
 

@@ -122,6 +122,8 @@ pub enum Record {
     Mirror(Box<MirrorUpdate>),
     /// A part of a [snapshot](crate::snapshot).
     Snapshot(Part),
+    /// Sets or removes the hosts of these members, and evens out the placement of later partitions within racks.
+    Hosts(Vec<(NodeId, Option<String>)>),
 }
 
 /// The body of [`MEMBERS`].
@@ -191,6 +193,7 @@ formats! {
     RESTORE = [KINDS, 13, 1], RESTORES;
     MIRROR = [KINDS, 14, 1], COPIES;
     SNAPSHOT = [KINDS, 15, 1], SNAPSHOTS;
+    HOSTS = [KINDS, 16, 1], HOSTS;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -262,6 +265,7 @@ impl Record {
             Self::Restore(_) => RESTORE,
             Self::Mirror(_) => MIRROR,
             Self::Snapshot(_) => SNAPSHOT,
+            Self::Hosts(_) => HOSTS,
         }
     }
 
@@ -304,6 +308,7 @@ impl Record {
             Self::Restore(change) => archive(&change),
             Self::Mirror(change) => archive(&change),
             Self::Snapshot(part) => archive(&part),
+            Self::Hosts(hosts) => archive(&hosts),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
                 archive(&MembersChange { cluster, founder, members })
@@ -340,6 +345,7 @@ impl Record {
             }
             LAYOUT => Self::Layout(read(body)?),
             STORAGE | STORAGE_WITH_ENCRYPTION => Self::Storage(read(body)?),
+            HOSTS => Self::Hosts(read(body)?),
             MIRROR => Self::Mirror(read(body)?),
             SNAPSHOT => Self::Snapshot(read(body)?),
             RESTORE => Self::Restore(read(body)?),

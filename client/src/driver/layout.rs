@@ -3,7 +3,8 @@
 use ringmain_wire::native::drain::{DrainRequest, DrainResponse};
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::layout::{
-    DecommissionRequest, LayoutRequest, LayoutResponse, ReassignRequest, RecoverRequest, RecoverResponse,
+    DecommissionRequest, HostsResponse, LayoutRequest, LayoutResponse, ReassignRequest, RecoverRequest,
+    RecoverResponse,
 };
 use ringmain_wire::native::status::{ClusterStatusRequest, ClusterStatusResponse};
 
@@ -29,6 +30,15 @@ impl Client {
     #[doc(hidden)]
     pub async fn cluster_status(&self, all_sizes: bool) -> Result<ClusterStatusResponse, ClientError> {
         self.send_admin(AdminRequest::query(Api::ClusterStatus, ClusterStatusRequest { all_sizes })).await
+    }
+
+    /// Returns the hosts of the nodes, as failure domains.
+    ///
+    /// # Errors
+    /// Returns an error if the broker rejects the request or does not respond in time.
+    #[doc(hidden)]
+    pub async fn hosts(&self) -> Result<HostsResponse, ClientError> {
+        self.send_admin(AdminRequest::query(Api::Hosts, ())).await
     }
 
     /// Starts or cancels partition moves. [`layout`](Self::layout) shows when they have finished.

@@ -3,7 +3,7 @@
 use ringmain_client::{Client, ClientError, ErrorCode};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescription};
-use ringmain_wire::native::layout::{LayoutResponse, MoveProgress};
+use ringmain_wire::native::layout::{HostsResponse, LayoutResponse, MoveProgress};
 use ringmain_wire::native::status::{ClusterStatusResponse, UnhealthyPartition};
 
 use super::layout::numbers;
@@ -53,6 +53,8 @@ responses! {
         /// The address advertised to Kafka clients, if it is the same for all of them.
         kafka_address: Option<String>,
         rack: Option<String>,
+        /// The failure domain below the rack.
+        host: Option<String>,
         version: Option<String>,
         shards: Option<u16>,
         /// The number of partitions that it leads.
@@ -98,19 +100,28 @@ impl ClusterStatusDocument {
     /// # Errors
     /// Returns an error if that node does not respond, or the caller may not describe the cluster.
     pub async fn fetch(client: &Client) -> Result<Self, ClientError> {
-        let (cluster, layout, status) =
-            tokio::join!(client.describe_cluster(), client.layout(false), client.cluster_status(false));
+        let (cluster, layout, hosts, status) = tokio::join!(
+            client.describe_cluster(),
+            client.layout(false),
+            client.hosts(),
+            client.cluster_status(false)
+        );
         let status = match status {
             Err(error) if error.code() == ErrorCode::UnsupportedVersion => None,
             status => Some(status?),
         };
-        Ok(Self::new(&cluster?, &layout?, status.as_ref()))
+        let hosts = match hosts {
+            Err(error) if error.code() == ErrorCode::UnsupportedVersion => HostsResponse::default(),
+            hosts => hosts?,
+        };
+        Ok(Self::new(&cluster?, &layout?, &hosts, status.as_ref()))
     }
 
     /// Combines the responses of one node. An older release has no `status`.
     pub fn new(
         cluster: &ClusterDescription,
         layout: &LayoutResponse,
+        hosts: &HostsResponse,
         status: Option<&ClusterStatusResponse>,
     ) -> Self {
         let unhealthy = |partition: &UnhealthyPartition| UnhealthyDocument {
@@ -124,7 +135,11 @@ impl ClusterStatusDocument {
             cluster_id: uuid::Uuid::from_bytes(cluster.cluster_id).to_string(),
             node: cluster.node.get(),
             controller: Some(cluster.controller).filter(|node| *node != NO_NODE).map(NodeId::get),
-            nodes: cluster.nodes.iter().map(|node| NodeStatusDocument::new(node, layout, status)).collect(),
+            nodes: cluster
+                .nodes
+                .iter()
+                .map(|node| NodeStatusDocument::new(node, layout, hosts, status))
+                .collect(),
             partitions: status.map(|status| status.partitions),
             under_replicated: status.map(|status| status.under_replicated),
             leaderless: status.map(|status| status.leaderless),
@@ -141,7 +156,12 @@ impl ClusterStatusDocument {
 }
 
 impl NodeStatusDocument {
-    fn new(node: &NodeDescription, layout: &LayoutResponse, status: Option<&ClusterStatusResponse>) -> Self {
+    fn new(
+        node: &NodeDescription,
+        layout: &LayoutResponse,
+        hosts: &HostsResponse,
+        status: Option<&ClusterStatusResponse>,
+    ) -> Self {
         let member = layout.nodes.iter().find(|member| member.node == node.node);
         let reported = status.and_then(|status| status.nodes.iter().find(|other| other.node == node.node));
         let disk = reported.and_then(|reported| reported.disk.as_ref());
@@ -164,6 +184,7 @@ impl NodeStatusDocument {
             address: known(&node.address).or_else(|| status?.address.clone()),
             kafka_address: known(&node.kafka_address),
             rack: member.and_then(|member| member.rack.clone()),
+            host: hosts.of(node.node).map(str::to_owned),
             version: known(&node.broker_version),
             shards: Some(node.shards).filter(|&shards| shards > 0),
             leaders: reported.map(|reported| reported.leaders),

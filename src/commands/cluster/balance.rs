@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use ringmain_admin::documents::{HealthDocument, LayoutDocument};
 use ringmain_client::Client;
+use ringmain_metadata::layout::spread::Location;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::native::cluster::ClusterDescription;
 use ringmain_wire::native::layout::LayoutResponse;
@@ -33,8 +34,8 @@ Examples:
   ringmain cluster balance
   ringmain cluster balance --dry-run > plan.json   # for `cluster reassign`
 
-It spreads each partition over the racks, then each topic over the nodes, and then evens out the nodes' numbers of
-partitions, stored bytes and load. It reports what stays uneven. The default throttle is 32MiB. It starts nothing while
+It spreads each partition over the racks and hosts, then each topic over the nodes, and then evens out the nodes' numbers
+of partitions, stored bytes and load. It reports what stays uneven. The default throttle is 32MiB. It starts nothing while
 the cluster has a problem or partitions are moving.")]
 pub struct BalanceArguments {
     /// Print the plan, and move nothing.
@@ -91,9 +92,12 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
         let sizes: Option<Vec<u64>> =
             names.iter().map(|&(topic, index)| status.size_of(topic, PartitionIndex(index))).collect();
         before.iter_mut().zip(sizes.iter().flatten()).for_each(|(partition, &bytes)| partition.bytes = bytes);
+        let hosts = if_supported(client.hosts().await)?.unwrap_or_default();
         let is_down = |node| cluster.nodes.iter().any(|other| other.node == node && !other.reachable);
         let usable = layout.nodes.iter().filter(|node| !node.is_leaving && !is_down(node.node));
-        let usable: Vec<_> = usable.map(|node| (node.node, node.rack.as_deref())).collect();
+        let usable: Vec<_> = usable
+            .map(|it| Location { node: it.node, rack: it.rack.as_deref(), host: hosts.of(it.node) })
+            .collect();
         let after = spread(&usable, before.clone());
         let changed =
             names.iter().zip(before.iter().zip(&after)).filter(|(_, (before, after))| before != after);

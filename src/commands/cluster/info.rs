@@ -55,8 +55,10 @@ pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failu
         let layout = if_supported(client.layout(false).await)?.unwrap_or_default();
         let drivers = if_supported(client.drivers().await)?.unwrap_or_default();
         let status = if_supported(client.cluster_status(false).await)?;
-        let status =
-            cluster.as_ref().map(|cluster| ClusterStatusDocument::new(cluster, &layout, status.as_ref()));
+        let hosts = if_supported(client.hosts().await)?.unwrap_or_default();
+        let status = cluster
+            .as_ref()
+            .map(|cluster| ClusterStatusDocument::new(cluster, &layout, &hosts, status.as_ref()));
         let layout = Some(layout).filter(|layout| layout.nodes.len() + layout.former_nodes.len() > 1);
         if format == Format::Json {
             let info = InfoDocument::new(&stats, latencies.as_deref(), cluster.as_ref(), &drivers);
@@ -81,7 +83,7 @@ fn or_unknown(value: Option<impl ToString>) -> String {
 
 /// Renders the cluster's nodes. A node that runs alone has no address for other nodes, and shows `broker` instead.
 fn nodes(status: &ClusterStatusDocument, broker: &str) -> String {
-    let mut table = Table::new(&[
+    let mut head = vec![
         "NODE",
         "ADDRESS",
         "KAFKA",
@@ -93,9 +95,12 @@ fn nodes(status: &ClusterStatusDocument, broker: &str) -> String {
         ">STORED",
         ">DISK USED",
         ">DISK FREE",
-    ]);
+    ];
+    let has_hosts = status.nodes.iter().any(|node| node.host.is_some());
+    head.extend(has_hosts.then_some("HOST"));
+    let mut table = Table::new(&head);
     for node in &status.nodes {
-        table.row(vec![
+        let mut row = vec![
             format!("{}{}", node.node, if status.controller == Some(node.node) { "*" } else { "" }),
             or_unknown(node.address.as_deref().or((status.nodes.len() == 1).then_some(broker))),
             node.kafka_address.as_deref().unwrap_or("-").to_owned(),
@@ -107,7 +112,9 @@ fn nodes(status: &ClusterStatusDocument, broker: &str) -> String {
             or_unknown(node.stored_bytes.map(size)),
             or_unknown(node.disk_used_bytes.map(size)),
             or_unknown(node.disk_free_bytes.map(size)),
-        ]);
+        ];
+        row.extend(has_hosts.then(|| node.host.as_deref().unwrap_or("-").to_owned()));
+        table.row(row);
     }
     table.render()
 }
@@ -222,6 +229,7 @@ fn rows(stats: &StatsResponse) -> Vec<(String, BTreeMap<u16, String>)> {
 mod tests {
     use ringmain_wire::ids::ShardId;
     use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
+    use ringmain_wire::native::layout::HostsResponse;
     use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStats};
     use ringmain_wire::native::status::{ClusterStatusResponse, DiskUsage, NodeStatus};
 
@@ -306,7 +314,12 @@ mod tests {
             unreported: 2,
             ..ClusterStatusResponse::default()
         };
-        let status = |reported| ClusterStatusDocument::new(&cluster, &LayoutResponse::default(), reported);
+        let (layout, no_hosts) = (LayoutResponse::default(), HostsResponse::default());
+        let hosts = HostsResponse { hosts: vec![(NodeId(2), "db-7".to_owned())] };
+        let text = nodes(&ClusterStatusDocument::new(&cluster, &layout, &hosts, None), "");
+        let last_column: Vec<_> = text.lines().filter_map(|line| line.rsplit(' ').next()).collect();
+        assert_eq!(last_column, ["HOST", "-", "db-7", "-"]);
+        let status = |reported| ClusterStatusDocument::new(&cluster, &layout, &no_hosts, reported);
         assert_eq!(
             nodes(&status(Some(&reported)), ""),
             "NODE  ADDRESS  KAFKA   RACK  VERSION  STATE    LEADERS  REPLICAS   STORED  DISK USED  DISK FREE\n\

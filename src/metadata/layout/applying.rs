@@ -6,7 +6,7 @@ use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::layout::Recovery;
 
 use super::placements::ReplicaLists;
-use super::spread::{self, Avoided, NodeRack};
+use super::spread::{self, Avoided, Location};
 use super::{LayoutChange, Move, Placed, Step, planning};
 use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT};
 
@@ -16,9 +16,11 @@ fn current(members: &[ReplicaId], replica: ReplicaId) -> ReplicaId {
 }
 
 impl Catalog {
-    /// Returns the members that can take new replicas, with their racks.
-    pub(super) fn racked(&self) -> Vec<NodeRack<'_>> {
-        self.staying().map(|node| (node, self.layout.rack(node))).collect()
+    /// Returns the members that can take new replicas, with their racks and hosts.
+    pub(super) fn locations(&self) -> Vec<Location<'_>> {
+        self.staying()
+            .map(|node| Location { node, rack: self.layout.rack(node), host: self.layout.host(node) })
+            .collect()
     }
 
     /// Places a topic's new partitions, starting at index `first`. Each replica votes with its node's current disk: a lost disk never
@@ -30,10 +32,15 @@ impl Catalog {
             0 => usize::from(topic.replication_factor),
             _ => topic.placements.target(PartitionIndex(0)).len(),
         };
+        let mut followers = self.layout.followers.take();
         let rows = if self.has_layout() {
             let replicas_needed = (width / 2 + 1).max(topic.min_insync_replicas() as usize);
             let avoided = Avoided { nodes: self.unavailable_nodes(), replicas_needed };
-            let rows = spread::rows(&self.racked(), width, (first, self.layout.placed), avoided);
+            let nodes = self.locations();
+            let mut rows = spread::rows(&nodes, width, (first, self.layout.placed), avoided);
+            if let Some(followers) = &mut followers {
+                rows = spread::even_out(rows, &nodes, first..topic.partitions, avoided, followers);
+            }
             let disks = |row: Vec<NodeId>| row.into_iter().filter_map(|node| self.disk_of(node)).collect();
             ReplicaLists::of(rows.into_iter().map(disks))
         } else if first == 0 {
@@ -41,6 +48,7 @@ impl Catalog {
         } else {
             topic.placements.initial_placement(|replica| current(&self.members, replica))
         };
+        self.layout.followers = followers;
         self.layout.placed += u64::from(added);
         self.topics.entry(id).and_modify(|topic| topic.placements.begin(first, rows));
     }
@@ -113,7 +121,7 @@ impl Catalog {
             }
             &LayoutChange::Recovered { node, at } => self.layout.recoveries.push(Recovery { node, at }),
         }
-        self.layout.voters = spread::voters(&self.racked(), &voters);
+        self.layout.voters = spread::voters(&self.locations(), &voters);
         self.update_replication_factors(&affected);
         self.clear_throttle();
         affected
@@ -143,6 +151,7 @@ impl Catalog {
         self.layout.former_disks += 1;
         self.layout.leaving.remove(&node);
         self.layout.sites.remove(&node);
+        self.layout.hosts.remove(&node);
         self.layout.joined.remove(&node);
         self.layout.availability.forget(node);
         self.layout.rates.retain(|(of, _), _| *of != Some(node));

@@ -98,8 +98,19 @@ pub fn check_site(site: &Site) -> Result<(), String> {
 
 /// Validates a rack name.
 pub fn check_rack(rack: &str) -> Result<(), String> {
-    if rack.is_empty() || rack.len() > NAME_BYTES_MAX || rack.chars().any(char::is_control) {
-        return Err(format!("the name of a rack has 1 to {NAME_BYTES_MAX} bytes, and no control characters"));
+    check_domain("rack", rack)
+}
+
+/// Validates the name of a host as a failure domain.
+pub fn check_host(host: &str) -> Result<(), String> {
+    check_domain("host", host)
+}
+
+fn check_domain(kind: &str, name: &str) -> Result<(), String> {
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
+        return Err(format!(
+            "the name of a {kind} has 1 to {NAME_BYTES_MAX} bytes, and no control characters"
+        ));
     }
     Ok(())
 }

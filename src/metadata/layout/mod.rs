@@ -6,13 +6,14 @@
 //! controller can continue or cancel it.
 //!
 //! Reading order: `change` (the records), `placements` (one topic's placement), this file, `applying`, `deciding`, `spread` (which nodes are
-//! chosen), `availability` (which nodes are avoided), `planning` (automatic moves).
+//! chosen), `availability` (which nodes are avoided), `hosts` (the failure domain below the rack), `planning` (automatic moves).
 
 mod applying;
 pub mod assignment;
 pub mod availability;
 mod change;
 pub mod deciding;
+mod hosts;
 mod placements;
 pub mod planning;
 pub mod spread;
@@ -42,6 +43,10 @@ pub struct Layout {
     /// Incremented on every change.
     edition: u64,
     sites: SortedMap<NodeId, Site>,
+    /// The hosts of the members that have one.
+    hosts: SortedMap<NodeId, String>,
+    /// The state of `spread::even_out`. `None` until the first record of hosts, before which placement is not evened out.
+    followers: Option<Vec<NodeId>>,
     joined: SortedMap<NodeId, TimestampMs>,
     leaving: BTreeSet<NodeId>,
     /// The nodes that have left, with their disk ids.
@@ -96,6 +101,12 @@ impl Layout {
     /// Returns the rack of a member.
     pub fn rack(&self, node: NodeId) -> Option<&str> {
         self.site(node)?.rack.as_deref()
+    }
+
+    /// Returns the host of a member: its failure domain, not its address.
+    #[doc(hidden)]
+    pub fn host(&self, node: NodeId) -> Option<&str> {
+        self.hosts.get(&node).map(String::as_str)
     }
 
     /// Returns when a member joined.

@@ -5,7 +5,7 @@ use ringmain_wire::ids::{NodeId, PartitionId};
 
 use super::Move;
 use super::deciding::MOVES_MAX;
-use super::spread::{NodeRack, sharing};
+use super::spread::{Location, sharing};
 use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Topic};
 
 const REPLICAS_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
@@ -60,8 +60,8 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
     let counts_already =
         |id: &PartitionId| unplanned.get(id).is_none_or(|&wanted| wanted == catalog.target(*id).len());
     catalog.partitions().filter(counts_already).for_each(|id| counts.add(&catalog.target(id)));
-    let (staying, mut moves, mut moves_left) = (catalog.racked(), Vec::new(), moves_max);
-    let free: Vec<NodeRack<'_>> = staying.iter().copied().filter(|&(node, _)| is_there(node)).collect();
+    let (staying, mut moves, mut moves_left) = (catalog.locations(), Vec::new(), moves_max);
+    let free: Vec<Location<'_>> = staying.iter().copied().filter(|it| is_there(it.node)).collect();
     for (&id, &wanted) in &unplanned {
         if moves.len() == MOVES_MAX {
             break;
@@ -84,21 +84,22 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
 }
 
 /// Chooses the nodes of `before` that stay, plus as many `free` nodes as are missing. Returns `None` if there are too few, or if a rack
-/// would get an extra replica only because a node in another rack is unavailable.
+/// or a host would get an extra replica only because a node in another one is unavailable.
 fn choose(
     before: &[NodeId],
     wanted: usize,
-    staying: &[NodeRack<'_>],
-    free: &[NodeRack<'_>],
+    staying: &[Location<'_>],
+    free: &[Location<'_>],
     counts: &Counts,
 ) -> Option<Vec<NodeId>> {
-    let stays = |node: &NodeId| staying.iter().copied().find(|(other, _)| other == node);
-    let mut chosen: Vec<NodeRack<'_>> = before.iter().filter_map(stays).collect();
-    let keeps_leader = chosen.first().map(|(node, _)| node) == before.first() && wanted == before.len();
+    let stays = |node: &NodeId| staying.iter().copied().find(|other| other.node == *node);
+    let mut chosen: Vec<Location<'_>> = before.iter().filter_map(stays).collect();
+    let keeps_leader = chosen.first().map(|it| &it.node) == before.first() && wanted == before.len();
     let count = |counts: &SortedMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
     while chosen.len() < wanted {
         let others = free.iter().copied().filter(|other| !chosen.contains(other));
-        let best = others.min_by_key(|&other| (sharing(other, &chosen), count(&counts.replicas, other.0)))?;
+        let best =
+            others.min_by_key(|&other| (sharing(other, &chosen), count(&counts.replicas, other.node)))?;
         let mut unchosen = staying.iter().filter(|other| !chosen.contains(other));
         if unchosen.any(|&other| sharing(other, &chosen) < sharing(best, &chosen)) {
             return None;
@@ -106,8 +107,8 @@ fn choose(
         chosen.push(best);
     }
     if !keeps_leader {
-        let least = (0..chosen.len()).min_by_key(|&index| count(&counts.leaderships, chosen[index].0))?;
+        let least = (0..chosen.len()).min_by_key(|&index| count(&counts.leaderships, chosen[index].node))?;
         chosen.swap(0, least);
     }
-    Some(chosen.into_iter().map(|(node, _)| node).collect())
+    Some(chosen.into_iter().map(|it| it.node).collect())
 }

@@ -300,3 +300,70 @@ fn last_member_needs_no_other_node_to_locate_the_cluster() {
     assert!(catalog.shows_the_way(second));
     assert!(!catalog.shows_the_way(ReplicaId { copy: 8, ..second }), "a new disk has only read history");
 }
+
+/// Logs the hosts that the nodes report, one letter each, if a record is due before `next`. Returns whether one was.
+fn report_hosts(catalog: &mut Catalog, hosts: &str, level: Level, next: Option<&Record>) -> bool {
+    let reported = (0..9).map(|at| (NodeId(at as u32 + 1), hosts.get(at..=at)));
+    let record = catalog.hosts_to_record(reported, level, next);
+    record.map(|record| catalog.apply(&Record::decode(&record.encode()).unwrap())).is_some()
+}
+
+fn describe_racks(catalog: &mut Catalog, racks: &str) {
+    let site = |(node, rack): (u32, char)| {
+        (NodeId(node), Site { host: format!("host-{node}"), port: 1, rack: Some(rack.to_string()) })
+    };
+    send_request(catalog, LayoutChange::Describe((1..).zip(racks.chars()).map(site).collect())).unwrap();
+}
+
+#[test]
+fn hosts_are_recorded_only_when_they_matter_and_all_members_read_them() {
+    let adding = Record::AddPartitions { id: ORDERS, partitions: 2 };
+    let mut catalog = cluster(3);
+    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)), "no racks");
+    describe_racks(&mut catalog, "abc");
+    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)), "one node in each rack");
+    describe_racks(&mut catalog, "aab");
+    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, None), "nothing is placed");
+    assert!(!report_hosts(&mut catalog, "xyz", Level::SETTINGS, Some(&adding)), "an older member");
+    assert_eq!(catalog.level(), Level::LAYOUT);
+
+    assert!(report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)));
+    assert_eq!(catalog.level(), Level::HOSTS);
+    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)), "once is enough");
+    assert!(report_hosts(&mut catalog, "xyz", Level::HOSTS, None));
+    assert!(!report_hosts(&mut catalog, "xyzz", Level::HOSTS, None), "node 4 is no member");
+    assert!(report_hosts(&mut catalog, "xy", Level::HOSTS, None));
+    assert_eq!([2, 3].map(|node| catalog.layout.host(NodeId(node))), [Some("y"), None]);
+}
+
+#[test]
+fn only_the_record_of_hosts_evens_out_racks_and_earlier_topics_stay() {
+    let (before, after) = (TopicId([2; 16]), TopicId([3; 16]));
+    let replicas = |catalog: &Catalog, topic| {
+        let ids = || catalog.by_id(topic).unwrap().partition_ids();
+        [1, 2, 3].map(|node| ids().filter(|&id| catalog.has_replica(NodeId(node), id)).count())
+    };
+    let mut catalog = cluster(5);
+    describe_racks(&mut catalog, "aaabc");
+    catalog.apply(&Record::Restore(crate::restores::RestoreChange::RememberEncrypted(Vec::new())));
+    assert_eq!(catalog.level(), Level::HOSTS);
+    create(&mut catalog, before, 15, 3);
+    catalog.apply(&Record::Hosts(Vec::new()));
+    create(&mut catalog, after, 15, 3);
+    assert_eq!([before, after].map(|topic| replicas(&catalog, topic)), [[3, 9, 3], [5, 5, 5]]);
+}
+
+#[test]
+fn voters_and_automatic_moves_are_spread_over_hosts() {
+    let mut catalog = cluster(6);
+    assert!(report_hosts(&mut catalog, "xyzxxx", Level::HOSTS, None));
+    assert_eq!(catalog.voters().map(|voter| voter.node).collect::<Vec<_>>(), nodes(&[1, 2, 3]));
+
+    assert!(report_hosts(&mut catalog, "xyzyzx", Level::HOSTS, None));
+    assert_eq!(leave(&mut catalog, 1), Ok(true));
+    assert_eq!(plan(&catalog, |node| node != NodeId(6), 9), [], "it waits for the other node of the host");
+    settle(&mut catalog);
+    assert_eq!(BTreeSet::from_iter(catalog.replicas(FIRST)), BTreeSet::from_iter(nodes(&[2, 3, 6])));
+    assert_eq!(send_request(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
+    assert_eq!(catalog.layout.host(NodeId(1)), None);
+}

@@ -226,6 +226,10 @@ impl ShardHost {
             self.groups.note_moved();
             self.transactions.note_moved();
         }
+        if matches!(change, Record::Hosts(_)) {
+            // The voters of the metadata log may have changed.
+            self.state.update_desired_replicas();
+        }
         if let Record::Layout(change) = change {
             self.handle_layout_change(change, changes.moved, effects);
         }

@@ -33,6 +33,7 @@ pub(super) fn fence_native(
         | Api::ClusterStatus
         | Api::Layout
         | Api::Traffic
+        | Api::Hosts
             if may_diagnose =>
         {
             return false;

@@ -7,24 +7,25 @@ use ringmain_node::host::audit::log_change;
 use ringmain_node::host::mail::{Mail, ShardQuery};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
+use ringmain_node::host::views::RequestContext;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::layout::{
-    DecommissionRequest, LayoutRequest, PartitionMove, ReassignRequest, RecoverRequest,
+    DecommissionRequest, HostsResponse, LayoutRequest, PartitionMove, ReassignRequest, RecoverRequest,
 };
 
-use super::NativeHeader;
-use super::decode;
 use super::registry::apis;
 use super::response::response_context;
 use super::stats::native_query_first_shard;
 use super::topics::is_topic_list_incomplete;
+use super::{NativeHeader, decode, reply};
 
 apis! {
     Layout => Cluster(Describe), ReadOnly, |host, call| native_layout(host, call.from, call.frame, call.effects);
+    Hosts => Cluster(Describe), ReadOnly, |host, call| native_hosts(&mut host.context(), call.from, call.frame);
     Reassign => Cluster(Alter), Audited, |host, call| native_reassign(host, call.from, call.frame, call.effects);
     Decommission => Cluster(Alter), Audited, |host, call| native_decommission(host, call.from, call.frame, call.effects);
     Drain => Cluster(Alter), Audited, |host, call| native_drain(host, call.from, call.frame, call.effects);
@@ -48,6 +49,17 @@ fn native_layout(
         return Flow::Next;
     }
     native_query_first_shard(host, from, frame, ShardQuery::Layout { with_topics }, effects)
+}
+
+/// Responds with the hosts in the metadata. A node that runs alone records none, and responds with its own.
+fn native_hosts(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let state = &context.state;
+    let members =
+        state.catalog.members().iter().map(|member| (member.node, state.catalog.layout().host(member.node)));
+    let alone =
+        state.catalog.cluster().is_none().then_some((state.identity.node, state.growth.hosts.own.as_deref()));
+    let hosts = members.chain(alone).filter_map(|(node, host)| Some((node, host?.to_owned()))).collect();
+    reply(context.clients, from, frame, &HostsResponse { hosts })
 }
 
 fn native_reassign(

@@ -324,6 +324,7 @@ fn about_the_cluster() -> Vec<Case> {
         stats(Api::Stages),
         send(Api::DescribeCluster),
         send(Api::Drivers),
+        send(Api::Hosts),
         cluster(
             Api::ClusterStatus,
             request(Api::ClusterStatus, &ClusterStatusRequest::default(), &[]),

@@ -166,6 +166,8 @@ apis! {
     67 QueueFail "queue_fail";
     /// Returns the requests and bytes that nodes have served.
     68 Traffic "traffic";
+    /// Lists the hosts of the nodes, as failure domains.
+    69 Hosts "hosts";
 }
 
 impl Api {

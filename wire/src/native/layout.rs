@@ -104,6 +104,12 @@ bodies! {
         pub at: TimestampMs,
     }
 
+    /// Response of [`Api::Hosts`](super::frame::Api::Hosts), whose request has no body.
+    pub struct HostsResponse {
+        /// The nodes that have a host, each with its name.
+        pub hosts: Vec<(NodeId, String)>,
+    }
+
     /// Request of [`Api::Recover`](super::frame::Api::Recover).
     pub struct RecoverRequest {
         /// The cluster to recover from the data of the receiving node. `None` only reports what would be lost.
@@ -140,5 +146,12 @@ bodies! {
         pub nodes: Vec<NodeId>,
         /// The end offset of the responding node's replica; records acknowledged from there on may be lost. `None` if it has no replica.
         pub end: Option<Offset>,
+    }
+}
+
+impl HostsResponse {
+    /// Returns the host of a node, if it has one.
+    pub fn of(&self, node: NodeId) -> Option<&str> {
+        self.hosts.iter().find(|(other, _)| *other == node).map(|(_, host)| host.as_str())
     }
 }

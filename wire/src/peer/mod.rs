@@ -255,6 +255,8 @@ pub enum Kind {
     TrafficRequest = KINDS_FROM + 56,
     /// Its response: [`TrafficReport`].
     TrafficReport = KINDS_FROM + 57,
+    /// The sender's host as a failure domain; its body is an `Option<String>`.
+    Host = KINDS_FROM + 58,
 }
 
 impl Kind {
@@ -318,6 +320,7 @@ impl Kind {
         Self::StatusResponse,
         Self::TrafficRequest,
         Self::TrafficReport,
+        Self::Host,
     ];
 
     /// Returns the wire encoding.
@@ -381,6 +384,7 @@ impl Kind {
             Self::ShareRequest | Self::ShareResponse => QUEUES_VERSION,
             Self::StatusRequest | Self::StatusResponse => STATUS_VERSION,
             Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
+            Self::Host => RESTORES_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

@@ -1,8 +1,8 @@
 //! What a plan does to each node, and what it leaves uneven.
 
-use ringmain_metadata::layout::spread::NodeRack;
+use ringmain_metadata::layout::spread::{Location, sharing};
 use ringmain_wire::ids::NodeId;
-use ringmain_wire::plural::size;
+use ringmain_wire::plural::{counted, size};
 use serde::Serialize;
 
 use super::spreading::{BYTES_MIN, LOAD_MIN, Partition};
@@ -23,6 +23,7 @@ pub(super) struct Report {
 struct Node {
     node: u32,
     rack: Option<String>,
+    host: Option<String>,
     before: Totals,
     after: Totals,
 }
@@ -52,14 +53,21 @@ impl Totals {
 
 impl Report {
     pub(super) fn new(
-        nodes: &[NodeRack<'_>],
+        nodes: &[Location<'_>],
         before: &[Partition],
         after: &[Partition],
         has_sizes: bool,
     ) -> Self {
-        let node = |&(node, rack): &NodeRack<'_>| Node {
+        let shares_host = |partition: &&Partition| {
+            let replicas: Vec<_> =
+                nodes.iter().copied().filter(|it| partition.nodes.contains(&it.node)).collect();
+            replicas.iter().any(|&replica| sharing(replica, &replicas).1 > 1)
+        };
+        let crowded = after.iter().filter(shares_host).count();
+        let node = |&Location { node, rack, host }: &Location<'_>| Node {
             node: node.get(),
             rack: rack.map(str::to_owned),
+            host: host.map(str::to_owned),
             before: Totals::of(node, before, has_sizes),
             after: Totals::of(node, after, has_sizes),
         };
@@ -74,6 +82,7 @@ impl Report {
         let number = |count: u64| count.to_string();
         let no_sizes = "stored bytes are not counted: a partition has no leader, or its leader is slow or runs an older release";
         let caveats = [
+            (crowded > 0).then(|| format!("replicas share a host in {}", counted(crowded, "partition"))),
             uneven("replicas", |totals| totals.replicas, 1, number),
             uneven("leaders", |totals| totals.leaders, 1, number),
             uneven("stored bytes", |totals| totals.stored_bytes.unwrap_or(0), BYTES_MIN, size),
@@ -85,7 +94,10 @@ impl Report {
 
     /// Renders each node's figures before and after the moves, and the caveats.
     pub(super) fn text(&self) -> String {
-        let mut table = Table::new(&[">NODE", "RACK", ">REPLICAS", ">LEADERS", ">STORED", ">OF THE LOAD"]);
+        let mut head = vec![">NODE", "RACK", ">REPLICAS", ">LEADERS", ">STORED", ">OF THE LOAD"];
+        let has_hosts = self.nodes.iter().any(|node| node.host.is_some());
+        head.extend(has_hosts.then_some("HOST"));
+        let mut table = Table::new(&head);
         let all: u64 = self.nodes.iter().map(|node| node.before.records).sum();
         let figures = |totals: &Totals| {
             [
@@ -97,7 +109,7 @@ impl Report {
                     .map_or_else(|| "-".to_owned(), |percent| format!("{percent} %")),
             ]
         };
-        for Node { node, rack, before, after } in &self.nodes {
+        for Node { node, rack, host, before, after } in &self.nodes {
             let cells = figures(before).into_iter().zip(figures(after));
             let cells = cells
                 .map(|(before, after)| if before == after { after } else { format!("{before} -> {after}") });
@@ -105,6 +117,7 @@ impl Report {
                 [node.to_string(), rack.as_deref().unwrap_or("-").to_owned()]
                     .into_iter()
                     .chain(cells)
+                    .chain(has_hosts.then(|| host.as_deref().unwrap_or("-").to_owned()))
                     .collect(),
             );
         }
@@ -116,11 +129,27 @@ impl Report {
 mod tests {
     use super::*;
 
+    fn on_host(host: Option<&str>) -> [Location<'_>; 2] {
+        [1, 2].map(|node| Location { node: NodeId(node), rack: None, host })
+    }
+
+    #[test]
+    fn hosts_and_replicas_that_share_one_are_reported() {
+        let partitions = [Partition { topic: 0, nodes: vec![NodeId(1), NodeId(2)], bytes: 0, load: 0 }];
+        let text = |host| Report::new(&on_host(host), &partitions, &partitions, true).text();
+        assert!(!text(None).to_lowercase().contains("host"));
+        let shared = text(Some("db-7"));
+        assert!(
+            shared.contains("  HOST\n") && shared.ends_with("  db-7\nreplicas share a host in 1 partition\n"),
+            "{shared}"
+        );
+    }
+
     #[test]
     fn uneven_and_unknown_sizes_are_reported() {
         let caveats = |bytes, has_sizes| {
             let partitions = [Partition { topic: 0, nodes: vec![NodeId(1)], bytes, load: 0 }];
-            Report::new(&[(NodeId(1), None), (NodeId(2), None)], &partitions, &partitions, has_sizes).caveats
+            Report::new(&on_host(None), &partitions, &partitions, has_sizes).caveats
         };
         assert!(caveats(1_000, true).is_empty());
         assert_eq!(caveats(5 << 20, true), ["stored bytes stay uneven: 5.0 MiB on node 1, 0 B on node 2"]);

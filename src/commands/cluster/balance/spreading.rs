@@ -2,7 +2,7 @@
 //!
 //! There are three goals, and no step gives up an earlier one for a later one:
 //!
-//! 1. A partition's replicas are in different racks.
+//! 1. A partition's replicas are in different racks, and on different hosts.
 //! 2. The nodes have equally many replicas, and leaders, of each topic.
 //! 3. The nodes have equal totals of partitions, stored bytes and load. The measure is the sum of the squares of these totals, so many
 //!    empty partitions do not make up for a large one.
@@ -14,7 +14,7 @@ use core::cmp::Reverse;
 use core::ops::Range;
 use std::collections::{BTreeMap, VecDeque};
 
-use ringmain_metadata::layout::spread::NodeRack;
+use ringmain_metadata::layout::spread::Location;
 use ringmain_wire::ids::NodeId;
 
 /// With fewer bytes than this per node, stored bytes count proportionally less.
@@ -45,8 +45,8 @@ pub(super) struct Partition {
 
 /// Returns the partitions spread over `nodes`. A partition with a replica on any other node is unchanged, because its move would wait for
 /// a node that is down.
-pub(super) fn spread(nodes: &[NodeRack<'_>], mut partitions: Vec<Partition>) -> Vec<Partition> {
-    let position = |id: &NodeId| nodes.iter().position(|(node, _)| node == id).unwrap_or(nodes.len());
+pub(super) fn spread(nodes: &[Location<'_>], mut partitions: Vec<Partition>) -> Vec<Partition> {
+    let position = |id: &NodeId| nodes.iter().position(|it| it.node == *id).unwrap_or(nodes.len());
     let mut placement: Vec<Vec<usize>> =
         partitions.iter().map(|partition| partition.nodes.iter().map(position).collect()).collect();
     let mut topics: Vec<Range<usize>> = Vec::new();
@@ -62,7 +62,7 @@ pub(super) fn spread(nodes: &[NodeRack<'_>], mut partitions: Vec<Partition>) -> 
     }
     for (partition, placed) in partitions.iter_mut().zip(placement) {
         if !placed.is_empty() && !placed.contains(&nodes.len()) {
-            let mut after: Vec<NodeId> = placed.into_iter().map(|node| nodes[node].0).collect();
+            let mut after: Vec<NodeId> = placed.into_iter().map(|node| nodes[node].node).collect();
             // Followers keep their order, so that steps which cancel out leave no move.
             after[1..]
                 .sort_by_key(|node| partition.nodes.iter().position(|old| old == node).unwrap_or(usize::MAX));
@@ -89,8 +89,8 @@ impl Role {
 /// The search for one role. Nodes are numbered by position; the number after the last stands for all unusable ones.
 struct Search<'a> {
     role: Role,
-    /// For each usable node, the first node of its rack.
-    racks: Vec<usize>,
+    /// For each usable node, the first node of its rack and that of its host.
+    domains: Vec<[usize; 2]>,
     /// The nodes of each partition.
     placement: &'a mut [Vec<usize>],
     /// The weight of each partition.
@@ -114,7 +114,7 @@ fn sum(a: Weight, b: Weight) -> Weight {
 impl<'a> Search<'a> {
     fn new(
         role: Role,
-        nodes: &[NodeRack<'_>],
+        nodes: &[Location<'_>],
         partitions: &[Partition],
         placement: &'a mut [Vec<usize>],
     ) -> Self {
@@ -135,13 +135,15 @@ impl<'a> Search<'a> {
         for (placed, &weight) in placement.iter().zip(&weights) {
             role.of(placed).iter().for_each(|&node| totals[node] = sum(totals[node], weight));
         }
-        let rack = |node: usize| {
-            nodes.iter().position(|&(_, rack)| rack.is_some() && rack == nodes[node].1).unwrap_or(node)
+        let domains = |(index, own): (usize, &Location<'_>)| {
+            let rack = nodes.iter().position(|other| other.rack.is_some() && other.rack == own.rack);
+            let host = nodes.iter().position(|other| other.host.is_some() && other.host == own.host);
+            [rack, host].map(|first| first.unwrap_or(index))
         };
-        let (racks, counts) = ((0..nodes.len()).map(rack).collect(), vec![0; nodes.len() + 1]);
+        let (domains, counts) = (nodes.iter().enumerate().map(domains).collect(), vec![0; nodes.len() + 1]);
         Self {
             role,
-            racks,
+            domains,
             placement,
             weights,
             totals,
@@ -162,7 +164,7 @@ impl<'a> Search<'a> {
                     }
                     let movable: Vec<usize> = topic
                         .clone()
-                        .filter(|&index| !self.placement[index].contains(&self.racks.len()))
+                        .filter(|&index| !self.placement[index].contains(&self.domains.len()))
                         .collect();
                     step(self, &movable);
                 }
@@ -171,19 +173,24 @@ impl<'a> Search<'a> {
         )
     }
 
-    /// Returns how many fewer replicas share a rack after a move, or `None` if the move is impossible or makes that worse.
-    fn rack_gain(&self, index: usize, from: usize, to: usize) -> Option<usize> {
+    /// Returns how many fewer replicas share a rack, and a host, after a move, or `None` if the move is impossible or makes that worse.
+    /// Racks take priority.
+    fn domain_gain(&self, index: usize, from: usize, to: usize) -> Option<[isize; 2]> {
         let nodes = &self.placement[index];
         if self.role == Role::Leader {
-            return (nodes[0] == from && nodes[1..].contains(&to)).then_some(0);
+            return (nodes[0] == from && nodes[1..].contains(&to)).then_some([0, 0]);
         }
         if !nodes.contains(&from) || nodes.contains(&to) {
             return None;
         }
-        let sharing = |node: usize| {
-            nodes.iter().filter(|&&other| other != from && self.racks[other] == self.racks[node]).count()
+        let sharing = |node: usize, level: usize| {
+            let others = nodes.iter().filter(|&&other| other != from);
+            others
+                .filter(|&&other| self.domains[other][level] == self.domains[node][level])
+                .count()
+                .cast_signed()
         };
-        sharing(from).checked_sub(sharing(to))
+        Some([0, 1].map(|level| sharing(from, level) - sharing(to, level))).filter(|gain| *gain >= [0, 0])
     }
 
     /// Returns half the decrease in the sum of squares if `weight` moves, less the part that is within the tolerance.
@@ -195,7 +202,7 @@ impl<'a> Search<'a> {
 
     /// Moves only from nodes above the topic's average to nodes below it, so that no node gives up what it must get back later.
     fn move_surplus(&mut self, partitions: &[usize]) {
-        let usable = &self.counts[..self.racks.len()];
+        let usable = &self.counts[..self.domains.len()];
         let (total, nodes) = usable.iter().fold((0, 0), |(total, nodes), count| (total + count, nodes + 1));
         self.move_singly(partitions, |from, to| from * nodes > total && to * nodes < total);
     }
@@ -208,14 +215,14 @@ impl<'a> Search<'a> {
     fn move_singly(&mut self, partitions: &[usize], allows: impl Fn(i64, i64) -> bool) {
         for &index in partitions {
             let sources = self.role.of(&self.placement[index]).iter();
-            let pairs = sources.flat_map(|&from| (0..self.racks.len()).map(move |to| (from, to)));
+            let pairs = sources.flat_map(|&from| (0..self.domains.len()).map(move |to| (from, to)));
             let pairs = pairs.filter(|&(from, to)| allows(self.counts[from], self.counts[to]));
             let gains = pairs.filter_map(|(from, to)| {
-                let (racks, topic) =
-                    (self.rack_gain(index, from, to)?, self.counts[from] - self.counts[to] - 1);
-                Some(((racks, topic, self.weight_gain(self.weights[index], from, to)), from, to))
+                let (domains, topic) =
+                    (self.domain_gain(index, from, to)?, self.counts[from] - self.counts[to] - 1);
+                Some(((domains, topic, self.weight_gain(self.weights[index], from, to)), from, to))
             });
-            if let Some((_, from, to)) = gains.max().filter(|&(gain, ..)| gain > (0, 0, 0)) {
+            if let Some((_, from, to)) = gains.max().filter(|&(gain, ..)| gain > ([0, 0], 0, 0)) {
                 self.shift(index, from, to);
             }
         }
@@ -261,7 +268,7 @@ impl<'a> Search<'a> {
                 continue;
             }
             let mut light: Vec<usize> =
-                light.iter().copied().filter(|&index| self.rack_gain(index, to, from).is_some()).collect();
+                light.iter().copied().filter(|&index| self.domain_gain(index, to, from).is_some()).collect();
             for &index in heavy {
                 // The ideal partner makes the two nodes equal.
                 let ideal =
@@ -274,7 +281,7 @@ impl<'a> Search<'a> {
                     .map(|position| (gain(position), position))
                     .max();
                 if let Some((1.., position)) = best
-                    && self.rack_gain(index, from, to).is_some()
+                    && self.domain_gain(index, from, to).is_some()
                 {
                     self.shift(index, from, to);
                     self.shift(light.remove(position), to, from);

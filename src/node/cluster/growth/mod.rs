@@ -3,8 +3,9 @@
 //!
 //! Reading order: this file (turns), `joining` (a node asks to be a member), `relocation` (copies come and go on this node), `progress`
 //! (what leaders tell of moves), `reconciler` (what the controller does by itself), `placing` (new partitions avoid nodes that are
-//! down), `throttles`, `read_replicas` (copies for readers in other racks), `status` and `recovery` (for people).
+//! down), `hosts`, `throttles`, `read_replicas` (copies for readers in other racks), `status` and `recovery` (for people).
 
+mod hosts;
 mod joining;
 pub(crate) mod placing;
 mod progress;
@@ -35,6 +36,7 @@ use crate::host::mail::Mail;
 use crate::host::reply::poll_pending_elections;
 use crate::metadata::messages::MetadataMessage;
 
+use hosts::Hosts;
 pub(crate) use joining::PendingJoin;
 pub use joining::{DISK_LOST, claim_parts};
 use progress::MoveProgress;
@@ -52,6 +54,8 @@ const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Growth {
     /// This node's address and rack, as far as it knows them.
     pub site: Site,
+    /// The hosts that this node and the others were started with.
+    pub hosts: Hosts,
     /// On a standalone node: its state for the cluster that it founds when another node asks to join.
     pub(crate) dormant: Option<Box<Cluster>>,
     /// The data directory was unused at startup, so a cluster that claims this node stops it.
@@ -226,6 +230,7 @@ impl ShardState {
     /// Forgets everything about a node that has left, since its ID may be reused.
     fn forget_node(&mut self, node: NodeId) {
         self.growth.steward.forget(node);
+        self.growth.hosts.forget(node);
         if let Some(cluster) = &mut self.cluster {
             cluster.founding.iter_mut().for_each(|founding| founding.forget(node));
             cluster.announcements.forget(node);

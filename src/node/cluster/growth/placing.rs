@@ -11,8 +11,15 @@ use tracing::warn;
 use crate::cluster::founding::named;
 use crate::host::ShardHost;
 
-/// Called before the controller logs `change`. If it creates partitions, first logs the nodes that they are to avoid.
+/// Called before the controller logs `change`. If it creates partitions, first logs the hosts that they are to be spread over and the
+/// nodes that they are to avoid.
 pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Record) {
+    let reported = host.state.growth.hosts.all(host.state.identity.node);
+    if let Some(hosts) =
+        host.state.catalog.hosts_to_record(reported, host.state.metadata_level(), Some(change))
+    {
+        host.state.log_automatic_change(&hosts);
+    }
     let replicas = match change {
         Record::CreateTopic { replication_factor, .. } => usize::from(*replication_factor),
         // The restore of a whole cluster waits for all nodes, and must spread its partitions over them.

@@ -60,8 +60,19 @@ impl ShardHost {
             return;
         }
         log_protocol_versions(self);
+        let hosts = self.state.is_controller().then(|| {
+            let reported = self.state.growth.hosts.all(self.state.identity.node);
+            self.state.catalog.hosts_to_record(reported, self.state.metadata_level(), None)
+        });
+        let hosts = hosts.flatten();
+        if let Some(hosts) = &hosts
+            && self.state.cluster.as_ref().is_some_and(|cluster| !cluster.is_changing)
+        {
+            self.state.log_automatic_change(hosts);
+        }
         // A plan must be based on all earlier decisions.
-        let plans = plans && self.state.controller.as_ref().is_some_and(Controller::is_idle);
+        let plans =
+            plans && hosts.is_none() && self.state.controller.as_ref().is_some_and(Controller::is_idle);
         let change = self.state.recovery_to_record(now.wall).or_else(|| {
             let change = || self.state.next_node_removal(plans).or_else(|| self.state.next_moves(plans));
             self.state
@@ -77,7 +88,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Sends this node's address and rack to a newly connected peer.
+    /// Sends this node's address, rack and host to a newly connected peer.
     pub(in crate::cluster) fn send_site(&mut self, peer: Peer) {
         let is_between_firsts = peer.shard == ShardId(0) && self.identity.shard == ShardId(0);
         if let Some(links) = self
@@ -87,6 +98,9 @@ impl ShardState {
         {
             // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::Site, &self.growth.site, []));
+            if links.version(peer.node) >= Kind::Host.since() {
+                let _ = links.send(peer, encode(Kind::Host, &self.growth.hosts.own, []));
+            }
         }
     }
 

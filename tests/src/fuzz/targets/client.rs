@@ -282,6 +282,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::DescribeSettings
         | Api::AlterSettings
         | Api::Layout
+        | Api::Hosts
         | Api::Reassign
         | Api::Decommission
         | Api::Recover

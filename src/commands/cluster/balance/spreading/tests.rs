@@ -10,8 +10,13 @@ fn on(nodes: &[u32], load: u64) -> Partition {
     Partition { nodes: nodes.iter().copied().map(NodeId).collect(), load, topic: 0, bytes: 0 }
 }
 
-fn racks(racks: &[&'static str]) -> Vec<NodeRack<'static>> {
-    (1..).map(NodeId).zip(racks.iter().map(|rack| Some(*rack).filter(|rack| !rack.is_empty()))).collect()
+fn racks(racks: &[&'static str]) -> Vec<Location<'static>> {
+    let location = |(node, rack): (u32, &&'static str)| Location {
+        node: NodeId(node),
+        rack: Some(*rack).filter(|rack| !rack.is_empty()),
+        host: None,
+    };
+    (1..).zip(racks).map(location).collect()
 }
 
 fn counts(partitions: &[Partition], role: Role, nodes: u32) -> Vec<usize> {
@@ -54,6 +59,24 @@ fn replicas_leave_a_rack_that_has_two_and_never_join_one() {
         assert_eq!(racks, [1, 2, 3]);
     }
     assert_eq!(counts(&after, Role::Replica, 6), [3; 6]);
+}
+
+#[test]
+fn replicas_leave_a_host_that_has_two_with_no_racks_or_too_few() {
+    for names in [[""; 6], ["a", "a", "a", "a", "b", "b"]] {
+        let hosts = racks(&names).into_iter().zip(["x", "x", "y", "y", "z", "z"]);
+        let nodes: Vec<_> = hosts.map(|(location, host)| Location { host: Some(host), ..location }).collect();
+        let after = spread(&nodes, vec![on(&[1, 2, 5], 0); 6]);
+        for Partition { nodes, .. } in &after {
+            assert_eq!(
+                nodes.iter().map(|node| node.get().div_ceil(2)).collect::<BTreeSet<_>>().len(),
+                3,
+                "{nodes:?}"
+            );
+        }
+        assert_eq!(counts(&after, Role::Replica, 6), [3; 6]);
+        assert_eq!(spread(&nodes, after.clone()), after);
+    }
 }
 
 fn stored(partitions: &[Partition], node: u32) -> u64 {
