@@ -1,5 +1,6 @@
 //! `ringmain serve`.
 
+mod affinity;
 mod cluster;
 mod connections;
 mod groups;
@@ -45,6 +46,7 @@ use super::config::keys::{
 use super::config::periods::parse_period;
 use super::config::{self, Values};
 use crate::cli::config::keys::deployment::{ADVERTISE_PUBLISHED, ADVERTISE_TLS};
+use crate::cli::config::keys::location::CORES;
 use crate::cli::config::keys::security::MASTER_KEY_FILE;
 use crate::cli::config::keys::transactions::{TIMEOUT_MAX, parse_timeout_max};
 
@@ -77,6 +79,9 @@ pub(super) struct ServeArguments {
     /// Shards, one thread and one log each [default: as many as there are cores].
     #[arg(long, value_name = "N", value_parser = checked("node.shards"))]
     shards: Option<String>,
+    /// The only cores to run on, as in 0-3,8; for nodes that share a host [default: all that the process may use].
+    #[arg(long, value_name = "LIST", value_parser = checked(CORES.name))]
+    cores: Option<String>,
     /// Where native clients connect; port 0 picks a free one [default: 127.0.0.1:7092].
     #[arg(long, value_name = "ADDR", value_parser = checked("listen.native"))]
     native: Option<String>,
@@ -199,6 +204,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format, log_level: &str) -
         exit_with_parent(parent)?;
     }
     let values = cluster::choose_role(config::resolve(&arguments.flags(), arguments.config.as_deref())?)?;
+    affinity::restrict(&values)?;
     let options = options(&values, cores(), format)?;
     check_descriptors()?;
     let made = CreatedDirectories::expect(&options.data_dir);
@@ -310,6 +316,7 @@ impl ServeArguments {
             ("node.id", &self.node_id),
             ("node.data_dir", &self.data_dir),
             ("node.shards", &self.shards),
+            (CORES.name, &self.cores),
             ("node.spin", &self.spin),
             ("node.driver", &self.driver),
             ("listen.native", &self.native),
@@ -377,8 +384,9 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
     check_sizes(values, memory, log_size, scrub_rate)?;
     let node = tls::node(values)?;
     listeners::check(values, node, shards, native, native_shards)?;
-    // Several nodes on one host would all pin their first shard to the first core and compete for it.
-    let has_cores = usize::from(shards) <= cores && !cluster::shares_host(values, node)?;
+    // Several nodes on one host would all pin their first shard to the first core and compete for it, unless each has its own cores.
+    let has_cores = usize::from(shards) <= cores
+        && (values.text(CORES.name).is_some() || !cluster::shares_host(values, node)?);
     let mut warnings = warnings(values, CertificateRequirements::of(values)?, native, shards, cores);
     warnings.extend(cluster::warnings(values, node)?);
     warnings.extend(tls::warning(values)?);

@@ -14,6 +14,7 @@ use super::tls::{self, CertificateRequirements};
 use super::{NATIVE_DEFAULT, checked};
 use crate::cli::config::Values;
 use crate::cli::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
+use crate::cli::config::keys::location::{HOST, RPC_SHARDS, parse_rpc_shards};
 use crate::cli::config::keys::parse_demand;
 use crate::cli::config::peers::{parse_join, parse_peers};
 
@@ -24,6 +25,9 @@ pub(super) struct ClusterArguments {
     /// taken or --native is not the default].
     #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.rpc"))]
     rpc: Option<String>,
+    /// Each shard i but the first listens for other nodes on BASE+i [default: 33100, any where --rpc has another port than 33092].
+    #[arg(long, value_name = "BASE", value_parser = checked(RPC_SHARDS.name))]
+    rpc_shards: Option<String>,
     /// With an empty data directory: join the cluster, or the single node, at these RPC addresses. An existing member uses them to look up
     /// nodes that it cannot reach.
     #[arg(long, value_name = "ADDR,…", value_parser = checked("node.join"))]
@@ -34,6 +38,9 @@ pub(super) struct ClusterArguments {
     /// Failure domain of this node, such as a rack or a zone: replicas of a partition are placed in different ones.
     #[arg(long, value_name = "NAME", value_parser = checked("node.rack"))]
     rack: Option<String>,
+    /// Failure domain below the rack: give all nodes of one machine the same name, and replicas of a partition are placed on different ones.
+    #[arg(long, value_name = "NAME", value_parser = checked(HOST.name))]
+    host: Option<String>,
     /// Like `cluster recover`, for this node and this run only: continue without data directories that are permanently lost.
     #[arg(long)]
     accept_loss: bool,
@@ -41,12 +48,14 @@ pub(super) struct ClusterArguments {
 
 impl ClusterArguments {
     /// Returns the flag values, each with the name of its setting.
-    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 4] {
+    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 6] {
         [
             ("listen.rpc", &self.rpc),
             ("node.join", &self.join),
             ("node.peers", &self.peers),
             ("node.rack", &self.rack),
+            (HOST.name, &self.host),
+            (RPC_SHARDS.name, &self.rpc_shards),
         ]
     }
 
@@ -56,6 +65,7 @@ impl ClusterArguments {
         let takes_any_id = !values.is_set("node.id") && values.text("node.peers").is_none();
         let setup = Setup::new(options)
             .with_rack(values.text("node.rack").map(str::to_owned))
+            .with_host(values.text(HOST.name).map(str::to_owned))
             .with_any_id(takes_any_id);
         let Some(Cluster { rpc, or_any_port, host, peers, join }) = cluster else {
             if self.accept_loss {
@@ -68,6 +78,7 @@ impl ClusterArguments {
         let name = own_dns_name(values, advertised.as_deref());
         let setup = setup
             .with_peers(rpc, peers)
+            .with_rpc_shards(values.get(RPC_SHARDS.name, parse_rpc_shards)?)
             .with_rpc_name(name)
             .with_any_rpc_port(or_any_port)
             .with_rpc_host(host)

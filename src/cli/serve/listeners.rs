@@ -10,6 +10,7 @@ use ringmain_wire::ids::NodeId;
 use super::cluster::{self, Cluster};
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
+use crate::cli::config::keys::location::{RPC_SHARDS, parse_rpc_shards};
 
 /// Checks that the listeners of `node` do not overlap. The kernel may let two listeners of one process bind the same port, and each would
 /// then get some of the other's clients.
@@ -34,12 +35,18 @@ pub(super) fn check(
     {
         listeners.extend(values.get(name, parse_address_or_off)?.map(|address| (name, address)));
     }
-    if let Some(Cluster { rpc, or_any_port: false, .. }) = cluster::of(values, node)? {
+    if let Some(Cluster { rpc, or_any_port, .. }) = cluster::of(values, node)? {
         let name = if values.text("listen.rpc").is_some() { "listen.rpc" } else { "node.peers" };
-        listeners.push((name, rpc));
-        if rpc.port() == RPC_PORT_DEFAULT {
-            let own = |shard: u16| (name, SocketAddr::new(rpc.ip(), RPC_SHARDS_PORT + shard));
-            listeners.extend((1..shards).map(own));
+        listeners.extend((!or_any_port).then_some((name, rpc)));
+        let configured = values.get(RPC_SHARDS.name, parse_rpc_shards)?.map(|base| (RPC_SHARDS.name, base));
+        let default = (!or_any_port && rpc.port() == RPC_PORT_DEFAULT).then_some((name, RPC_SHARDS_PORT));
+        if let Some((name, base)) = configured.or(default) {
+            if base.checked_add(shards - 1).is_none() {
+                let message =
+                    format!("{} {base}: the ports of {shards} shards end above 65535", values.spoken(name));
+                return Err(Failure::usage(message).hint("use a lower BASE"));
+            }
+            listeners.extend((1..shards).map(|shard| (name, SocketAddr::new(rpc.ip(), base + shard))));
         }
     }
     for (index, &(name, address)) in listeners.iter().enumerate() {
@@ -89,6 +96,11 @@ mod tests {
             check(&[("listen.kafka", "127.0.0.1:33103"), ("node.peers", "2@127.0.0.1:5")]),
             refused("cannot listen on 127.0.0.1:33103 for --peers: --kafka takes 127.0.0.1:33103")
         );
+        assert_eq!(
+            check(&[("node.shards", "2"), ("listen.http", one), ("listen.rpc_shards", "7469")]),
+            refused("cannot listen on 127.0.0.1:7470 for --rpc-shards: --http takes 127.0.0.1:7470")
+        );
+        assert!(check(&[("node.shards", "2"), ("listen.rpc_shards", "65535")]).is_err());
         assert!(check(&[("listen.kafka", one), ("listen.http", one)]).is_err());
         assert!(
             check(&[("listen.http", one), ("listen.rpc", one), ("node.peers", "2@127.0.0.1:5")]).is_err()

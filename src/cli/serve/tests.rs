@@ -92,6 +92,8 @@ fn nodes_on_one_host_are_not_pinned_to_the_same_core() {
     assert!(!is_pinned("1@127.0.0.1:5,2@127.0.0.1:6"));
     assert!(!is_pinned("1@broker:5,2@broker:6"));
     assert!(is_pinned("1@10.0.0.1:5,2@10.0.0.2:5"));
+    let with_cores = options(&["--shards", "1", "--cores", "2-3", "--peers", "1@broker:5,2@broker:6"]);
+    assert!(with_cores.expect("valid flags").pin_cores);
 }
 
 #[test]

@@ -103,6 +103,8 @@ fn refuse_claimed(directory: &DataDirectory, claim: &str) -> ServeError {
 pub(super) struct ClusterContext {
     cluster: Option<ClusterSetup>,
     rack: Option<String>,
+    /// The failure domain below the rack.
+    host: Option<String>,
     /// The host that other nodes advertise to native clients for this node. If empty, they use the host at which they reach it.
     native_host: String,
     /// Whether the node has no peers yet and listens for the first.
@@ -113,7 +115,8 @@ pub(super) struct ClusterContext {
 
 impl ClusterContext {
     /// Connects a shard to the other nodes.
-    pub(super) fn link(self, host: ShardHost, links: Option<Links>, history: StartHistory) -> ShardHost {
+    pub(super) fn link(self, mut host: ShardHost, links: Option<Links>, history: StartHistory) -> ShardHost {
+        host.state.growth.hosts.own = self.host;
         let Some((links, cluster)) = links.zip(self.cluster) else { return host.with_site(None, self.rack) };
         let host = host
             .linked(links)
@@ -229,6 +232,7 @@ impl Membership {
             among: ClusterContext {
                 cluster: cluster.cloned(),
                 rack: setup.rack.clone(),
+                host: setup.host.clone(),
                 native_host,
                 is_standalone,
                 is_new: claim == Claim::Fatal,

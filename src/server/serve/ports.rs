@@ -174,7 +174,7 @@ fn bind_kafka(
 }
 
 /// Binds a shard's port for other nodes. The first shard uses the configured address. The others use predictable ports, for firewalls, if
-/// that address has the default port, and otherwise any port of the same host.
+/// those are configured or that address has the default port, and otherwise any port of the same host.
 fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeError> {
     let failed = |address| move |error| ServeError::bind_for("--rpc", address, error);
     let any = SocketAddr::new(cluster.rpc.ip(), 0);
@@ -187,10 +187,12 @@ fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeErr
         };
     }
     // A node without a configured RPC address is assumed not to be behind a firewall.
-    if cluster.rpc.port() != RPC_PORT_DEFAULT || cluster.or_any_port {
+    let is_default = cluster.rpc.port() == RPC_PORT_DEFAULT && !cluster.or_any_port;
+    let base = cluster.rpc_shards.or(is_default.then_some(RPC_SHARDS_PORT));
+    let Some(port) = base.and_then(|base| base.checked_add(number)) else {
         return BoundSocket::bind_with_retries(any).map_err(failed(any));
-    }
-    let usual = SocketAddr::new(cluster.rpc.ip(), RPC_SHARDS_PORT + number);
+    };
+    let usual = SocketAddr::new(cluster.rpc.ip(), port);
     match BoundSocket::bind_with_retries(usual) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             let bound = BoundSocket::bind_with_retries(any).map_err(failed(any))?;
@@ -269,5 +271,14 @@ mod tests {
         let setup = Setup::new(ServeOptions { native, ..ServeOptions::small(PathBuf::new(), 2) });
         let ports = bind(&setup.with_http_preferably(native)).unwrap();
         assert_ne!(ports.http.unwrap().address().port(), native.port());
+    }
+
+    #[test]
+    fn shards_listen_for_other_nodes_on_the_configured_ports() {
+        let reserved = LoopbackPorts::reserve(4).unwrap();
+        let addresses: Vec<SocketAddr> = reserved.addresses().collect();
+        let setup = Setup::new(ServeOptions::small(PathBuf::new(), 3)).with_peers(addresses[0], Vec::new());
+        let ports = bind(&setup.with_rpc_shards(Some(addresses[1].port()))).unwrap();
+        assert_eq!(ports.rpc, [0, 2, 3].map(|index| addresses[index].port()));
     }
 }

@@ -52,6 +52,8 @@ pub struct Setup {
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
     pub(super) rack: Option<String>,
+    /// The failure domain below the rack.
+    pub(super) host: Option<String>,
     pub(super) hot_share: Option<u8>,
     pub(super) connection_limits: ConnectionLimits,
     /// Whether the node id comes from the data directory or is assigned by a cluster.
@@ -67,6 +69,8 @@ pub(super) struct ClusterSetup {
     pub(super) rpc: SocketAddr,
     /// Whether another port may be used: the one that the cluster knows, or any if that is taken.
     pub(super) or_any_port: bool,
+    /// Each shard but the first listens for other nodes on this port plus its number.
+    pub(super) rpc_shards: Option<u16>,
     /// The host at which other nodes reach this one, if known.
     pub(super) rpc_host: Option<String>,
     /// A DNS name that replaces that host once other nodes have reached this one by it.
@@ -131,6 +135,7 @@ impl Setup {
             user_rules: None,
             kafka_tls: None,
             rack: None,
+            host: None,
             hot_share: None,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             has_auto_id: false,
@@ -154,6 +159,7 @@ impl Setup {
             rpc,
             or_any_port: false,
             rpc_host: (!rpc.ip().is_unspecified()).then(|| host_of(rpc.ip())),
+            rpc_shards: None,
             rpc_name: None,
             peers,
             join: Vec::new(),
@@ -192,6 +198,13 @@ impl Setup {
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { or_any_port, ..cluster }), ..self }
     }
 
+    /// Makes each shard but the first listen for other nodes on this port plus its number. Has no effect without other nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_rpc_shards(self, rpc_shards: Option<u16>) -> Self {
+        Self { cluster: self.cluster.map(|cluster| ClusterSetup { rpc_shards, ..cluster }), ..self }
+    }
+
     /// Sets whether the node id comes from the data directory or is assigned by the cluster that the node joins.
     #[must_use]
     pub fn with_any_id(self, has_auto_id: bool) -> Self {
@@ -202,6 +215,13 @@ impl Setup {
     #[must_use]
     pub fn with_rack(self, rack: Option<String>) -> Self {
         Self { rack, ..self }
+    }
+
+    /// Sets the name of the machine that the node shares with others. The replicas of a partition are placed on different hosts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_host(self, host: Option<String>) -> Self {
+        Self { host, ..self }
     }
 
     /// Sets the `host` that other nodes advertise to native clients for this node. Has no effect without other nodes.

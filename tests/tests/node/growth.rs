@@ -498,3 +498,26 @@ fn groups_and_queues_skip_no_record_after_the_disk_of_a_sole_replica_is_replaced
         }
     }
 }
+
+#[test]
+fn nodes_of_one_host_share_no_partition_and_commands_name_their_hosts() {
+    let (mut nodes, hosts) = (Nodes::new(), ["x", "x", "x", "y"]);
+    for (node_index, host) in hosts.into_iter().enumerate() {
+        let setup = nodes.setup(node_index, Some(node_index as u32 + 1)).with_host(Some(host.to_owned()));
+        nodes.running[node_index] = Some(setup.start().unwrap());
+    }
+    let hosts_in = |nodes: &Value| -> Value {
+        nodes.as_array().into_iter().flatten().map(|node| node["host"].clone()).collect()
+    };
+    let info = || nodes.run(0, "cluster info").map(|info| hosts_in(&info["status"]["nodes"]));
+    wait(info, |listed| *listed == Ok(json!(hosts)));
+    // The metadata's voters have followed: node 4 has replaced one of the first three.
+    assert!(nodes.at_rest(0, 4).nodes[3].votes);
+
+    let client = nodes.client(0);
+    create(&client, "orders", 4, 2);
+    let placed = client.layout(true).unwrap().topics.remove(0).partitions;
+    assert!(placed.iter().all(|replicas| replicas.contains(&NodeId(4))), "{placed:?}");
+    let balance = wait(|| nodes.run(0, "cluster balance --measure 0"), Result::is_ok).unwrap();
+    assert_eq!(hosts_in(&balance["nodes"]), json!(hosts));
+}

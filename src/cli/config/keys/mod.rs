@@ -1,6 +1,7 @@
 //! The table of broker settings, with the name, flag, unit, default and parser of each.
 
 pub(in crate::cli) mod deployment;
+pub(in crate::cli) mod location;
 pub(in crate::cli) mod security;
 pub(in crate::cli) mod tier;
 pub(in crate::cli) mod traces;
@@ -16,7 +17,6 @@ use ringmain_commands::number::parse_number;
 use ringmain_commands::size::{parse_byte_rate, parse_size};
 use ringmain_commands::time::parse_duration;
 use ringmain_metadata::controller::PARTITIONS_MAX;
-use ringmain_metadata::layout::deciding::check_rack;
 use ringmain_server::serve::Driver;
 
 use super::addresses::{check_address, check_address_or_off, parse_advertised};
@@ -99,14 +99,9 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "RPC addresses of an existing cluster, which a node with an empty data directory joins",
         check: |text| parse_join(text).map(drop),
     },
-    Key {
-        name: "node.rack",
-        flag: "--rack",
-        unit: "name",
-        default: "",
-        what: "failure domain of this node: replicas of a partition are placed in different racks",
-        check: |text| if text.is_empty() { Ok(()) } else { check_rack(text) },
-    },
+    location::RACK,
+    location::HOST,
+    location::CORES,
     Key {
         name: "listen.native",
         flag: "--native",
@@ -189,6 +184,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "where other nodes connect; unless it is set, at the address that node.peers has for this node, else on loopback",
         check: |text| if text.is_empty() { Ok(()) } else { check_address_or_off(text) },
     },
+    location::RPC_SHARDS,
     Key {
         name: "listen.kafka_tls",
         flag: "--kafka-tls",
