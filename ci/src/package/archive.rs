@@ -15,7 +15,9 @@ pub(super) fn pack(release: &Release, payload: &Payload) -> io::Result<()> {
     for document in ["README.md", "LICENSE", "CHANGELOG.md", "docs"] {
         copy(&release.root.join(document), &tree.join(document))?;
     }
-    copy(&release.root.join("packaging/debian/ringmain.service"), &tree.join("ringmain.service"))?;
+    for unit in ["ringmain.service", "ringmain@.service"] {
+        copy(&release.root.join("packaging/debian").join(unit), &tree.join(unit))?;
+    }
     normalize(&tree, release.epoch)?;
     let file = release.out.join(format!("{name}.tar"));
     run(tar(&file, &payload.staging, 0).args(["--create", &name]))?;

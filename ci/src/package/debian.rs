@@ -11,6 +11,7 @@ use super::{Release, VERSION};
 const FILES: &[(&str, &str)] = &[
     ("ringmain.toml", "etc/ringmain/ringmain.toml"),
     ("ringmain.service", "usr/lib/systemd/system/ringmain.service"),
+    ("ringmain@.service", "usr/lib/systemd/system/ringmain@.service"),
     ("copyright", "usr/share/doc/ringmain/copyright"),
     ("changelog", "usr/share/doc/ringmain/changelog"),
     ("lintian-overrides", "usr/share/lintian/overrides/ringmain"),

@@ -1,7 +1,8 @@
-//! `ringmain generate …`: generates monitoring configuration, TLS certificates and man pages.
+//! `ringmain generate …`: generates monitoring configuration, TLS certificates, systemd instances and man pages.
 
 mod certificates;
 mod dashboard;
+mod instances;
 mod man;
 
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use ringmain_commands::failure::Failure;
 use ringmain_commands::output::write_text;
 
 use self::certificates::CertificatesArguments;
+use self::instances::InstancesArguments;
 use self::man::ManArguments;
 
 const RULES: &str = include_str!("rules.yaml");
@@ -28,6 +30,8 @@ pub(super) enum GenerateVerb {
     PrometheusConfig(ConfigArguments),
     /// Write certificates and keys for TLS.
     Certificates(CertificatesArguments),
+    /// Write the settings of one node for each disk of this host, for ringmain@.service.
+    Instances(InstancesArguments),
     /// Write a man page for each command.
     Man(ManArguments),
 }
@@ -56,6 +60,7 @@ pub(super) fn run(verb: &GenerateVerb, format: Format) -> Result<(), Failure> {
         GenerateVerb::PrometheusRules => write_text(RULES),
         GenerateVerb::PrometheusConfig(arguments) => write_text(&scrape_config(arguments)),
         GenerateVerb::Certificates(arguments) => certificates::run(arguments, format),
+        GenerateVerb::Instances(arguments) => instances::run(arguments, format),
         GenerateVerb::Man(arguments) => man::run(arguments),
     }
 }
