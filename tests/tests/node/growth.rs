@@ -510,7 +510,7 @@ fn nodes_of_one_host_share_no_partition_and_commands_name_their_hosts() {
         nodes.as_array().into_iter().flatten().map(|node| node["host"].clone()).collect()
     };
     let info = || nodes.run(0, "cluster info").map(|info| hosts_in(&info["status"]["nodes"]));
-    wait(info, |listed| *listed == Ok(json!(hosts)));
+    wait(info, |listed| *listed == Ok(json!(hosts))).unwrap();
     // The metadata's voters have followed: node 4 has replaced one of the first three.
     assert!(nodes.at_rest(0, 4).nodes[3].votes);
 
