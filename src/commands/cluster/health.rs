@@ -71,7 +71,7 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     match format {
         Format::Json => write_document(&health)?,
         Format::Text if health.healthy && arguments.ready => {
-            write_text(&format!("ready: node {}\n", health.node))?
+            write_text(&format!("ready: node {}\n", health.node))?;
         }
         Format::Text if health.healthy => {
             write_text(&healthy_message(&health))?;

@@ -79,7 +79,9 @@ fields!(Layout {
     placed,
     recoveries,
     former_disks,
-    availability
+    availability,
+    hosts,
+    followers
 });
 
 impl Layout {

@@ -364,7 +364,7 @@ mod tests {
         let controller =
             LeaderChange { partition: PartitionId::METADATA, epoch: LeaderEpoch(4), leader: Some(NodeId(2)) };
         node.shard_mut(0).note_leaders(&[controller]);
-        node.shard_mut(0).state.note_current();
+        node.shard_mut(0).note_current(&mut Vec::new());
         for _ in 0..100 {
             let (now, host) = (node.now.mono, node.shard_mut(0));
             let replicas = &mut host.state.cluster.as_mut().unwrap().replicas;

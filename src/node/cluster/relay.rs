@@ -107,10 +107,10 @@ impl ShardHost {
             Relayed::Group(frame) => self.complete_forwarded_group_request(request, frame),
             Relayed::Heat(heat) => self.complete_heat_query(request, Some(heat)),
             Relayed::Status(status) => {
-                super::shard_status::complete(self, request, ShardReport::Status(Some(status)))
+                super::shard_status::complete(self, request, ShardReport::Status(Some(status)));
             }
             Relayed::Traffic(traffic) => {
-                super::shard_status::complete(self, request, ShardReport::Traffic(traffic))
+                super::shard_status::complete(self, request, ShardReport::Traffic(traffic));
             }
             Relayed::NoResponse => {
                 // Treat it as an empty response. The number matches only one of these kinds.

@@ -169,7 +169,7 @@ mod tests {
         let [_, second] = write_records(&mut node, &begun(4));
         report(&mut node, second, 5, append(at(4, 0), vec![begun(5)], Offset::ZERO));
         let host = node.shard_mut(1);
-        host.state.note_current();
+        host.note_current(&mut Vec::new());
         let cluster = host.state.cluster.as_mut().unwrap();
         let (to, Message { partition, body, .. }) = cluster.replicas.poll_message(&host.state.store).unwrap();
         assert_eq!((to, partition), (NodeId(2), second));

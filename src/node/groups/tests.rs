@@ -235,7 +235,7 @@ fn isolated_node_keeps_offsets_of_topics_it_does_not_know() {
     node.shard_mut(0).note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
     pass_minutes(&mut node);
     assert_eq!(node.shard(0).groups.count(), 1, "it has yet to learn what that one knows");
-    node.shard_mut(0).state.note_current();
+    node.shard_mut(0).note_current(&mut Vec::new());
     pass_minutes(&mut node);
     assert_eq!(node.shard(0).groups.count(), 0);
 }

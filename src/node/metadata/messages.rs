@@ -95,7 +95,7 @@ impl ShardHost {
                     changes.iter().for_each(|(at, change)| self.apply(change, Some(*at), effects));
                 }
                 MetadataMessage::Install(snapshot, at) => {
-                    super::snapshots::install(self, *snapshot, at, effects)
+                    super::snapshots::install(self, *snapshot, at, effects);
                 }
                 MetadataMessage::Decided { request, decision } => {
                     self.peers.handle_request_completed(from, RequestKind::Request);

@@ -2,6 +2,7 @@
 
 pub(in crate::cli) mod deployment;
 pub(in crate::cli) mod location;
+mod metadata;
 pub(in crate::cli) mod security;
 pub(in crate::cli) mod tier;
 pub(in crate::cli) mod traces;
