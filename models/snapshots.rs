@@ -1,4 +1,4 @@
-//! An exhaustive model of snapshots of the metadata (src/metadata/snapshot/), on two nodes of a cluster.
+//! An exhaustive model of snapshots of the metadata (src/metadata/snapshot.rs), on two nodes of a cluster.
 //!
 //! Replication is assumed to agree on one committed log, so entries are committed as they are appended. Either node appends while it has
 //! the whole log, which ends the other's snapshot halfway. Nodes lag, crash, lose their disks, and recover the cluster from their own

@@ -1,7 +1,7 @@
 //! The `--auth` setting of each node, as recorded in the metadata log. The strictest one is the authentication mode of the whole cluster.
 
 use crate::record::Record;
-use crate::snapshot::format::stored_as;
+use crate::snapshot_format::stored_as;
 use ringmain_access::login::Demand;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;

@@ -23,13 +23,14 @@ use ringmain_access::users::Users;
 use ringmain_wire::plural::agreeing;
 
 use super::config::{SettingsInForce, TopicSettings};
+use super::history::History;
 use super::layout::{Layout, LayoutChange, Placements};
 use super::level::Level;
 use super::mirror_updates::MirrorUpdate;
 use super::restores::Restores;
 use super::runtime_settings::{Overrides, Setting};
-use super::snapshot::format::fields;
-use super::snapshot::{History, Loader};
+use super::snapshot::Loader;
+use super::snapshot_format::fields;
 
 /// The default replication factor, if the cluster has that many nodes.
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;

@@ -45,6 +45,7 @@ use crate::offsets_topic::offsets_topic;
 use crate::restores::{self, RestoreChange};
 use crate::runtime_settings::Update;
 use crate::snapshot::{self, Part};
+use crate::snapshot_schedule::Schedule;
 
 /// The maximum length of a topic name, as in Kafka.
 pub const NAME_BYTES_MAX: usize = 249;
@@ -219,6 +220,8 @@ pub struct Controller {
     trash_at: Option<TimestampMs>,
     /// Whether this node could encrypt a topic.
     has_master_key: bool,
+    /// The snapshots of this node, which truncates its log also while another one decides.
+    pub snapshots: Schedule,
 }
 
 #[derive(Debug)]
@@ -242,6 +245,7 @@ impl Controller {
             paused_until: None,
             trash_at: None,
             has_master_key: false,
+            snapshots: Schedule::default(),
         }
     }
 

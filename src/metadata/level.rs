@@ -11,7 +11,7 @@ use ringmain_wire::peer::{
     USERS_VERSION, VERSION_MIN,
 };
 
-use crate::snapshot::format::stored_as;
+use crate::snapshot_format::stored_as;
 
 /// A level of the metadata log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

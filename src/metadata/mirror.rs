@@ -23,7 +23,7 @@ use crate::config::READ_ONLY;
 use crate::decision::Refusal;
 use crate::mirror_acls::{AclState, CopiedAccess, SourceAccess};
 use crate::mirror_updates::StartKey;
-use crate::snapshot::format::fields;
+use crate::snapshot_format::fields;
 use crate::storage::ClusterRestore;
 
 /// The client id with which mirrors connect to their sources.

@@ -11,7 +11,7 @@ use ringmain_wire::native::permissions::AclEntry;
 use crate::catalog::{Catalog, Topic};
 use crate::mirror::{Mirror, Mirrors, PurgedTopic};
 use crate::mirror_updates::SourceAccessChange;
-use crate::snapshot::format::{fields, stored_as};
+use crate::snapshot_format::{fields, stored_as};
 use crate::storage::ClusterRestore;
 
 const PURGED_MAX: usize = 1_000;

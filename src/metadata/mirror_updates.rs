@@ -10,7 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, LaterName, PartitionChanges};
 use crate::config::originals::inherit;
 use crate::mirror::{Mirror, MirrorChange};
-use crate::snapshot::format::Field;
+use crate::snapshot_format::Field;
 
 /// A change to a mirror, or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, Record, Topic};
 use crate::decision::{Decided, Refusal};
 use crate::level::Level;
-use crate::snapshot::format::fields;
+use crate::snapshot_format::fields;
 use crate::storage::{Hidden, StorageChange};
 
 /// How long after a partition has resumed a consumer may still commit for the records that were lost.
@@ -54,6 +54,8 @@ pub enum RestoreChange {
     RememberOldLetters(TopicId),
     /// The changes in the later backup of this time have been [adopted](crate::adoption).
     SetAdopted(TimestampMs),
+    /// The metadata in the backup of this time begins before that in the previous one, which is of an abandoned history.
+    SetRewound(TimestampMs),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -111,6 +113,8 @@ pub struct Restores {
     empty_disks: SortedSet<ReplicaId>,
     /// See [`RestoreChange::SetAdopted`].
     pub adopted_at: Option<TimestampMs>,
+    /// See [`RestoreChange::SetRewound`].
+    pub rewound_at: Option<TimestampMs>,
 }
 
 fields!(Restores {
@@ -126,7 +130,8 @@ fields!(Restores {
     last_resumed_at,
     disks,
     empty_disks,
-    adopted_at
+    adopted_at,
+    rewound_at
 });
 
 impl Restores {
@@ -226,6 +231,7 @@ impl Restores {
             RestoreChange::RememberEncrypted(_)
             | RestoreChange::RememberReusedNames(_)
             | RestoreChange::Adopt(_) => {}
+            RestoreChange::SetRewound(at) => self.rewound_at = Some(at),
             RestoreChange::SetAdopted(at) => self.adopted_at = Some(at),
             RestoreChange::RememberOldLetters(topic) => drop(self.old_letters.insert(topic)),
             RestoreChange::SetLettersExamined(ref ids) => self.examined_letters.extend(ids.iter().copied()),
@@ -347,6 +353,7 @@ pub(crate) fn decide(
         | RestoreChange::RememberReusedNames(_)
         | RestoreChange::RememberOldLetters(_)
         | RestoreChange::SetAdopted(_)
+        | RestoreChange::SetRewound(_)
         | RestoreChange::ReplaceDisk { .. }
         | RestoreChange::SetUncompared(_) => true,
         RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {

@@ -1,7 +1,7 @@
 //! Broker settings that can be overridden at runtime, for one node or for the whole cluster.
 
 use crate::record::Record;
-use crate::snapshot::format::stored_as;
+use crate::snapshot_format::stored_as;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::settings::SettingOverride;

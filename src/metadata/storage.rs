@@ -10,7 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
-use crate::snapshot::format::{fields, stored_as};
+use crate::snapshot_format::{fields, stored_as};
 
 /// A change to [`Storage`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use futures_channel::oneshot;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_service::port::Role;
 use ringmain_service::rpc::{self, Rpc, Target};
@@ -357,8 +358,12 @@ impl Backups {
             // The cleanup relies on starts that only advance, but a replica may have lagged behind a deletion.
             for entry in &mut cut.entries {
                 let before = self.previous.as_ref().and_then(|previous| previous.entry(entry.partition));
-                if let Some(before) = before.filter(|before| before.end <= entry.end) {
-                    entry.start = entry.start.max(before.start);
+                let Some(before) = before.filter(|before| entry.start < before.start) else { continue };
+                if entry.partition == PartitionId::METADATA {
+                    // This history has no snapshot there.
+                    service.submit_restore(RestoreChange::SetRewound(cut.at)).await?;
+                } else if before.end <= entry.end {
+                    entry.start = before.start;
                 }
             }
             let earlier = pending.stale.iter().filter_map(|&id| self.previous.as_ref()?.entry(id));

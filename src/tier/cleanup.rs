@@ -199,6 +199,8 @@ impl<'a> Horizon<'a> {
         let is_unknown = !catalog.storage().tokens.contains(&object.token) || oldest.is_none();
         is_unknown
             && self.kept.last_foreign.is_some_and(|at| object.uploaded.get() < at.get() + UPLOAD_DELAY_MS)
+            || id == PartitionId::METADATA
+                && oldest.is_some_and(|it| Some(it.at) < catalog.restores().rewound_at)
             || is_needed(object, &catalog, [oldest, self.latest.as_ref()], self.keep_from)
     }
 

@@ -55,6 +55,7 @@ pub(crate) async fn take_cut(
     nodes: &[NodeId],
 ) -> Result<(Cut, Vec<PartitionId>)> {
     let (number, began) = (service.node.runtime.random(), service.node.runtime.now());
+    let metadata_start = service.node.catalog().history().latest_snapshot().unwrap_or_default();
     let frozen = rpc::call::<()>(&service.node, role, nodes, &Rpc::Freeze(number), FREEZE_TIMEOUT).await;
     let (at, pause) = (service.node.runtime.now().wall, service.node.now().since(began.mono));
     let thawed =
@@ -66,7 +67,11 @@ pub(crate) async fn take_cut(
     {
         return Err(Error::Retry(format!("node {late} was too slow for a cut")));
     }
-    let (entries, unknown) = cut::combine(&service.node.catalog(), snapshots);
+    let (mut entries, unknown) = cut::combine(&service.node.catalog(), snapshots);
+    // Nodes truncate their metadata logs at different times.
+    for entry in entries.iter_mut().filter(|entry| entry.partition == PartitionId::METADATA) {
+        entry.start = entry.start.max(metadata_start);
+    }
     if unknown.contains(&PartitionId::METADATA) {
         return Err(Error::Retry("a majority of the nodes must run with --tier and respond".to_owned()));
     }

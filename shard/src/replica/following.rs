@@ -208,8 +208,12 @@ impl Replicas {
         let diverges_at = match &message.body {
             Body::Append(append) => divergence_point(shape, append),
             Body::Restart(_) => {
-                let generation = shape.end_position().epoch.recovery_generation();
-                (generation < message.epoch.recovery_generation()).then_some(shape.start)
+                // Every survivor has voted in the recovery, and a new replica has its log from the leader.
+                let (end, vote) = (shape.end_position(), partition.vote());
+                let has_missed =
+                    end.epoch.max(vote.epoch).recovery_generation() < message.epoch.recovery_generation();
+                let is_proven = matches!(&replica.role, Role::Follower(following) if following.proven == end);
+                (has_missed && !is_proven).then_some(shape.start)
             }
             _ => None,
         };

@@ -8,7 +8,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 
 use crate::catalog::Catalog;
-use crate::snapshot::format::fields;
+use crate::snapshot_format::fields;
 
 /// The state built from the two records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -35,7 +35,7 @@ pub(crate) use placements::{Placed, Placements};
 use self::availability::Availability;
 use super::catalog::Catalog;
 use super::level::Level;
-use crate::snapshot::format::fields;
+use crate::snapshot_format::fields;
 
 /// The catalog's state about nodes and moves. The placement of partitions is stored with each topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

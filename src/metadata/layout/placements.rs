@@ -6,7 +6,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex};
 
 use super::Step;
-use crate::snapshot::format::fields;
+use crate::snapshot_format::fields;
 
 /// The placement of one topic's partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -126,18 +126,22 @@ impl ShardHost {
         for batch in log.tail().from(from).take_while(|batch| batch.next_offset <= upto) {
             let mut records = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX);
             while let Some(Ok(record)) = records.as_mut().ok().and_then(RecordReader::next) {
-                let read = Record::decode(record.value.unwrap_or_default()).and_then(|change| {
-                    let mut revokes = is_revocation(&change) && loader.is_none();
-                    if let Some(loading) = loader {
-                        snapshot = loading.push(record.timestamp, change)?.map(|it| (it, record.timestamp));
-                        revokes = snapshot.is_some();
-                        changes
-                            .extend(loader.take_if(|_| revokes).into_iter().flat_map(Loader::into_records));
-                    } else {
-                        changes.push((record.timestamp, change));
-                    }
-                    Ok(revokes)
-                });
+                let change = Record::decode(record.value.unwrap_or_default());
+                let read =
+                    change.inspect_err(|_| loader.iter_mut().for_each(Loader::skip)).and_then(|change| {
+                        let mut revokes = is_revocation(&change) && loader.is_none();
+                        if let Some(loading) = loader {
+                            snapshot =
+                                loading.push(record.timestamp, change)?.map(|it| (it, record.timestamp));
+                            revokes = snapshot.is_some();
+                            changes.extend(
+                                loader.take_if(|_| revokes).into_iter().flat_map(Loader::into_records),
+                            );
+                        } else {
+                            changes.push((record.timestamp, change));
+                        }
+                        Ok(revokes)
+                    });
                 match read {
                     Ok(true) => cluster.grants.inherit(batch.next_offset, cluster.now),
                     Ok(false) => {}

@@ -116,6 +116,10 @@ impl<P: Ord> RefusalTable<P> {
 
     /// Whether a batch follows one that was rejected. Clears the entry when the rejected batch itself is resent.
     fn is_behind(&mut self, now: Mono, position: P, header: &BatchHeader) -> bool {
+        self.compare(now, position, header, true)
+    }
+
+    fn compare(&mut self, now: Mono, position: P, header: &BatchHeader, may_clear: bool) -> bool {
         if self.is_empty() {
             return false;
         }
@@ -124,7 +128,7 @@ impl<P: Ord> RefusalTable<P> {
         let Some(&first) = self.newer.get(&key).or_else(|| self.older.get(&key)) else { return false };
         let is_behind =
             first.epoch == header.producer_epoch && first.sequence.is_before(header.base_sequence);
-        if first.epoch != header.producer_epoch || first.sequence == header.base_sequence {
+        if first.epoch != header.producer_epoch || may_clear && first.sequence == header.base_sequence {
             self.newer.remove(&key);
             self.older.remove(&key);
         }
@@ -167,10 +171,11 @@ impl Refusals {
         // Copy the topic name only if some batch was rejected.
         !self.by_connection.is_empty()
             && idempotent_header(batch).is_some_and(|header| {
-                let mut is_behind =
-                    |id| self.by_connection.is_behind(now, (client, topic.to_owned(), id, index), &header);
-                let follows_own = is_behind(*id);
-                topic.is_empty() && is_behind(TopicId::default()) || follows_own
+                let position = |id| (client, topic.to_owned(), id, index);
+                // A batch of another topic may have the same sequence, so the entry for all topics stays until it expires.
+                self.by_connection.is_behind(now, position(*id), &header)
+                    || topic.is_empty()
+                        && self.by_connection.compare(now, position(TopicId::default()), &header, false)
             })
     }
 }

@@ -125,6 +125,5 @@ pub(crate) struct MetadataWork {
     pub(crate) adjustments: PendingAdjustments,
     pub(crate) leaving: Leaving,
     pub(crate) purger: Purger,
-    pub(crate) snapshots: ringmain_metadata::snapshot::Schedule,
     pub(crate) first_user: Option<Box<FirstUser>>,
 }

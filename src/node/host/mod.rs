@@ -226,7 +226,6 @@ impl ShardHost {
                 adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),
                 purger: Purger::default(),
-                snapshots: Default::default(),
             },
             data: DataPath {
                 congestion: Congestion::default(),

@@ -24,5 +24,8 @@ use crate::host::ShardHost;
 /// Keeps deleted topics in the trash for `trash`, and takes a snapshot of the metadata after `snapshot_bytes` of changes. Zero, the
 /// default, switches either off.
 pub fn set_metadata_retention(host: &mut ShardHost, trash: Duration, snapshot_bytes: u64) {
-    (host.metadata_work.purger.keep, host.metadata_work.snapshots.bytes) = (trash, snapshot_bytes);
+    host.metadata_work.purger.keep = trash;
+    if let Some(controller) = &mut host.state.controller {
+        controller.snapshots.bytes = snapshot_bytes;
+    }
 }

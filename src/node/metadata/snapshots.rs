@@ -2,7 +2,7 @@
 //! node that has missed the records before it.
 
 use ringmain_metadata::catalog::{Catalog, Record};
-use ringmain_metadata::controller::{Command, Controller};
+use ringmain_metadata::controller::Command;
 use ringmain_metadata::layout::LayoutChange;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::StorageChange;
@@ -11,7 +11,7 @@ use ringmain_service::port::CatalogUpdate;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::store::PartitionLimits;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
+use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use super::revocation::revoke;
 use crate::host::ShardHost;
@@ -24,15 +24,25 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 /// On shard 0: truncates the metadata log, and has the controller log the next part of a snapshot.
 pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
     const ID: PartitionId = PartitionId::METADATA;
-    let (state, schedule) = (&mut host.state, &mut host.metadata_work.snapshots);
-    let is_active = state.identity.shard == ShardId(0) && host.life.is_serving();
-    let Some(log) = state.store.partition(ID).filter(|_| is_active) else { return };
+    let state = &mut host.state;
+    let Some(log) = state.store.partition(ID).filter(|_| host.life.is_serving()) else { return };
     let (start, committed, is_replicated) =
         (log.log_start_logged(), log.high_watermark(), log.is_replicated());
     let applied =
         state.cluster.as_ref().filter(|_| is_replicated).map_or(committed, |cluster| cluster.applied);
+    // The last space of a disk is for deletions.
+    let may_write = state.is_controller()
+        && state.metadata_level() >= Level::SNAPSHOTS
+        && !state.store.lacks_disk_space()
+        && state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.full_disks().is_empty());
+    let Some(controller) = &mut state.controller else { return };
+    if !may_write {
+        controller.snapshots.abandon();
+    }
+    let is_ready = may_write && !controller.is_changing();
+    let part = is_ready.then(|| controller.snapshots.poll_part(now, &state.catalog, applied)).flatten();
     // A log that is being refilled may lack the snapshot that the catalog knows of.
-    if let Some(offset) = schedule.poll_truncation(now, &state.catalog, start, is_replicated)
+    if let Some(offset) = controller.snapshots.poll_truncation(now, &state.catalog, start, is_replicated)
         && applied <= committed
         && !state.tier_port().is_some_and(|port| port.is_pinned_below(ID, offset))
         && (!is_replicated || state.store.log_committed(ID))
@@ -43,15 +53,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
         // This fails only while the log is closing, and the next run repeats it.
         let _ = state.store.move_log_start(ID, offset, None);
     }
-    // The last space of a disk is for deletions.
-    let is_full = state.store.lacks_disk_space()
-        || state.cluster.as_ref().is_some_and(|cluster| !cluster.replicas.full_disks().is_empty());
-    if !state.is_controller() || is_full || state.metadata_level() < Level::SNAPSHOTS {
-        return schedule.abandon();
-    }
-    if !state.controller.as_ref().is_some_and(Controller::is_changing)
-        && let Some(part) = schedule.poll_part(now, &state.catalog, applied)
-    {
+    if let Some(part) = part {
         let number = host.requests.insert(Waiting::Snapshot);
         host.send_command(number, Command::Snapshot(part), effects);
     }

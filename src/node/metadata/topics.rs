@@ -106,7 +106,12 @@ impl ShardHost {
             Some(Waiting::ServiceDecision(reply)) => drop(reply.send(decision)),
             Some(Waiting::DeadLetters(letters)) => self.data.queues.handle_protected(*letters, decision),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
-            Some(Waiting::Snapshot) => self.metadata_work.snapshots.handle_decision(decision.is_ok()),
+            Some(Waiting::Snapshot) => {
+                self.state
+                    .controller
+                    .iter_mut()
+                    .for_each(|it| it.snapshots.handle_decision(decision.is_ok()));
+            }
             Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
             Some(Waiting::FirstUser(name)) => super::first_user::handle_decision(&name, &decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),

@@ -93,6 +93,9 @@ fn batches_for_a_recreated_topic_wait_for_one_that_had_its_former_id() {
     client.create("orders", 1);
     let current = client.topic_id("orders");
     assert_eq!(produce(&mut client, former, 0, 4), (ErrorCode::UnknownTopicId, -1));
+    client.create("other", 1);
+    let other = client.topic_id("other");
+    assert_eq!(produce(&mut client, other, 0, 4), (FINE, 0), "it is not the batch that was refused");
     assert_eq!(produce(&mut client, current, 0, 5), (ErrorCode::RequestTimedOut, -1));
     assert_eq!([4, 5].map(|sequence| produce(&mut client, current, 0, sequence)), [(FINE, 0), (FINE, 1)]);
 }

@@ -195,8 +195,15 @@ impl Membership {
         let members = admission.iter().flat_map(|admission| admission.members.iter().cloned());
         addresses.extend(members.map(|(node, host, port)| PeerAddress { node, host, port }));
         addresses.retain(|address| address.node != node);
+        if catalog.loader.is_some() && addresses.is_empty() {
+            return Err(refuse(
+                "the node was stopped while it loaded its cluster's metadata, and does not know the other nodes; start it with --join \
+                 and the address of one of them"
+                    .to_owned(),
+            ));
+        }
         let is_lost = addresses.is_empty() && !others.is_empty() && !knows_the_way;
-        if is_lost || cluster.is_none() && (catalog.cluster().is_some() || catalog.loader.is_some()) {
+        if is_lost || cluster.is_none() && catalog.cluster().is_some() {
             let nodes =
                 catalog.members().iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(", ");
             let remedy = if is_lost {

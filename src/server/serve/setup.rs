@@ -121,7 +121,7 @@ impl Setup {
             groups: None,
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
             trash: ringmain_metadata::trash::KEEP_DEFAULT,
-            metadata_snapshot_bytes: ringmain_metadata::snapshot::BYTES_DEFAULT,
+            metadata_snapshot_bytes: ringmain_metadata::snapshot_schedule::BYTES_DEFAULT,
             is_upkeep_idle: true,
             log: None,
             driver: None,

@@ -25,7 +25,7 @@ fn log_range(client: &Client) -> (u64, u64) {
 fn truncate(cluster: &Cluster, nodes: &[usize]) {
     let clients = Vec::from_iter(nodes.iter().map(|&node| cluster.client(node)));
     let end = clients.iter().map(|client| log_range(client).1).max().unwrap();
-    cluster::create(&clients[0], &format!("after-{end}"), 1, 2);
+    cluster::create(&clients[0], &format!("after-{end}"), 1, 3);
     clients.iter().for_each(|client| drop(wait(|| log_range(client), |&(start, _)| start > end)));
 }
 
@@ -82,11 +82,11 @@ fn a_backup_that_begins_with_a_snapshot_restores_users_acls_and_mirrors() {
     assert_eq!(readers(&node, "payroll"), ["cy"]);
     node.restart(&format!("{EAGER} --tier {tier}"));
     assert_eq!(readers(&node, "payroll"), ["cy"]);
-    let metrics =
-        node.http().send("GET", "/metrics", &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"").text();
-    let start = metrics.lines().find(|line| line.starts_with("ringmain_metadata_log_start{"));
-    assert!(start.is_some_and(|line| !line.ends_with(" 0")), "{start:?}");
     wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    let metrics =
+        || node.http().send("GET", "/metrics", &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"").text();
+    let is_truncated = |line: &str| line.starts_with("ringmain_metadata_log_start{") && !line.ends_with(" 0");
+    wait(|| metrics().lines().any(is_truncated), |&it| it);
     let restored = Served::start(&format!("--restore {tier}"));
     assert_eq!(readers(&restored, "payroll"), ["cy"]);
     assert_eq!(restored.run("quota list"), node.run("quota list"));

@@ -16,6 +16,7 @@ use super::*;
 use crate::layout::{LayoutChange, Move};
 use crate::mirror::MirrorChange;
 use crate::runtime_settings::Update;
+use crate::snapshot_schedule::Schedule;
 use crate::storage::StorageChange;
 
 fn create(id: u8, name: &str) -> Record {

@@ -8,36 +8,27 @@
 //!   leader's log start.
 //! - A node whose log was reset to its leader's start applies nothing, and takes no part in a recovery, until it has loaded the snapshot.
 //!
-//! `format` has the encoding, `history` what a catalog remembers of its log, `schedule` the timing, and `difference` the changes that a
-//! reader has skipped.
-
-mod difference;
-pub(crate) mod format;
-mod history;
-mod schedule;
-#[cfg(test)]
-mod tests;
+//! `snapshot_format` has the encoding, `snapshot_schedule` the timing, `history` what a catalog remembers of its log, and `difference` the
+//! changes that a reader has skipped.
 
 use ringmain_shard::reason::Reason;
 use ringmain_wire::crc;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use self::format::Field;
-pub use self::history::History;
-pub use self::schedule::{BYTES_DEFAULT, Schedule};
 use crate::catalog::{Catalog, Record, UnreadableChange};
 use crate::decision::{Decided, Refusal};
 use crate::level::Level;
+use crate::snapshot_format::Field;
 
 /// Identifies a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-struct Header {
+pub(crate) struct Header {
     /// It is the result of all records below this offset.
-    offset: Offset,
+    pub(crate) offset: Offset,
     /// The size of those records.
-    covered_bytes: u64,
-    bytes: u64,
+    pub(crate) covered_bytes: u64,
+    pub(crate) bytes: u64,
     checksum: u32,
 }
 
@@ -49,13 +40,13 @@ pub struct Part {
     bytes: Vec<u8>,
 }
 
-/// How far the parts of a snapshot have followed each other. A controller may stop halfway, and its successor begins anew.
+/// How far the parts of a snapshot have followed each other. A controller may stop halfway, and its successor begins again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Progress(Option<(Header, u64)>);
+pub(crate) struct Progress(pub(crate) Option<(Header, u64)>);
 
 impl Progress {
     /// Returns whether `part` begins or continues a snapshot.
-    fn advance(&mut self, part: &Part) -> bool {
+    pub(crate) fn advance(&mut self, part: &Part) -> bool {
         let follows = part.position == 0 || self.0 == Some((part.header, part.position));
         if follows {
             self.0 = Some((part.header, part.position + part.bytes.len() as u64));
@@ -63,7 +54,7 @@ impl Progress {
         follows
     }
 
-    fn complete(&self) -> Option<Header> {
+    pub(crate) fn complete(&self) -> Option<Header> {
         self.0.filter(|(header, position)| *position == header.bytes).map(|(header, _)| header)
     }
 }
@@ -72,6 +63,8 @@ impl Progress {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loader {
     start: Offset,
+    /// The offset of the next record.
+    next: Offset,
     progress: Progress,
     bytes: Vec<u8>,
     held: Vec<(TimestampMs, Record)>,
@@ -80,7 +73,7 @@ pub struct Loader {
 impl Loader {
     /// Creates a loader for the log that starts at `start`.
     pub fn new(start: Offset) -> Self {
-        Self { start, progress: Progress::default(), bytes: Vec::new(), held: Vec::new() }
+        Self { start, next: start, progress: Progress::default(), bytes: Vec::new(), held: Vec::new() }
     }
 
     /// Returns the offset of the snapshot.
@@ -89,8 +82,13 @@ impl Loader {
     }
 
     /// Returns the offset of the next record.
-    pub fn next_offset(&self) -> Offset {
-        Offset(self.start.get() + self.held.len() as i64)
+    pub const fn next_offset(&self) -> Offset {
+        self.next
+    }
+
+    /// Leaves out the next record, which cannot be read.
+    pub fn skip(&mut self) {
+        self.next = self.next.plus(1);
     }
 
     /// Takes the next record. Returns the snapshot if that completes it.
@@ -106,6 +104,7 @@ impl Loader {
             self.bytes.extend_from_slice(&part.bytes);
         }
         self.held.push((at, record));
+        self.next = self.next.plus(1);
         let Some(header) = self.progress.complete() else { return Ok(None) };
         let catalog = Catalog::decode(&self.bytes).filter(|_| crc::checksum(&self.bytes) == header.checksum);
         catalog.map(Some).ok_or(UnreadableChange::Malformed)
@@ -192,3 +191,7 @@ pub(crate) fn decide(part: Part, level: Level) -> Result<(Decided, Option<Record
 pub(crate) fn deposed() -> Refusal {
     Refusal { reason: Reason::NotLeader, message: "the controller changed during a snapshot".to_owned() }
 }
+
+#[cfg(test)]
+#[path = "snapshot_tests.rs"]
+mod tests;

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::Offset;
 
-use super::Part;
 use crate::catalog::Catalog;
+use crate::snapshot::Part;
 
 /// The default of `storage.metadata_snapshot_bytes`.
 pub const BYTES_DEFAULT: u64 = 256 << 10;

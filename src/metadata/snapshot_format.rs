@@ -44,14 +44,14 @@ pub(crate) trait Field: Sized {
 /// Implements [`Field`] for a struct. The fields after a semicolon are not stored: they get their defaults, and then `finish` runs.
 macro_rules! fields {
     ($type:ty { $($field:ident),* $(; $($derived:ident),*)? } $(, $finish:path)?) => {
-        impl $crate::snapshot::format::Field for $type {
+        impl $crate::snapshot_format::Field for $type {
             fn put(&self, out: &mut Vec<u8>) {
-                $($crate::snapshot::format::Field::put(&self.$field, out);)*
+                $($crate::snapshot_format::Field::put(&self.$field, out);)*
             }
 
             fn take(input: &mut &[u8]) -> Option<Self> {
                 Some(Self {
-                    $($field: $crate::snapshot::format::Field::take(input)?,)*
+                    $($field: $crate::snapshot_format::Field::take(input)?,)*
                     $($($derived: Default::default(),)*)?
                 })$(.map($finish))?
             }
@@ -63,15 +63,15 @@ pub(crate) use fields;
 /// Implements [`Field`] for a type that is stored as another.
 macro_rules! stored_as {
     ($type:ty, $stored:ty, $to:expr, $from:expr) => {
-        impl $crate::snapshot::format::Field for $type {
+        impl $crate::snapshot_format::Field for $type {
             fn put(&self, out: &mut Vec<u8>) {
                 let to: fn(&Self) -> $stored = $to;
-                $crate::snapshot::format::Field::put(&to(self), out);
+                $crate::snapshot_format::Field::put(&to(self), out);
             }
 
             fn take(input: &mut &[u8]) -> Option<Self> {
                 let from: fn($stored) -> Option<Self> = $from;
-                from($crate::snapshot::format::Field::take(input)?)
+                from($crate::snapshot_format::Field::take(input)?)
             }
         }
     };
@@ -156,7 +156,7 @@ macro_rules! maps {
 integers!(u8, u16, u32, u64, i32, i64);
 newtypes!(LeaderEpoch, NodeId, Offset, PartitionIndex, TimestampMs, TopicId);
 archived!(MirrorOptions, MirrorSpec, PartitionStatus, Rate, Recovery, RestoreSource, Resume, Scratch, Site);
-archived!(TierStart, TopicState, super::Header);
+archived!(TierStart, TopicState, crate::snapshot::Header);
 sequences!(BTreeSet: Ord, SortedSet: Ord, Vec, VecDeque);
 maps!(BTreeMap, SortedMap);
 fields!(PartitionId { topic, index });

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use ringmain_wire::crc;
 use ringmain_wire::ids::Offset;
 
-use super::format::{fields, stored_as};
-use super::{Header, Progress};
 use crate::catalog::{Catalog, Record};
 use crate::mirror::MirrorChange;
 use crate::mirror_updates::MirrorUpdate;
+use crate::snapshot::{Header, Progress};
+use crate::snapshot_format::{fields, stored_as};
 use crate::storage::StorageChange;
 
 /// The number of changes of rights within which two histories can be compared.
@@ -19,9 +19,9 @@ const CHECKSUMS_MAX: usize = 16_384;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The size of all records, apart from snapshots.
-    pub(super) logged_bytes: u64,
+    pub(crate) logged_bytes: u64,
     /// What that was after a password or a key was last replaced or deleted.
-    pub(super) secret_replaced_at: u64,
+    pub(crate) secret_replaced_at: u64,
     /// The checksum of the same records.
     checksum: u32,
     /// The number of records that [concern rights](Record::concerns_rights).
@@ -29,7 +29,7 @@ pub struct History {
     /// The checksum after each of the latest of those.
     checksums: VecDeque<u32>,
     /// The latest complete snapshot.
-    pub(super) latest: Option<Header>,
+    pub(crate) latest: Option<Header>,
     progress: Progress,
 }
 

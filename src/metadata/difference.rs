@@ -5,10 +5,10 @@ use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::format::{Field, acl_records, quota_records, user_records};
 use crate::catalog::{Catalog, Record, Topic};
 use crate::mirror_updates::MirrorUpdate;
 use crate::runtime_settings::{Setting, Update};
+use crate::snapshot_format::{Field, acl_records, quota_records, user_records};
 use crate::storage::StorageChange;
 
 const MIRRORS_PART_BYTES: usize = 64 << 10;
