@@ -83,10 +83,9 @@ fn a_backup_that_begins_with_a_snapshot_restores_users_acls_and_mirrors() {
     node.restart(&format!("{EAGER} --tier {tier}"));
     assert_eq!(readers(&node, "payroll"), ["cy"]);
     wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
-    let metrics =
-        || node.http().send("GET", "/metrics", &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"").text();
+    let metrics = || node.http().send("GET", "/metrics", &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"");
     let is_truncated = |line: &str| line.starts_with("ringmain_metadata_log_start{") && !line.ends_with(" 0");
-    wait(|| metrics().lines().any(is_truncated), |&it| it);
+    wait(|| metrics().text().lines().any(is_truncated), |&it| it);
     let restored = Served::start(&format!("--restore {tier}"));
     assert_eq!(readers(&restored, "payroll"), ["cy"]);
     assert_eq!(restored.run("quota list"), node.run("quota list"));
