@@ -26,7 +26,9 @@ fn truncate(cluster: &Cluster, nodes: &[usize]) {
     let clients = Vec::from_iter(nodes.iter().map(|&node| cluster.client(node)));
     let end = clients.iter().map(|client| log_range(client).1).max().unwrap();
     cluster::create(&clients[0], &format!("after-{end}"), 1, 3);
-    clients.iter().for_each(|client| drop(wait(|| log_range(client), |&(start, _)| start > end)));
+    for client in &clients {
+        wait(|| log_range(client), |&(start, _)| start > end);
+    }
 }
 
 #[test]
