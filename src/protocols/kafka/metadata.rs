@@ -405,7 +405,7 @@ mod tests {
         let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
         host.note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
         assert_eq!(brokers_reported(&host, None), [0; 0], "what was created is still to come");
-        host.state.note_current();
+        host.note_current(&mut Vec::new());
         assert_eq!(brokers_reported(&host, None), [1]);
     }
 
@@ -438,7 +438,7 @@ mod tests {
             configs: Vec::new(),
             assignment: None,
         });
-        client.node.shard_mut(0).state.note_current();
+        client.node.shard_mut(0).note_current(&mut Vec::new());
         client.node.pass(Duration::from_secs(1));
         let reply = client.response(connection, 12).expect("all topics are known");
         let response: MetadataResponse<'_> = reply.read();

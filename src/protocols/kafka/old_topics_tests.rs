@@ -62,7 +62,7 @@ fn hear(client: &mut Client, epoch: i32, leader: Option<u32>) {
 /// Lets the node catch up with a controller and then lose contact with it.
 fn lose_controller(client: &mut Client) {
     hear(client, 4, Some(2));
-    client.node.shard_mut(0).state.note_current();
+    client.node.shard_mut(0).note_current(&mut Vec::new());
     client.node.pass(Duration::from_secs(1));
     hear(client, 4, None);
 }
@@ -94,7 +94,7 @@ fn a_node_that_starts_names_a_topic_when_it_knows_that_it_is_still_there() {
     hear(&mut client, 4, Some(2));
     client.node.pass(Duration::from_secs(1));
     assert_eq!(heard(&mut client), None, "what was decided is still to come");
-    client.node.shard_mut(0).state.note_current();
+    client.node.shard_mut(0).note_current(&mut Vec::new());
     client.node.pass(Duration::from_secs(1));
     assert_eq!(heard(&mut client), Some((ErrorCode::None, ORDERS, Some(1))));
 }
@@ -183,6 +183,6 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
         client.send_request(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
     let response: DescribeConfigsResponse<'_> = reply.read();
     assert_eq!(response.results[0].error_code, ErrorCode::LeaderNotAvailable);
-    client.node.shard_mut(0).state.note_current();
+    client.node.shard_mut(0).note_current(&mut Vec::new());
     assert_eq!(reported(&mut client, &named("orders")), known);
 }

@@ -124,7 +124,7 @@ mod tests {
                 epoch: LeaderEpoch(40),
                 leader,
             }]);
-            leader.into_iter().for_each(|_| host.state.note_current());
+            leader.into_iter().for_each(|_| host.note_current(&mut Vec::new()));
         }
         node.pass(Duration::from_millis(200));
     }

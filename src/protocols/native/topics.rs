@@ -483,7 +483,7 @@ mod tests {
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         assert_eq!(reported(&mut node), prompt_leader_resend, "what was created is still to come");
-        node.shard_mut(0).state.note_current();
+        node.shard_mut(0).note_current(&mut Vec::new());
         assert_eq!(reported(&mut node), listed);
         hear(&mut node, None);
         assert_eq!(reported(&mut node), listed, "nobody is heard who has decided anything since");
