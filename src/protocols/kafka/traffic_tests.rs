@@ -60,7 +60,8 @@ fn a_produce_request_fails_once_wherever_its_batches_are_refused() {
     let good = batch(5, &["a"]);
     let mut corrupt = good.clone();
     *corrupt.last_mut().unwrap() ^= 1;
-    let cases: [(i16, &[(&str, i32, &[u8])], u64); 6] = [
+    type Part<'a> = (&'a str, i32, &'a [u8]);
+    let cases: [(i16, &[Part<'_>], u64); 6] = [
         (-1, &[("orders", 0, &good), ("orders", 1, &good)], 0),
         (-1, &[("orders", 0, &corrupt), ("orders", 1, &corrupt)], 1),
         (-1, &[("unknown", 0, &good)], 2),
