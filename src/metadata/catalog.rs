@@ -35,7 +35,7 @@ use super::snapshot_format::fields;
 /// The default replication factor, if the cluster has that many nodes.
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
-/// The maximum number of deleted topics that are remembered.
+/// The maximum number of deleted topics that are remembered, and of deleted super users.
 const DELETED_MAX: usize = 1_000;
 
 /// A topic.
@@ -204,6 +204,8 @@ pub struct Catalog {
     pub(super) members: Vec<ReplicaId>,
     pub(super) layout: Layout,
     pub(super) users: Users,
+    /// The most recently deleted super users, whom `--super-user` must not bring back in a restore. Oldest first.
+    pub(super) deleted_super_users: VecDeque<String>,
     pub(super) permissions: Permissions,
     quotas: Quotas,
     auth: AuthSettings,
@@ -219,7 +221,7 @@ pub struct Catalog {
 
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
-    users, permissions, quotas, auth, overrides, storage, restores, level, history; loader
+    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history; loader
 });
 
 impl Catalog {
@@ -415,7 +417,16 @@ impl Catalog {
                     topic.configure_groups(configs);
                 }
             }
-            Record::SetUser { name, user, secret } => self.users.set(name, user, secret),
+            Record::SetUser { name, user, secret } => {
+                let (deleted, before) = (&mut self.deleted_super_users, self.users.get(name));
+                deleted.retain(|other| other != name);
+                // A restore repeats deletions without their users.
+                if user.is_gone() && before.is_none_or(|it| it.is_super) {
+                    deleted.drain(..deleted.len().saturating_sub(DELETED_MAX - 1));
+                    deleted.push_back(name.clone());
+                }
+                self.users.set(name, user, secret);
+            }
             Record::AlterAcls(alter) => {
                 self.permissions.alter(alter);
                 self.storage.mirrors.handle_altered_acls(alter);

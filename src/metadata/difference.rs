@@ -1,6 +1,7 @@
 //! Derives records from catalogs, for those who act on changes and cannot read the original ones.
 
 use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
+use ringmain_access::users::User;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::native::messages::ConfigEntry;
@@ -97,6 +98,9 @@ impl Catalog {
     pub fn restore_records(&self) -> Vec<Record> {
         let mut records = user_records(&self.users);
         records.retain(|it| !matches!(it, Record::SetUser { user, .. } if user.is_gone()));
+        let secret = self.users.secret_with(&[]);
+        let delete = |name| Record::SetUser { name, user: User::default(), secret: secret.clone() };
+        records.extend(self.deleted_super_users.iter().cloned().map(delete));
         records.extend(acl_records(&self.permissions).into_iter().chain(quota_records(self.quotas())));
         let mut mirrors = self.mirrors().clone();
         mirrors.by_name.values_mut().for_each(|mirror| mirror.is_paused = !mirror.is_disconnected);

@@ -63,6 +63,16 @@ impl History {
         self.latest.map(|header| header.offset)
     }
 
+    /// Returns the offset of the latest snapshot that was begun.
+    pub fn begun_snapshot(&self) -> Option<Offset> {
+        self.progress.0.map(|(header, _)| header.offset)
+    }
+
+    /// Returns whether this history has had so many changes of rights beyond those of `earlier` that they cannot be compared.
+    pub fn is_far_ahead_of(&self, earlier: &Self) -> bool {
+        self.changes > earlier.changes && self.checksum_after(earlier.changes).is_none()
+    }
+
     fn checksum_after(&self, changes: u64) -> Option<u32> {
         let age = usize::try_from(self.changes.checked_sub(changes)?).ok()?;
         if changes == 0 { Some(0) } else { self.checksums.iter().nth_back(age).copied() }

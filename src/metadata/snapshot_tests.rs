@@ -63,6 +63,7 @@ fn history() -> Vec<Record> {
         Record::Settings(vec![Update::new(None, "topics.encryption", Some("on")).unwrap()]),
         Record::Layout(LayoutChange::Move { moves, throttle: Some(5), is_planned: false }),
         Record::Storage(StorageChange::Mirror(mirror.into())),
+        Record::Hosts(vec![(NodeId(1), Some("east-1".to_owned()))]),
     ]
 }
 
@@ -119,6 +120,10 @@ fn histories_are_compared_without_their_records() {
     let much_later = with(&vec![trash(1); 20_000]);
     assert!(!much_later.history().continues(shared.history()));
     assert_eq!(much_later.history().shared_changes(one.history()), None);
+    let is_far_ahead = |own: &Catalog, other: &Catalog| own.history().is_far_ahead_of(other.history());
+    assert!(
+        is_far_ahead(&much_later, &one) && !is_far_ahead(&one, &much_later) && !is_far_ahead(&one, &shared)
+    );
 }
 
 #[test]

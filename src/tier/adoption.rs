@@ -58,7 +58,11 @@ pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Re
         return Ok(());
     }
     let (later, own) = (read_later_log(service, &bucket).await?, read_own_log(service).await?);
-    let is_continued = |later: &Log| own.catalog().history().continues(later.catalog().history());
+    let is_continued = |later: &Log| {
+        let (own, later) = (own.catalog(), later.catalog());
+        own.history().continues(later.history())
+            || has_lost_disk && own.history().is_far_ahead_of(later.history())
+    };
     if !bucket.is_ahead() && later.as_ref().map_or(has_lost_disk, is_continued) {
         return Ok(());
     }

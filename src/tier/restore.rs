@@ -19,7 +19,7 @@ use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
 use ringmain_service::rpc::{self, Rpc};
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::storage::BackupReport;
@@ -217,8 +217,10 @@ async fn drive_cluster_restore(
         overrides.filter_map(|it| Update::new(None, &it.key, it.value.as_deref()).ok()).collect();
     let settings = (!overrides.is_empty()).then_some(overrides);
     changes.extend(settings.clone().map(Record::Settings));
-    let is_replaced = |name: &&str| service.node.catalog().users().get(name).is_some();
-    let replaced = Vec::from_iter(catalog.users().iter().map(|(name, _)| name).filter(is_replaced));
+    let replaced = SortedSet::from_iter(changes.iter().filter_map(|change| match change {
+        Record::SetUser { name, .. } => service.node.catalog().users().get(name).map(|_| name),
+        _ => None,
+    }));
     for change in &changes {
         service.submit(StorageChange::Replay(change.encode())).await?;
     }
@@ -229,8 +231,11 @@ async fn drive_cluster_restore(
         service.submit_restore(RestoreChange::RememberReusedNames(topics.to_vec())).await?;
     }
     for name in replaced {
-        Description::new(format!("user {name:?} replaced by that of the backup"))
-            .log_as("(restore)", "changed");
+        let state = catalog
+            .users()
+            .get(name)
+            .map_or("deleted, as in the backup", |_| "replaced by that of the backup");
+        Description::new(format!("user {name:?} {state}")).log_as("(restore)", "changed");
     }
     let (users, acls) = (catalog.users().count(), catalog.permissions().count());
     Description::new(format!("{users} users and {acls} ACLs restored from the backup of {time}"))

@@ -11,6 +11,8 @@ pub struct PartitionLimits {
     pub segment_bytes: u64,
     /// Age in milliseconds at which a segment is closed (`segment.ms`).
     pub segment_ms: u64,
+    /// An offset at which a new segment begins, so that the records before it can be deleted.
+    pub roll_at: Option<Offset>,
     /// Age in milliseconds at which records may be deleted (`retention.ms`); `None` keeps them forever.
     pub retention_ms: Option<u64>,
     /// Total segment size in bytes above which the oldest segments may be deleted (`retention.bytes`); `None` is no limit.
@@ -90,6 +92,7 @@ impl Default for PartitionLimits {
         Self {
             segment_bytes: 1 << 30,
             segment_ms: 7 * 24 * 60 * 60 * 1000,
+            roll_at: None,
             retention_ms: None,
             retention_bytes: None,
             flush: None,

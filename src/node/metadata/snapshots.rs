@@ -18,9 +18,6 @@ use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 
-/// Only whole segments are deleted.
-const SEGMENT_BYTES: u64 = 64 << 10;
-
 /// On shard 0: truncates the metadata log, and has the controller log the next part of a snapshot.
 pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
     const ID: PartitionId = PartitionId::METADATA;
@@ -36,6 +33,9 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
         && !state.store.lacks_disk_space()
         && state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.full_disks().is_empty());
     let Some(controller) = &mut state.controller else { return };
+    // Only whole segments are deleted.
+    let roll_at = state.catalog.history().begun_snapshot();
+    state.store.set_limits(ID, PartitionLimits { roll_at, ..PartitionLimits::default() });
     if !may_write {
         controller.snapshots.abandon();
     }
@@ -47,9 +47,6 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
         && !state.tier_port().is_some_and(|port| port.is_pinned_below(ID, offset))
         && (!is_replicated || state.store.log_committed(ID))
     {
-        state
-            .store
-            .set_limits(ID, PartitionLimits { segment_bytes: SEGMENT_BYTES, ..PartitionLimits::default() });
         // This fails only while the log is closing, and the next run repeats it.
         let _ = state.store.move_log_start(ID, offset, None);
     }

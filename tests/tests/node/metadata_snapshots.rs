@@ -118,3 +118,18 @@ fn a_later_denial_is_adopted_from_a_snapshot() {
     .unwrap();
     assert_eq!(readers(&node, "payroll"), ["bob"]);
 }
+
+#[test]
+fn a_restore_deletes_a_first_user_that_the_backed_up_cluster_had_deleted() {
+    let bucket = directory();
+    let tier = format!("file://{}", bucket.path().display());
+    let node = Served::start(&format!("{EAGER} --tier {tier}"));
+    node.run("user create ann --password-file password --super");
+    node.run_as("ann", "user delete root").unwrap();
+    wait(|| node.run_as("ann", "backup now"), Result::is_ok).unwrap();
+    let mut restored = Served::start("");
+    restored.signal(Signal::STOP);
+    std::fs::remove_dir_all(restored.files.path().join("data")).unwrap();
+    restored.restart(&format!("--restore {tier}"));
+    assert!(!wait(|| restored.run_as("ann", "user list"), Result::is_ok).unwrap().contains("root"));
+}

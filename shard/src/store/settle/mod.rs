@@ -375,16 +375,17 @@ impl Store {
             let age_ms = now.wall.get().saturating_sub(open.created.get());
             let is_full = open.bytes + first.bytes.len() as u64 > here.limits.segment_bytes;
             let is_old = u64::try_from(age_ms).is_ok_and(|age_ms| age_ms > here.limits.segment_ms);
-            if is_full || is_old || open.end != first.base_offset {
+            if is_full || is_old || open.end != first.base_offset || here.limits.roll_at == Some(open.end) {
                 self.close_open_segment(id);
             }
         }
         let here = resident(&mut self.partition_entries, slot);
         let partition = &here.partition;
         let mut segment_bytes = partition.segments().open().map_or(0, |open| open.bytes);
+        let roll_at = here.limits.roll_at.filter(|&offset| offset != first.base_offset);
         let fitting = run.iter().take_while(|batch| {
             segment_bytes += batch.bytes.len() as u64;
-            segment_bytes <= here.limits.segment_bytes
+            segment_bytes <= here.limits.segment_bytes && roll_at != Some(batch.base_offset)
         });
         let run = &run[..fitting.count().max(1)];
         let open = partition.segments().open().copied().zip(here.open_index.clone());

@@ -16,3 +16,18 @@ pub(super) fn flush_config() -> SegmentFlushConfig {
         ..SegmentFlushConfig::within(0, 0)
     }
 }
+
+#[test]
+fn a_new_segment_begins_at_the_given_offset() {
+    for offset in [1, 17, 18, 19].map(Offset) {
+        let (mut node, id) = (Node::new(flush_config(), 7), partition_id(0, 0));
+        node.store.create(id);
+        node.store.set_limits(id, PartitionLimits { roll_at: Some(offset), ..PartitionLimits::default() });
+        while node.store.partition(id).unwrap().flushed_end() <= offset {
+            node.produce(id, 1, 1_000).unwrap();
+            node.rest(1);
+        }
+        let segments = node.store.partition(id).unwrap().segments().extents();
+        assert_eq!(Vec::from_iter(segments.iter().map(|segment| segment.base)), [Offset::ZERO, offset]);
+    }
+}
