@@ -177,10 +177,39 @@ pub fn adopt(own: &Log, later: &Log) -> Option<Adoption> {
         branch.replay(&later.records);
         branch
     };
-    let own = Branch::new(base, own_records);
-    let stopped = own.catalog.topics().filter(|topic| is_plaintext_predecessor(&own, &later, topic));
+    Some(merge(&Branch::new(base, own_records), &later))
+}
+
+/// Stands in for [`adopt`] if it is unknown which log has made which change. Takes the restrictions of `later` and none of its grants, and
+/// [closes all topics](close_topics). That alone would not stop a deleted super user, or anybody during an ACL trial.
+pub fn adopt_restrictions(own: &Log, later: &Log, at: TimestampMs) -> Adoption {
+    let (base, catalog) = (own.catalog(), later.catalog());
+    let mut skipped = base.changes_upto(&catalog);
+    skipped.retain_mut(|record| match record {
+        // The later super users may be the only ones left.
+        Record::SetUser { name, user, .. } => {
+            base.users.get(name).is_some() || user.is_super && !base.deleted_super_users.contains(name)
+        }
+        Record::AlterAcls(alter) => {
+            alter.add.retain(|acl| !acl.is_allowed);
+            alter.remove.retain(|acl| acl.is_allowed);
+            alter.trial = alter.trial.filter(|is_on| !is_on);
+            true
+        }
+        Record::AlterTopic { .. } => false,
+        _ => true,
+    });
+    let later = Branch { catalog, deleted: SortedSet::new(), ..Branch::new(base.clone(), &skipped) };
+    let mut adoption = merge(&Branch::new(base, &[]), &later);
+    let records = [&own.records[..], &adoption.changes].concat();
+    adoption.changes.extend(close_topics(&Log { snapshot: own.snapshot.clone(), records }, at));
+    adoption
+}
+
+fn merge(own: &Branch<'_>, later: &Branch<'_>) -> Adoption {
+    let stopped = own.catalog.topics().filter(|topic| is_plaintext_predecessor(own, later, topic));
     let plaintext_predecessors = stopped.map(|topic| topic.name.clone()).collect();
-    Some(Adoption { changes: missing_changes(&own, &later), plaintext_predecessors })
+    Adoption { changes: missing_changes(own, later), plaintext_predecessors }
 }
 
 fn is_plaintext_predecessor(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> bool {

@@ -1,7 +1,7 @@
 //! Repeats the [changes of a later history](ringmain_metadata::adoption) before any of its records can be read.
 
 use futures_util::lock::Mutex;
-use ringmain_metadata::adoption::{Adoption, adopt, close_topics};
+use ringmain_metadata::adoption::{Adoption, adopt, adopt_restrictions, close_topics};
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, Record, Topic};
 use ringmain_metadata::config::originals::PURGED_SUFFIX;
@@ -66,10 +66,13 @@ pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Re
     if !bucket.is_ahead() && later.as_ref().map_or(has_lost_disk, is_continued) {
         return Ok(());
     }
-    let adoption = later.and_then(|later| adopt(&own, &later));
+    let adoption = later.as_ref().and_then(|later| adopt(&own, later));
     let is_known = adoption.is_some();
     // The records would otherwise have to be given up.
-    let closed = || Adoption { changes: close_topics(&own, at), ..Adoption::default() };
+    let closed = || match &later {
+        Some(later) => adopt_restrictions(&own, later, at),
+        None => Adoption { changes: close_topics(&own, at), ..Adoption::default() },
+    };
     let Adoption { changes, plaintext_predecessors: stopped } = adoption.unwrap_or_else(closed);
     for change in changes {
         let adoption = RestoreChange::Adopt(change.encode());
@@ -88,9 +91,13 @@ pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Re
         tracing::warn!(
             "users, ACLs and topic settings have the changes up to the backup of {time}; repeat those that were made after it"
         );
+    } else if later.is_some() {
+        tracing::error!(
+            "the later backup of {time} no longer shows what has changed, so only its users and restrictions apply; repeat its grants and topic settings, and this cluster's own changes of users and grants"
+        );
     } else {
         tracing::error!(
-            "the later backup of {time} has lost its metadata, or no longer shows what has changed; repeat later changes of users, ACLs and topic settings"
+            "the later backup of {time} has lost its metadata; repeat later changes of users, ACLs, the ACL trial, and the settings of topics and the cluster"
         );
     }
     let is_closed = |topic: &&Topic| topic.originals().any(|name| name.ends_with(PURGED_SUFFIX));

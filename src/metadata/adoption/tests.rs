@@ -4,6 +4,7 @@ use ringmain_access::permissions::{Kind, Operation};
 use ringmain_access::users::{Secret, User};
 use ringmain_wire::ids::{Offset, ProducerId};
 use ringmain_wire::native::mirror::MirrorSpec;
+use ringmain_wire::scram::{Credentials, Mechanism};
 
 use super::*;
 use crate::level::Level;
@@ -208,4 +209,46 @@ fn a_later_history_is_adopted_from_its_snapshot() {
         panic!("a denial may have been added and removed")
     };
     assert!(configs.iter().any(|entry| entry.value.ends_with(PURGED_SUFFIX)));
+}
+
+#[test]
+fn histories_that_cannot_be_compared_keep_the_restrictions_of_both() {
+    let credentials = Credentials::of_password(Mechanism::Sha256, "pencil", b"salt".to_vec(), 1).unwrap();
+    let user = |name: &str, exists: bool| {
+        let logins = exists.then(|| (Mechanism::Sha256, credentials.clone())).into_iter().collect();
+        Record::SetUser {
+            name: name.to_owned(),
+            user: User { is_super: exists, logins },
+            secret: Secret::default(),
+        }
+    };
+    let trial = |is_on| Record::AlterAcls(AlterAcls { trial: Some(is_on), ..AlterAcls::default() });
+    let set = |key, value| Record::Settings(vec![Update::new(None, key, Some(value)).unwrap()]);
+    let grants = ["a", "b", "c"].map(|name| acl(name, true));
+    let shared = [
+        created(),
+        user("ann", true),
+        user("bob", true),
+        alter(&grants, &[]),
+        trial(true),
+        set("security.acl_inheritance", "off"),
+    ];
+    let own = truncated(&[&shared[..], &[user("ann", false), alter(&[], &grants[..1])]].concat());
+    let later = [
+        user("cy", true),
+        user("bob", false),
+        alter(&[], &grants[1..2]),
+        trial(false),
+        set("security.acl_inheritance", "on"),
+        set("topics.encryption", "on"),
+        Record::AlterTopic { id: ORDERS, configs: configs("acl.inherit.from=pay") },
+    ];
+    let records = adopt_restrictions(&own, &log(&[&shared[..], &later].concat()), TimestampMs(1)).changes;
+    let catalog = Log { records, ..own }.catalog();
+    assert_eq!(Vec::from_iter(catalog.users().iter().map(|(name, _)| name)), ["cy"]);
+    assert_eq!(Vec::from_iter(catalog.permissions().iter()), [&grants[2]]);
+    assert_eq!(catalog.permissions().trial(), Some(false));
+    assert!(catalog.inherits_acls() && catalog.encrypts_new_topics());
+    let originals = Vec::from_iter(catalog.by_id(ORDERS).unwrap().originals());
+    assert!(originals.contains(&"pay") && originals.iter().any(|name| name.ends_with(PURGED_SUFFIX)));
 }

@@ -27,9 +27,11 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
         (log.log_start_logged(), log.high_watermark(), log.is_replicated());
     let applied =
         state.cluster.as_ref().filter(|_| is_replicated).map_or(committed, |cluster| cluster.applied);
-    // The last space of a disk is for deletions.
     let may_write = state.is_controller()
         && state.metadata_level() >= Level::SNAPSHOTS
+        // Adopting a later history needs the records since the two diverged.
+        && !state.tier_port().is_some_and(|port| port.may_have_older_metadata())
+        // The last space of a disk is for deletions.
         && !state.store.lacks_disk_space()
         && state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.full_disks().is_empty());
     let Some(controller) = &mut state.controller else { return };

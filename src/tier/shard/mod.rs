@@ -95,6 +95,11 @@ impl ShardPort {
         self.progress.get(&id).and_then(|progress| progress.pin).is_some_and(|pin| pin.offset < offset)
     }
 
+    /// Returns whether the bucket may have a later history of the metadata than this cluster.
+    pub fn may_have_older_metadata(&self) -> bool {
+        self.metadata_age != MetadataAge::Current
+    }
+
     /// Returns the first offset of a partition that is not in the bucket, if it is known.
     pub fn uploaded_end(&self, id: PartitionId) -> Option<Offset> {
         self.progress.get(&id)?.uploaded_end

@@ -110,6 +110,9 @@ fn a_later_denial_is_adopted_from_a_snapshot() {
     let [data, earlier] = ["data", "earlier"].map(|name| node.files.path().join(name));
     std::fs::rename(&data, node.files.path().join("later")).unwrap();
     std::fs::rename(earlier, data).unwrap();
+    // A snapshot of these changes would hide where the histories diverged.
+    node.restart(&flags);
+    node.run("topic create own\ntopic create more\ntopic delete more");
     node.restart(&format!("{flags} --adopt-later-records"));
     wait(
         || node.run_as("root", "topic consume payroll -e"),
