@@ -227,7 +227,7 @@ impl Follower {
 
     /// Returns an append with new entries or offsets. Also returns `None` if too much is unacknowledged or the entries are not in memory.
     pub(super) fn poll_update(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
-        if self.unacked_bytes >= UNACKED_BYTES_MAX || self.lags.is_some() {
+        if self.is_window_full(partition.id(), UNACKED_BYTES_MAX) || self.lags.is_some() {
             return None;
         }
         let Some((entries, end, bytes)) = entries_after_position(partition, self.next) else {
@@ -281,8 +281,13 @@ impl Follower {
     }
 
     /// Returns whether more may be read from segments for this follower.
-    pub(super) const fn can_read_more_chunks(&self) -> bool {
-        self.unacked_bytes < CATCH_UP_UNACKED_BYTES_MAX
+    pub(super) fn can_read_more_chunks(&self, id: PartitionId) -> bool {
+        !self.is_window_full(id, CATCH_UP_UNACKED_BYTES_MAX)
+    }
+
+    /// A node acknowledges a snapshot of the metadata only when it has all of it, so only the connection limits that log.
+    fn is_window_full(&self, id: PartitionId, bytes_max: usize) -> bool {
+        self.unacked_bytes >= bytes_max && id != PartitionId::METADATA
     }
 
     /// Returns whether nothing more may be sent until it confirms its restart.

@@ -286,7 +286,7 @@ impl Replicas {
             }
             let is_throttled = is_move_target && !self.throttle.is_free(now);
             follower.was_sent_all &= !is_throttled;
-            let may_read = is_reachable && !is_throttled && follower.can_read_more_chunks();
+            let may_read = is_reachable && !is_throttled && follower.can_read_more_chunks(id);
             match follower.lags.filter(|_| may_read) {
                 Some(Lag::Segment) if follower.next.offset >= partition.log_start() => {
                     lagging.push((follower.id, follower.round, Some(follower.next)));

@@ -14,12 +14,12 @@ fn reads_for_a_replica_on_a_slow_disk_do_not_outpace_its_writes() {
     let at = |offset| Position { epoch: LeaderEpoch(1), offset: Offset(offset) };
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     for piece in 1..=8 {
-        assert!(follower.can_read_more_chunks(), "piece {piece}");
+        assert!(follower.can_read_more_chunks(PartitionId::default()), "piece {piece}");
         follower.handle_sent(Mono(0), at(piece), 128 << 10);
     }
-    assert!(!follower.can_read_more_chunks());
+    assert!(!follower.can_read_more_chunks(PartitionId::default()));
     follower.handle_durable(Mono(0), LeaderEpoch(1), at(1), Offset(100));
-    assert!(follower.can_read_more_chunks());
+    assert!(follower.can_read_more_chunks(PartitionId::default()));
 }
 
 #[test]

@@ -22,9 +22,14 @@ pub struct Message<B = Bytes> {
     pub body: Body<B>,
 }
 
-impl Message {
+impl<B: AsRef<[u8]>> Message<B> {
     /// Returns the message as its receiver gets it.
     pub fn as_received(&self) -> Message<&[u8]> {
+        self.map(|batch| batch)
+    }
+
+    /// Returns the message with its batches converted.
+    pub fn map<'a, C>(&'a self, convert: impl Fn(&'a [u8]) -> C) -> Message<C> {
         let body = match self.body {
             Body::Append(Append {
                 round,
@@ -38,7 +43,7 @@ impl Message {
                     Entry::EpochStart { epoch, voters } => {
                         Entry::EpochStart { epoch: *epoch, voters: voters.clone() }
                     }
-                    Entry::Batch(batch) => Entry::Batch(&**batch),
+                    Entry::Batch(batch) => Entry::Batch(convert(batch.as_ref())),
                 });
                 let entries = entries.collect();
                 Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto })

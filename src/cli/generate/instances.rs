@@ -247,7 +247,11 @@ fn message(instances: &[Instance]) -> String {
         table.row(names.map(|name| settings.get(name).map_or("off", String::as_str).to_owned()).into());
     }
     let units: Vec<&str> = instances.iter().map(|instance| instance.unit.as_str()).collect();
-    format!("{}\nsystemctl daemon-reload\nsystemctl enable --now {}\n", table.render(), units.join(" "))
+    format!(
+        "{}\nsystemctl daemon-reload\nsystemctl enable --now --no-block {}\n",
+        table.render(),
+        units.join(" ")
+    )
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! controller.
 //!
 //! Reading order: this file (per-iteration work), `replication` (replica messages), `founding`, `metadata` (applying decisions on
-//! every node), `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
+//! every node), `snapshot_transfer`, `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
 //! partitions that another node leads), `echoes` (whether that node receives them), `remote_reads` (records without a local replica),
 //! `watermarks` (readers at the end of a replica), `clients` (clients that connect to leaders), `listing` (requests for all topics),
 //! `lease` and `grants` (whether the local metadata is current), `metadata_freshness` and `fence` (what is served while it is not), `auth` (the
@@ -45,6 +45,7 @@ mod replication;
 mod replication_frames;
 pub(crate) mod rollout;
 pub mod shard_status;
+mod snapshot_transfer;
 mod stale_directory;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -132,6 +133,7 @@ pub struct Cluster {
     pub(crate) applied: Offset,
     /// On shard 0: the WAL records that the metadata below this offset is committed.
     logged: Offset,
+    snapshot_transfer: snapshot_transfer::SnapshotTransfer,
     /// An automatic change is in the metadata log and not applied yet.
     is_changing: bool,
     /// Decisions of another node's controller that wait for their metadata to arrive.
@@ -176,6 +178,7 @@ impl Cluster {
             loss_due: None,
             applied: Offset::ZERO,
             logged: Offset::ZERO,
+            snapshot_transfer: snapshot_transfer::SnapshotTransfer::default(),
             is_changing: false,
             decided: Vec::new(),
             now: Mono::default(),

@@ -79,6 +79,18 @@ impl ShardHost {
             return;
         }
         let Some(cluster) = &mut self.state.cluster else { return };
+        if message.partition == PartitionId::METADATA {
+            let Some(held) = cluster.snapshot_transfer.handle(message) else { return };
+            for message in held {
+                cluster.replicas.handle_message(
+                    now,
+                    from,
+                    &message.as_received(),
+                    &mut self.state.store,
+                    effects,
+                );
+            }
+        }
         cluster.replicas.handle_message(now, from, message, &mut self.state.store, effects);
     }
 }
