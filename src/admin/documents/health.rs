@@ -34,7 +34,7 @@ responses! {
         /// Descriptions of the lag of each mirror, in records and seconds.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         mirrors: Vec<String>,
-        /// Descriptions of settings that some clients will fail on. A node that has no such clients works, so it stays healthy.
+        /// Descriptions of settings that some clients will fail on, and of replicas that would fail together. The node works, so it stays healthy.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         warnings: Vec<String>,
     }
@@ -86,7 +86,10 @@ impl HealthDocument {
             under_way: Vec::new(),
             hot: Vec::new(),
             mirrors: Vec::new(),
-            warnings: missing_hosts(stats).chain(mismatched_tokens(stats)).collect(),
+            warnings: missing_hosts(stats)
+                .chain(mismatched_tokens(stats))
+                .chain(shared_hosts(stats))
+                .collect(),
         }
     }
 }
@@ -138,6 +141,16 @@ fn mismatched_tokens(stats: &StatsResponse) -> Option<String> {
     (has("tokens_mismatched_total") && !has("tokens_accepted_total")).then(|| {
         "every token of the identity provider has been refused so far; the audit log says why".to_owned()
     })
+}
+
+/// Warns of replicas that would fail together.
+fn shared_hosts(stats: &StatsResponse) -> Option<String> {
+    let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+    let count = counters.find(|it| it.name == "partitions_sharing_hosts" && it.value > 0)?.value;
+    Some(format!(
+        "replicas share a host in {}; spread them with `ringmain cluster balance` before you stop a host",
+        counted(count, "partition")
+    ))
 }
 
 /// Describes the advertised hosts that the node's certificate lacks.

@@ -269,6 +269,11 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "tier_resuming_partitions",
         "Partitions that are closed until they have their records back from the bucket.",
     ),
+    (
+        "partitions_sharing_hosts",
+        "partitions_sharing_hosts",
+        "Partitions with several replicas on one host while another host has none.",
+    ),
     ("metadata_log_start", "metadata_log_start", "Offset of the snapshot that the metadata log begins with."),
     ("metadata_log_end", "metadata_log_end", "Offset of the next record of the metadata log."),
     (

@@ -154,6 +154,23 @@ impl Layout {
 }
 
 impl Catalog {
+    /// Returns the number of partitions with several replicas on one host, although another host has none.
+    #[doc(hidden)]
+    pub fn partitions_sharing_hosts(&self) -> usize {
+        if self.layout.hosts.is_empty() {
+            return 0;
+        }
+        let hosts = |nodes: &[NodeId]| {
+            let mut hosts = Vec::from_iter(nodes.iter().map(|&node| self.layout.host(node).ok_or(node)));
+            hosts.sort_unstable();
+            hosts.dedup();
+            hosts.len()
+        };
+        let all = hosts(&Vec::from_iter(self.members.iter().map(|member| member.node)));
+        let replicas = self.topics().flat_map(|topic| topic.partition_ids()).map(|id| self.replicas(id));
+        replicas.filter(|nodes| hosts(nodes) < nodes.len().min(all)).count()
+    }
+
     /// Returns whether the metadata records the placement of nodes and partitions. Until it does, both are derived from how the cluster was
     /// founded.
     pub fn has_layout(&self) -> bool {

@@ -520,4 +520,9 @@ fn nodes_of_one_host_share_no_partition_and_commands_name_their_hosts() {
     assert!(placed.iter().all(|replicas| replicas.contains(&NodeId(4))), "{placed:?}");
     let balance = wait(|| nodes.run(0, "cluster balance --measure 0"), Result::is_ok).unwrap();
     assert_eq!(hosts_in(&balance["nodes"]), json!(hosts));
+
+    let warnings = || wait(|| nodes.run(0, "cluster health"), Result::is_ok).unwrap()["warnings"].to_string();
+    assert_eq!(warnings(), "null");
+    nodes.run(0, "topic create crowded --replica-assignment 1:2,1:4").unwrap();
+    assert!(warnings().contains("replicas share a host in 1 partition;"));
 }
