@@ -235,7 +235,7 @@ mod tests {
             neighbours += 1;
             let seconds = HOT_SAMPLE_INTERVAL.as_secs_f64();
             windows.update(now, &loads.0, (work, seconds), appended.unsigned_abs() + neighbours);
-            loads.fade(now, seconds, work);
+            loads.fade(now, seconds, 1, work);
         }
         (f64::from(busy_steps) * STEP.as_secs_f64(), longest)
     }

@@ -276,7 +276,7 @@ fn producer_ids_are_never_handed_out_twice() {
 #[test]
 fn topic_ids_differ_and_are_version_4_uuids() {
     let mut controller = Controller::new(3);
-    let ids: SortedSet<_> = (0..1000).map(|_| controller.make_topic_id()).collect();
+    let ids: SortedSet<_> = (0..1000).map(|_| controller.topic_ids.generate()).collect();
     assert_eq!(ids.len(), 1000);
     assert!(ids.iter().all(|id| id.0[6] >> 4 == 4 && id.0[8] >> 6 == 2));
 }

@@ -4,13 +4,14 @@ use core::time::Duration;
 
 use ringmain_access::permissions::{Acl, AlterAcls};
 use ringmain_access::quotas::{AlterQuota, Entity};
+use ringmain_access::scram::Credentials;
 use ringmain_access::users::{Secret, User};
 use ringmain_shard::time::Mono;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::MirrorSpec;
-use ringmain_wire::scram::{Credentials, Mechanism};
+use ringmain_wire::scram::Mechanism;
 
 use super::*;
 use crate::layout::{LayoutChange, Move};

@@ -1,10 +1,11 @@
 //! Tests of the adoption of a later history.
 
 use ringmain_access::permissions::{Kind, Operation};
+use ringmain_access::scram::Credentials;
 use ringmain_access::users::{Secret, User};
 use ringmain_wire::ids::{Offset, ProducerId};
 use ringmain_wire::native::mirror::MirrorSpec;
-use ringmain_wire::scram::{Credentials, Mechanism};
+use ringmain_wire::scram::Mechanism;
 
 use super::*;
 use crate::level::Level;
