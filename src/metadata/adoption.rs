@@ -185,14 +185,19 @@ pub fn adopt(own: &Log, later: &Log) -> Option<Adoption> {
 pub fn adopt_restrictions(own: &Log, later: &Log, at: TimestampMs) -> Adoption {
     let (base, catalog) = (own.catalog(), later.catalog());
     let mut skipped = base.changes_upto(&catalog);
+    // The membership of a role that has only denials is a restriction.
+    let grants = base.permissions.iter().chain(catalog.permissions.iter());
+    let grants = grants.filter(|acl| acl.is_allowed && acl.membership().is_none());
+    let grantees = SortedSet::from_iter(grants.map(|acl| acl.principal.clone()));
+    let is_grant = |acl: &Acl| acl.is_allowed && grantees.contains(&acl.principal);
     skipped.retain_mut(|record| match record {
         // The later super users may be the only ones left.
         Record::SetUser { name, user, .. } => {
             base.users.get(name).is_some() || user.is_super && !base.deleted_super_users.contains(name)
         }
         Record::AlterAcls(alter) => {
-            alter.add.retain(|acl| !acl.is_allowed);
-            alter.remove.retain(|acl| acl.is_allowed);
+            alter.add.retain(|acl| !is_grant(acl));
+            alter.remove.retain(is_grant);
             alter.trial = alter.trial.filter(|is_on| !is_on);
             true
         }

@@ -238,7 +238,7 @@ fn histories_that_cannot_be_compared_keep_the_restrictions_of_both() {
     let later = [
         user("cy", true),
         user("bob", false),
-        alter(&[], &grants[1..2]),
+        alter(&[Acl::of_membership("barred", "cy")], &grants[1..2]),
         trial(false),
         set("security.acl_inheritance", "on"),
         set("topics.encryption", "on"),
@@ -247,7 +247,8 @@ fn histories_that_cannot_be_compared_keep_the_restrictions_of_both() {
     let records = adopt_restrictions(&own, &log(&[&shared[..], &later].concat()), TimestampMs(1)).changes;
     let catalog = Log { records, ..own }.catalog();
     assert_eq!(Vec::from_iter(catalog.users().iter().map(|(name, _)| name)), ["cy"]);
-    assert_eq!(Vec::from_iter(catalog.permissions().iter()), [&grants[2]]);
+    assert_eq!(grants.map(|grant| catalog.permissions().has(&grant)), [false, false, true]);
+    assert!(catalog.permissions().has(&Acl::of_membership("barred", "cy")));
     assert_eq!(catalog.permissions().trial(), Some(false));
     assert!(catalog.inherits_acls() && catalog.encrypts_new_topics());
     let originals = Vec::from_iter(catalog.by_id(ORDERS).unwrap().originals());

@@ -167,7 +167,10 @@ impl Catalog {
             hosts.len()
         };
         let all = hosts(&Vec::from_iter(self.members.iter().map(|member| member.node)));
-        let replicas = self.topics().flat_map(|topic| topic.partition_ids()).map(|id| self.replicas(id));
+        let replicas = self
+            .topics()
+            .flat_map(|topic| topic.partition_ids())
+            .map(|id| self.placed(id).map_or_else(|| self.replicas(id), Placed::nodes_before_move));
         replicas.filter(|nodes| hosts(nodes) < nodes.len().min(all)).count()
     }
 

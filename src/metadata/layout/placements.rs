@@ -181,6 +181,11 @@ impl Placements {
 }
 
 impl Placed {
+    /// Returns the nodes that have the partition until its move, if any, has ended.
+    pub(super) fn nodes_before_move(&self) -> Vec<NodeId> {
+        self.settled.iter().map(|it| it.node).collect()
+    }
+
     /// Returns the layout edition that last changed anything about the partition.
     pub const fn edition(&self) -> u64 {
         self.edition
