@@ -22,12 +22,14 @@ pub struct Message<B = Bytes> {
     pub body: Body<B>,
 }
 
-impl<B: AsRef<[u8]>> Message<B> {
+impl Message {
     /// Returns the message as its receiver gets it.
     pub fn as_received(&self) -> Message<&[u8]> {
         self.map(|batch| batch)
     }
+}
 
+impl<B: AsRef<[u8]>> Message<B> {
     /// Returns the message with its batches converted.
     pub fn map<'a, C>(&'a self, convert: impl Fn(&'a [u8]) -> C) -> Message<C> {
         let body = match self.body {
