@@ -124,13 +124,15 @@ impl FetchSession {
         is_read && self.fetching.is_some()
     }
 
-    /// Begins a fetch, and returns its parts. `watch` has the owner watch the partition in a slot, unless that is known to have changed.
+    /// Begins a fetch, and sets its `parts`. `watch` has the owner watch the partition in a slot, unless that is known to have changed.
     pub(super) fn begin_fetch(
         &mut self,
         may_park: bool,
+        parts: &mut Vec<FetchPart>,
         mut watch: impl FnMut(u32, &FetchPart) -> bool,
-    ) -> Vec<FetchPart> {
-        let (may_park, mut parts) = (may_park && self.slots.len() > UNPARKED_MAX, Vec::new());
+    ) {
+        let may_park = may_park && self.slots.len() > UNPARKED_MAX;
+        parts.clear();
         self.unparked.retain(|&slot| {
             let Some(member) = &mut self.members[slot as usize] else {
                 self.free.push(slot);
@@ -145,7 +147,6 @@ impl FetchSession {
             true
         });
         self.fetching = Some(parts.len());
-        parts
     }
 
     /// Returns whether partitions have changed that the fetch in progress lacks.
@@ -153,30 +154,32 @@ impl FetchSession {
         !self.has_ended && self.fetching.is_some_and(|count| count < self.unparked.len())
     }
 
-    /// Completes the fetch in progress. Returns the results that tell the client something new, in the order of [`reported`](Self::reported).
-    pub(super) fn finish_fetch(
-        &mut self,
-        results: Vec<(FetchedPart, Vec<Segment>)>,
-    ) -> Vec<(FetchedPart, Vec<Segment>)> {
+    /// Completes the fetch in progress. Keeps the results that tell the client something new, in the order of [`reported`](Self::reported).
+    pub(super) fn finish_fetch(&mut self, results: &mut Vec<(FetchedPart, Vec<Segment>)>) {
         self.fetching = None;
-        let mut news = Vec::new();
-        for (&slot, (fetched, batches)) in self.unparked.iter().zip(results) {
+        self.reported.clear();
+        let mut slots = self.unparked.iter();
+        results.retain(|(fetched, batches)| {
+            let &slot = slots.next().expect("each result is that of a slot");
             let member =
                 self.members[slot as usize].as_mut().expect("a session does not change during a fetch");
-            let FetchedPart { error, log_start, stable_end, high_watermark, .. } = fetched;
+            let FetchedPart { error, log_start, stable_end, high_watermark, .. } = *fetched;
             let bounds = error.is_none().then_some(LogBounds { log_start, stable_end, high_watermark });
             let known = core::mem::replace(&mut member.known, bounds);
             member.state = State::Active;
             // A client must not make the broker remember partitions that do not exist.
             self.has_ended |= error == Some(Reason::UnknownTopicOrPartition);
-            if error.is_some() || known != bounds || !batches.is_empty() {
-                news.push((member.part.partition, (fetched, batches)));
+            let is_news = error.is_some() || known != bounds || !batches.is_empty();
+            if is_news {
+                self.reported.push(member.part.partition);
             }
+            is_news
+        });
+        if !self.reported.is_sorted() {
+            let mut news = Vec::from_iter(self.reported.drain(..).zip(results.drain(..)));
+            news.sort_unstable_by_key(|&(partition, _)| partition);
+            (self.reported, *results) = news.into_iter().unzip();
         }
-        news.sort_unstable_by_key(|&(partition, _)| partition);
-        self.reported.clear();
-        self.reported.extend(news.iter().map(|&(partition, _)| partition));
-        news.into_iter().map(|(_, result)| result).collect()
     }
 
     /// Returns the partitions of the last response, in ascending order.
