@@ -195,10 +195,15 @@ impl ShardHost {
     /// Reads a sub-fetch and passes it to the gathering shard, first reading from segments what is not in memory. Waits if too much of this
     /// shard's memory is borrowed.
     fn serve_fetch(&mut self, here: LocalFetch, effects: &mut Effects<Mail>) {
+        let has_records = |(_, part): &(u32, FetchPart)| {
+            self.state.remote_cached_bytes(part) != Ok(0)
+                || reads::is_ready(&self.state, part)
+                || self.state.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
+        };
         match self.data.lending.allowance() {
             Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
             // An empty result needs no memory, and a stopping shard must not wait for clients that do not read.
-            Allowance::Wait if !self.life.is_serving() || !self.state.has_records(&here) => {
+            Allowance::Wait if !self.life.is_serving() || !here.parts.iter().any(has_records) => {
                 self.serve_without_waiting(here, effects);
             }
             Allowance::Wait => {

@@ -53,7 +53,7 @@ impl ShardHost {
             SessionChange::Close => (before, None, &[][..], &[][..]),
         };
         if let Some(session) = &mut session {
-            parts.iter().for_each(|&part| session.set(part));
+            parts.iter().for_each(|&part| _ = session.set(part));
             removed.iter().filter_map(|&it| Some((it, session.remove(it)?))).for_each(&mut unwatch);
         }
         for ended in ended.into_iter().chain(session.take_if(|session| session.has_ended())) {

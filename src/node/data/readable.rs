@@ -39,15 +39,6 @@ impl ShardState {
         readable
     }
 
-    /// Whether a sub-fetch has anything to read.
-    pub(super) fn has_records(&self, here: &LocalFetch) -> bool {
-        here.parts.iter().any(|(_, part)| {
-            self.remote_cached_bytes(part) != Ok(0)
-                || reads::is_ready(self, part)
-                || self.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
-        })
-    }
-
     pub(super) fn fetch_error(&self, id: PartitionId, code: Reason) -> FetchedPart {
         match self.store.partition(id) {
             Some(partition) => FetchedPart {
