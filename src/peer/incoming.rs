@@ -91,7 +91,6 @@ impl Incoming {
     }
 
     /// Handles a completed receive. Returns `None` at end of stream.
-    #[inline]
     pub(super) fn handle_received<'a>(
         &mut self,
         now: Mono,
@@ -125,12 +124,9 @@ impl Incoming {
     }
 
     /// Keeps the bytes that were not consumed as frames.
-    #[inline]
     pub(super) fn retain_unconsumed(&mut self, arrived: Arrived<'_>) {
         // This copy is small: a large frame is received exactly to its end.
-        if let rest @ [_, ..] = &arrived.data.bytes()[arrived.consumed..] {
-            self.received.extend_from_slice(rest);
-        }
+        self.received.extend_from_slice(&arrived.data.bytes()[arrived.consumed..]);
     }
 
     /// Returns the next receive: into a buffer of the event loop, or directly into the buffer of a large frame.
@@ -146,7 +142,6 @@ impl Incoming {
     }
 
     /// Returns the length of the buffered partial frame if it is a large one.
-    #[inline]
     fn large_frame_bytes(&self) -> Option<usize> {
         let header = FrameHeader::parse(&self.received).ok()??;
         header.check_size(frame_bytes_max(self.from)).ok()?;
@@ -211,7 +206,6 @@ enum Data<'a> {
 }
 
 impl Data<'_> {
-    #[inline]
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Lent(bytes) => bytes,
@@ -222,13 +216,11 @@ impl Data<'_> {
 
 impl Arrived<'_> {
     /// Returns the next complete frame. Kinds that this version does not know are skipped.
-    #[inline]
     pub fn next_frame(&mut self) -> Option<PeerFrame<'_>> {
         self.next_frame_if(|_| true)
     }
 
     /// Returns the next complete frame of a kind that is `wanted`, and skips the others.
-    #[inline]
     pub fn next_frame_if(&mut self, wanted: impl Fn(Kind) -> bool) -> Option<PeerFrame<'_>> {
         let from = self.from?;
         loop {
@@ -251,7 +243,6 @@ impl Arrived<'_> {
     }
 }
 
-#[inline]
 fn split<'a>(
     data: &'a Data<'_>,
     consumed: &mut usize,

@@ -47,7 +47,6 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     }
 
     /// Handles the completion of a file operation.
-    #[inline(never)]
     fn handle_file_completion(&mut self, token: FileToken, call: FileCall, result: Result<usize, i32>) {
         match call {
             FileCall::Open { file, .. } => {
@@ -119,7 +118,6 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         self.file_event(token, result.map(|()| FileOutcome::Done));
     }
 
-    #[inline(never)]
     fn accepted(&mut self, listener: usize, result: Result<usize, i32>) {
         let socket = result.map(adopt);
         let Some(protocol) = self.listeners.completed(listener, socket.is_ok()) else { return };
@@ -244,7 +242,6 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         connection.shut_down();
     }
 
-    #[inline(never)]
     fn handle_doorbell(&mut self) {
         if self.doorbell.shutdown_requested() && !self.shutdown_delivered {
             self.shutdown_delivered = true;

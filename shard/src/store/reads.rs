@@ -210,7 +210,6 @@ impl Store {
     }
 
     /// Returns whether [`poll_read`](Self::poll_read) has a completion to return.
-    #[inline]
     pub fn has_completed_read(&self) -> bool {
         self.reading.has_done()
     }

@@ -127,7 +127,6 @@ impl Host for ShardHost {
 }
 
 impl ShardHost {
-    #[inline(never)]
     fn handle_mail(&mut self, now: Now, from: ShardId, mail: Mail, effects: &mut Effects<Mail>) {
         match mail {
             Mail::Produce { request, acks, batches, sent } => {

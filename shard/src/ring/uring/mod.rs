@@ -75,10 +75,13 @@ impl Uring {
 
     /// Queues the started receives behind all other entries.
     fn queue_receives(&mut self) {
-        for index in 0..self.receives.len() {
-            self.push(self.receives[index].clone());
+        if self.receives.is_empty() {
+            return;
         }
-        self.receives.clear();
+        let mut receives = mem::take(&mut self.receives);
+        receives.drain(..).for_each(|entry| self.push(entry));
+        // Reuse the allocation in the next iteration.
+        self.receives = receives;
     }
 
     /// Queues `entry` behind any earlier entries that did not fit into the submission queue.
@@ -102,7 +105,6 @@ impl Uring {
         }
     }
 
-    #[inline]
     fn queue_waiting(&mut self) {
         while self.waiting.pop_front_if(|entry| enqueue(&mut self.ring, entry)).is_some() {}
     }
@@ -123,25 +125,21 @@ impl Engine for Uring {
         self.slots.operations()
     }
 
-    // Each caller knows the kind of operation, which leaves one arm of each match.
-    #[inline(always)]
-    fn start(&mut self, mut operation: Operation) -> OperationId {
+    fn start(&mut self, operation: Operation) -> OperationId {
         self.has_sends |= matches!(operation, Operation::Send { .. });
         self.has_urgent |= operation.is_write();
-        let (is_receive, bytes) =
-            (matches!(operation, Operation::ReceiveProvided { .. }), operation.piece_bytes());
         let id = self.slots.reserve(());
-        let entry = entry(&mut operation).user_data(Token::Operation(id).encode());
-        self.slots.put(id, operation);
-        if is_receive {
+        let operation = self.slots.put(id, operation);
+        let entry = entry(operation).user_data(Token::Operation(id).encode());
+        if let Operation::ReceiveProvided { .. } = operation {
             self.receives.push(entry);
-        } else if let Some(entry) = self.pacing.admit(id, bytes, entry) {
+        } else if let Some(entry) = self.pacing.admit(id, operation.piece_bytes(), entry) {
             self.push(entry);
         }
         id
     }
 
-    #[inline(always)]
+    #[inline]
     fn finish(&mut self, id: OperationId) -> Operation {
         self.slots.finish(id)
     }
@@ -172,7 +170,7 @@ impl Engine for Uring {
         self.buffers.give_back(buffer);
     }
 
-    #[inline(always)]
+    #[inline]
     fn completion(&mut self) -> Option<Completion> {
         let entry = self.ring.completion().next()?;
         self.counters.completions += 1;
@@ -211,7 +209,7 @@ impl Engine for Uring {
         outcome
     }
 
-    #[inline(always)]
+    #[inline]
     fn submit_awaited(&mut self) -> Result<bool, RingError> {
         if !self.has_sends && !self.has_urgent && !self.ring.submission().taskrun() {
             return Ok(false);
