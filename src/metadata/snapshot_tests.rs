@@ -31,7 +31,7 @@ fn trash(id: u8) -> Record {
 }
 
 fn set_user(mechanisms: &[Mechanism]) -> Record {
-    let login = |&it| (it, Credentials::of_password(it, "pencil", b"salt".to_vec(), 1).unwrap());
+    let login = |&it| (it, Credentials::of_password(it, "pencil", b"salt".to_vec(), 4096).unwrap());
     let user = User { is_super: false, logins: mechanisms.iter().map(login).collect() };
     Record::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) }
 }
@@ -80,7 +80,7 @@ fn a_snapshot_has_the_whole_catalog_in_a_fixed_format() {
     let encoded = catalog.encode();
     assert_eq!(Catalog::decode(&encoded), Some(catalog));
     assert!((0..encoded.len()).all(|length| Catalog::decode(&encoded[..length]).is_none()));
-    assert_eq!((encoded.len(), crc::checksum(&encoded)), (0, 0));
+    assert_eq!((encoded.len(), crc::checksum(&encoded)), (2_024, 2_049_768_858));
 }
 
 #[test]

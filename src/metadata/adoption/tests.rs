@@ -214,7 +214,7 @@ fn a_later_history_is_adopted_from_its_snapshot() {
 
 #[test]
 fn histories_that_cannot_be_compared_keep_the_restrictions_of_both() {
-    let credentials = Credentials::of_password(Mechanism::Sha256, "pencil", b"salt".to_vec(), 1).unwrap();
+    let credentials = Credentials::of_password(Mechanism::Sha256, "pencil", b"salt".to_vec(), 4096).unwrap();
     let user = |name: &str, exists: bool| {
         let logins = exists.then(|| (Mechanism::Sha256, credentials.clone())).into_iter().collect();
         Record::SetUser {

@@ -70,8 +70,8 @@ mod tests {
         let entries = vec![Entry::EpochStart { epoch, voters }, orders_entry()];
         hear(&mut node, 4, Position::default(), entries, Offset(1));
         let (_, mut state) = node.shard(0).store().partition(id).unwrap().beginning(Offset(1));
-        (state.log_start, state.flushed_end) = (Offset(7), Offset(7));
-        state.replication.as_mut().unwrap().log_start_epoch = epoch;
+        [state.log_start, state.flushed_end, state.end] = [Offset(7); 3];
+        state.replication.as_mut().unwrap().high_watermark = Offset(7);
         let restart = Body::Restart(Restart { round: 0, state: state.encode().into(), replaces: false });
         let append = |node: &mut TestNode, offset| {
             let Entry::Batch(batch) = orders_entry() else { unreachable!() };
