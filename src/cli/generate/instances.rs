@@ -37,7 +37,7 @@ const _: () = assert!(RPC_SHARDS_OFFSET + SHARDS_MAX <= PORTS);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
-  ringmain generate instances --out /etc --first-id 11 /mnt/disk1/ringmain /mnt/disk2/ringmain
+  ringmain generate instances --out /etc --first-id 11 /mnt/a/data /mnt/b/data
 
 For each directory it writes ringmain/ID.env and systemd/system/ringmain@ID.service.d/disk.conf, and replaces earlier ones. The
 instances share all other settings, and listen on the IP addresses of the configuration file.")]

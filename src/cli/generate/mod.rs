@@ -137,7 +137,11 @@ mod tests {
             for (position, _) in reported_by_all.into_iter().flatten() {
                 let before = &text[..position];
                 let summed = before.rfind("sum by").max(before.rfind("sum("));
-                assert!(before.rfind("max by") > summed, "{}", &text[position..]);
+                // Each node counts only its own traffic.
+                let is_own = ["(ringmain_topic_produced_", "(ringmain_topic_fetched_"]
+                    .iter()
+                    .any(|name| text[position..].starts_with(name));
+                assert_eq!(before.rfind("max by") < summed, is_own, "{}", &text[position..]);
             }
         }
     }
