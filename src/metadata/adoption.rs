@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::PURGED_SUFFIX;
-use ringmain_access::permissions::{ANY, Acl, AlterAcls, USER, denials_to_keep};
+use ringmain_access::permissions::{ANY, Acl, AlterAcls, USER, denials_to_keep, without_memberships};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
@@ -79,7 +79,7 @@ impl<'a> Branch<'a> {
                 }
                 Record::Storage(StorageChange::Reveal { id, .. }) => _ = self.undeleted.insert(*id),
                 Record::AlterTopic { id, configs } => {
-                    let old = self.configs(*id);
+                    let (old, configs) = (self.configs(*id), self.catalog.settings_from_log(*id, configs));
                     let new: BTreeMap<_, _> =
                         configs.iter().map(|entry| (&entry.key, &entry.value)).collect();
                     let keys = old.keys().chain(new.keys().copied());
@@ -119,13 +119,13 @@ impl<'a> Branch<'a> {
         }
         (configs != topic.configs).then(|| {
             let configs = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
-            Record::AlterTopic { id: topic.id, configs }
+            Record::AlterTopic { id: topic.id, configs: self.catalog.settings_to_log(topic, configs) }
         })
     }
 }
 
 /// Returns the records that close all topics in the log `own`, because the backup of `at` does not show their later ACLs. One that an
-/// operator has opened since stays open.
+/// operator has opened since stays open. An ACL trial ends, because it would let everybody read them.
 pub fn close_topics(own: &Log, at: TimestampMs) -> Vec<Record> {
     let own = Branch::new(own.snapshot.clone(), &own.records);
     let close = |topic: &Topic| {
@@ -133,7 +133,11 @@ pub fn close_topics(own: &Log, at: TimestampMs) -> Vec<Record> {
         own.alter(topic, topic.configs.clone(), [&*name])
     };
     let topics = own.catalog.stored_topics().filter(|it| !it.is_internal() && it.name != KEYS_TOPIC);
-    topics.filter(|_| own.catalog.has_acls()).filter_map(close).collect()
+    let mut records = Vec::from_iter(topics.filter(|_| own.catalog.has_acls()).filter_map(close));
+    if !records.is_empty() && own.catalog.permissions().trial() == Some(true) {
+        records.insert(0, Record::AlterAcls(AlterAcls { trial: Some(false), ..AlterAcls::default() }));
+    }
+    records
 }
 
 /// Returns the catalog after the first `shared` changes of rights and the records after those, unless a snapshot has replaced some.
@@ -181,29 +185,34 @@ pub fn adopt(own: &Log, later: &Log) -> Option<Adoption> {
 }
 
 /// Stands in for [`adopt`] if it is unknown which log has made which change. Takes the restrictions of `later` and none of its grants, and
-/// [closes all topics](close_topics). That alone would not stop a deleted super user, or anybody during an ACL trial.
+/// [closes all topics](close_topics). That alone would not stop a deleted super user.
 pub fn adopt_restrictions(own: &Log, later: &Log, at: TimestampMs) -> Adoption {
-    let (base, catalog) = (own.catalog(), later.catalog());
+    let (base, mut catalog) = (own.catalog(), later.catalog());
     let mut skipped = base.changes_upto(&catalog);
-    // The membership of a role that has only denials is a restriction.
-    let grants = base.permissions.iter().chain(catalog.permissions.iter());
-    let grants = grants.filter(|acl| acl.is_allowed && acl.membership().is_none());
-    let grantees = SortedSet::from_iter(grants.map(|acl| acl.principal.clone()));
-    let is_grant = |acl: &Acl| acl.is_allowed && grantees.contains(&acl.principal);
+    let [own_acls, later_acls] =
+        [&base, &catalog].map(|it| SortedSet::from_iter(it.permissions.iter().cloned()));
+    let both = SortedSet::from_iter(own_acls.union(&later_acls).cloned());
+    let is_kept = |acl: &&Acl| !acl.is_allowed || own_acls.contains(*acl) && later_acls.contains(*acl);
+    // A user who loses a role keeps its denials.
+    let kept = without_memberships(&both.iter().filter(is_kept).cloned().collect());
+    let mut denials = without_memberships(&both);
+    denials.retain(|acl| !acl.is_allowed && !kept.contains(acl));
     skipped.retain_mut(|record| match record {
         // The later super users may be the only ones left.
         Record::SetUser { name, user, .. } => {
             base.users.get(name).is_some() || user.is_super && !base.deleted_super_users.contains(name)
         }
         Record::AlterAcls(alter) => {
-            alter.add.retain(|acl| !is_grant(acl));
-            alter.remove.retain(is_grant);
+            alter.add.retain(|acl| !acl.is_allowed);
+            alter.add.extend(denials.iter().cloned());
+            alter.remove.retain(|acl| acl.is_allowed);
             alter.trial = alter.trial.filter(|is_on| !is_on);
             true
         }
         Record::AlterTopic { .. } => false,
         _ => true,
     });
+    catalog.permissions.alter(&AlterAcls { add: Vec::from_iter(denials), ..AlterAcls::default() });
     let later = Branch { catalog, deleted: SortedSet::new(), ..Branch::new(base.clone(), &skipped) };
     let mut adoption = merge(&Branch::new(base, &[]), &later);
     let records = [&own.records[..], &adoption.changes].concat();

@@ -398,6 +398,7 @@ impl Catalog {
                 self.layout.availability.protocols.extend(versions.iter().copied());
             }
             Record::AlterTopic { id, configs } => {
+                let configs = &self.settings_from_log(*id, configs);
                 self.handle_new_originals(*id, configs);
                 if let Some(topic) = self.topics.get_mut(id) {
                     let retention_ms = topic.settings.records.retention_ms;

@@ -1,6 +1,8 @@
 //! Topics that hold copies of other topics' records. ACLs go by name, so a copy lists the names of its originals in a setting, and its
 //! readers need rights on those too. As a setting, the list follows the records into backups and mirrors.
 
+use core::cell::LazyCell;
+
 use ringmain_access::permissions::Acl;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
@@ -9,8 +11,9 @@ use ringmain_wire::peer::ListChange;
 
 use crate::catalog::{Catalog, LaterName, Record, Topic};
 use crate::config::ACL_INHERIT_FROM;
-use crate::config::originals::{inherit, names, qualified};
+use crate::config::originals::{PURGED_SUFFIX, inherit, names, qualified};
 use crate::controller::AlterTopic;
+use crate::level::Level;
 use crate::mirror::Mirror;
 use crate::mirror_updates::MirrorUpdate;
 use crate::runtime_settings::Setting;
@@ -286,6 +289,40 @@ impl Catalog {
             !backup.by_name(name).is_some_and(is_same)
         };
         topic.originals().filter(is_displaced).map(qualified).collect()
+    }
+
+    /// Returns the settings that a record with `logged` gives a topic. A controller of release 0.3.0 does not know the originals that this
+    /// catalog derives, and leaves them out. So in a log that it may write, only an empty value removes them.
+    pub(crate) fn settings_from_log(&self, id: TopicId, logged: &[ConfigEntry]) -> Vec<ConfigEntry> {
+        let (mut configs, key) = (logged.to_vec(), ACL_INHERIT_FROM.to_owned());
+        if self.level() < Level::COPIES {
+            let current = self.by_id(id).and_then(|topic| topic.configs.get(&key));
+            let omitted = current.filter(|_| logged.iter().all(|it| it.key != key)).cloned();
+            configs.retain(|it| it.key != key || !it.value.is_empty());
+            configs.extend(omitted.map(|value| ConfigEntry { key, value }));
+        }
+        configs
+    }
+
+    /// The inverse of [`Self::settings_from_log`].
+    pub(crate) fn settings_to_log(&self, topic: &Topic, mut configs: Vec<ConfigEntry>) -> Vec<ConfigEntry> {
+        let key = ACL_INHERIT_FROM.to_owned();
+        let is_removed = topic.configs.contains_key(&key) && configs.iter().all(|it| it.key != key);
+        if is_removed && self.level() < Level::COPIES {
+            configs.push(ConfigEntry { key, value: String::new() });
+        }
+        configs
+    }
+
+    /// Returns the number of topics that only super users can read, because the ACLs of their records are unknown.
+    pub fn closed_topics(&self) -> usize {
+        let copies = self.copies.iter().filter_map(|&id| self.visible(id)).filter(|_| self.inherits_acls());
+        let granted = LazyCell::new(|| {
+            let grants = self.permissions().iter().filter(|acl| acl.is_allowed && !acl.is_prefix);
+            SortedSet::from_iter(grants.map(|acl| &*acl.name).filter(|name| name.ends_with(PURGED_SUFFIX)))
+        });
+        let closes = |name: &str| name.ends_with(PURGED_SUFFIX) && !granted.contains(name);
+        copies.filter(|topic| topic.originals().any(closes)).count()
     }
 
     /// Returns whether copies of records are protected by the ACLs of their originals.

@@ -7,7 +7,6 @@ use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TopicId};
 
 use crate::catalog::{Catalog, Topic};
-use crate::config::originals::PURGED_SUFFIX;
 use crate::level::Level;
 use crate::mirror_acls::closing_name;
 
@@ -64,7 +63,10 @@ impl Catalog {
             let is_local = |id: &String| self.stored_topics().any(|it| it.id.to_string() == *id);
             match id {
                 // This cluster does not know what the name has meant in another.
-                None if target.is_imported => is_unknown |= !is_inherited,
+                None if target.is_imported => {
+                    is_unknown |= !is_inherited;
+                    names.extend((!is_inherited).then_some(&**name));
+                }
                 Some(id) if is_inherited || target.is_imported && !is_local(id) => {}
                 _ => _ = names.insert(&**name),
             }
@@ -82,8 +84,8 @@ impl Catalog {
         if !new.is_empty() && new.len() + target.originals().count() > ORIGINALS_MAX {
             (new, is_unknown) = (Vec::new(), true);
         }
-        let is_closed = target.originals().any(|it| it.ends_with(PURGED_SUFFIX));
-        new.extend((is_unknown && !is_closed).then(|| closing_name(target)));
+        // Whatever else has closed the topic may be resolved without a look at its letters.
+        new.extend(is_unknown.then(|| closing_name(target)).filter(is_new));
         new
     }
 }
@@ -160,7 +162,7 @@ mod tests {
             name: "dead".to_owned(),
             partitions: 1,
             replication_factor: 1,
-            configs: configs(&[(ACL_INHERIT_FROM, "jobs,test-other")]),
+            configs: configs(&[(ACL_INHERIT_FROM, "dead.1.__purged,jobs,test-other")]),
             source: RestoreSource { cut: String::new(), topic: TARGET },
         })));
         assert_eq!([TARGET, later].map(|id| catalog.by_id(id).unwrap().may_have_old_letters), [true, false]);
@@ -168,6 +170,6 @@ mod tests {
             [originals(&catalog, &["jobs"], true), originals(&catalog, &["local"], false)],
             ["", "local"]
         );
-        assert_eq!(originals(&catalog, &["other"], true), "closed");
+        assert_eq!(originals(&catalog, &["other"], true), "other,closed");
     }
 }

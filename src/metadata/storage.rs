@@ -343,7 +343,13 @@ mod tests {
                 configs: Vec::new(),
                 source: RestoreSource { cut: String::new(), topic: original },
             }));
-            assert_eq!(Vec::from_iter(catalog.by_id(id).unwrap().originals()), ["payroll"]);
+            // That release's controller does not know of the setting.
+            catalog.apply(&Record::AlterTopic { id, configs: Vec::new() });
+            let copy = catalog.by_id(id).unwrap();
+            assert_eq!(Vec::from_iter(copy.originals()), ["payroll"]);
+            let configs = catalog.settings_to_log(copy, Vec::new());
+            catalog.apply(&Record::AlterTopic { id, configs });
+            assert!(catalog.by_id(id).unwrap().configs.is_empty());
         }
     }
 }

@@ -96,12 +96,14 @@ pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Re
             "the later backup of {time} no longer shows what has changed, so only its users and restrictions apply; repeat its grants and topic settings, and this cluster's own changes of users and grants"
         );
     } else {
+        let catalog = service.node.catalog();
+        let names =
+            Vec::from_iter(catalog.users().iter().filter(|(_, it)| it.is_super).map(|(name, _)| name));
         tracing::error!(
-            "the later backup of {time} has lost its metadata; repeat later changes of users, ACLs, the ACL trial, and the settings of topics and the cluster"
+            "the later backup of {time} has lost its metadata; repeat later changes of users, ACLs, and the settings of topics and the cluster, first those of the super users {names:?}"
         );
     }
-    let is_closed = |topic: &&Topic| topic.originals().any(|name| name.ends_with(PURGED_SUFFIX));
-    let closed = service.node.catalog().topics().filter(is_closed).count();
+    let closed = service.node.catalog().closed_topics();
     if closed > 0 {
         tracing::warn!(
             "{closed} topics are closed to readers, because their ACLs may be outdated; check those, and take the name that ends with {PURGED_SUFFIX} out of each topic's {ACL_INHERIT_FROM}"

@@ -23,6 +23,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::Body;
+use ringmain_wire::native::storage::StorageRequest;
 
 use crate::bucket::Bucket;
 use crate::port::{Call, MetadataAge, Request, Response};
@@ -202,6 +203,11 @@ impl Service {
             match request {
                 AdminRequest::Storage(request) => {
                     self.tier()?;
+                    if matches!(request, StorageRequest::RestoreTopic { .. }) {
+                        // An older controller would not check this. Under its own name, the topic may be a purged or renamed one.
+                        let level = self.node.role().await.level;
+                        self.node.catalog().check_may_copy(level)?;
+                    }
                     let forwarded = if request.alters() {
                         self.forward(&Rpc::Admin(request.clone())).await?
                     } else {

@@ -88,7 +88,7 @@ impl HealthDocument {
             mirrors: Vec::new(),
             warnings: missing_hosts(stats)
                 .chain(mismatched_tokens(stats))
-                .chain(shared_hosts(stats))
+                .chain(catalog_warnings(stats))
                 .collect(),
         }
     }
@@ -143,14 +143,20 @@ fn mismatched_tokens(stats: &StatsResponse) -> Option<String> {
     })
 }
 
-/// Warns of replicas that would fail together.
-fn shared_hosts(stats: &StatsResponse) -> Option<String> {
-    let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
-    let count = counters.find(|it| it.name == "partitions_sharing_hosts" && it.value > 0)?.value;
-    Some(format!(
-        "replicas share a host in {}; spread them with `ringmain cluster balance` before you stop a host",
-        counted(count, "partition")
-    ))
+/// Warns of replicas that would fail together, and of topics that nobody may read.
+fn catalog_warnings(stats: &StatsResponse) -> impl Iterator<Item = String> {
+    let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+    counters.filter(|it| it.value > 0).filter_map(|it| match &*it.name {
+        "partitions_sharing_hosts" => Some(format!(
+            "replicas share a host in {}; spread them with `ringmain cluster balance` before you stop a host",
+            counted(it.value, "partition")
+        )),
+        "closed_topics" => Some(format!(
+            "{} closed to readers for unknown ACLs; `ringmain topic describe` shows a name that ends with .__purged in their acl.inherit.from, and docs/security.md how to open them",
+            counted(it.value, "topic")
+        )),
+        _ => None,
+    })
 }
 
 /// Describes the advertised hosts that the node's certificate lacks.

@@ -102,7 +102,7 @@ pub fn run(verb: &DrVerb, format: Format) -> Result<(), Failure> {
     if !report.passed {
         return Err(Failure::failed(
             "drill_failed",
-            format!("the drill failed: {}", report.failures().join(", ")),
+            format!("the drill failed: {} did not pass", report.failures().join(", ")),
         ));
     }
     saved.map_err(unwritable).and(printed)

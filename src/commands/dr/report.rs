@@ -169,11 +169,11 @@ impl Report {
     }
 
     /// Returns the titles of the steps that failed.
-    pub(super) fn failures(&self) -> Vec<&str> {
+    pub(super) fn failures(&self) -> Vec<String> {
         self.steps
             .iter()
             .filter(|row| matches!(row.finding, Finding::Failed(_)))
-            .map(|row| row.title)
+            .map(|row| format!("{:?}", row.title))
             .collect()
     }
 
@@ -268,7 +268,7 @@ mod tests {
         report.add(Step::DETECT, Duration::ZERO, Finding::NotMeasured(String::new()));
         assert!(report.passed && !report.text().contains("pass "));
         report.add(Step::PROMOTE, Duration::from_secs(121), String::new().into());
-        assert_eq!((report.passed, report.failures()), (false, vec![Step::PROMOTE.title]));
+        assert_eq!((report.passed, report.failures()), (false, vec![format!("{:?}", Step::PROMOTE.title)]));
     }
 
     #[test]

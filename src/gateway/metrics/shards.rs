@@ -274,6 +274,7 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "partitions_sharing_hosts",
         "Partitions with several replicas on one host while another host has none.",
     ),
+    ("closed_topics", "closed_topics", "Topics that are closed to readers because their ACLs are unknown."),
     ("metadata_log_start", "metadata_log_start", "Offset of the snapshot that the metadata log begins with."),
     ("metadata_log_end", "metadata_log_end", "Offset of the next record of the metadata log."),
     (

@@ -110,12 +110,12 @@ fn a_topic_that_was_deleted_later_gains_no_readers() {
         alter(&[acl("*", true), acl("other", true)], &[]),
     ];
     assert_eq!(missing_changes(&own, &later), changes);
-    let opened = [&own[..], &changes, &[closed("")]].concat();
+    let opened = [&own[..], &changes, &[closed("acl.inherit.from=")]].concat();
     assert_eq!(missing_changes(&opened, &later), []);
 
     let closing = close_topics(&log(&own), TimestampMs(7));
     assert_eq!(closing, [closed(&format!("acl.inherit.from=orders.{ORDERS}.7.__purged"))]);
-    let opened = [&own[..], &closing, &[closed("")]].concat();
+    let opened = [&own[..], &closing, &[closed("acl.inherit.from=")]].concat();
     assert_eq!([7, 8].map(|at| close_topics(&log(&opened), TimestampMs(at)).len()), [0, 1]);
 }
 
@@ -238,7 +238,7 @@ fn histories_that_cannot_be_compared_keep_the_restrictions_of_both() {
     let later = [
         user("cy", true),
         user("bob", false),
-        alter(&[Acl::of_membership("barred", "cy")], &grants[1..2]),
+        alter(&[], &grants[1..2]),
         trial(false),
         set("security.acl_inheritance", "on"),
         set("topics.encryption", "on"),
@@ -248,9 +248,31 @@ fn histories_that_cannot_be_compared_keep_the_restrictions_of_both() {
     let catalog = Log { records, ..own }.catalog();
     assert_eq!(Vec::from_iter(catalog.users().iter().map(|(name, _)| name)), ["cy"]);
     assert_eq!(grants.map(|grant| catalog.permissions().has(&grant)), [false, false, true]);
-    assert!(catalog.permissions().has(&Acl::of_membership("barred", "cy")));
     assert_eq!(catalog.permissions().trial(), Some(false));
     assert!(catalog.inherits_acls() && catalog.encrypts_new_topics());
     let originals = Vec::from_iter(catalog.by_id(ORDERS).unwrap().originals());
     assert!(originals.contains(&"pay") && originals.iter().any(|name| name.ends_with(PURGED_SUFFIX)));
+}
+
+#[test]
+fn a_member_of_a_role_in_only_one_history_keeps_its_denials_and_loses_its_grants() {
+    let of_role = |acl| Acl { principal: "Role:staff".to_owned(), ..acl };
+    let shared = [created(), alter(&[acl("wiki", true), acl("orders", false)].map(of_role), &[])];
+    let member = [&shared[..], &[alter(&[Acl::of_membership("staff", "eve")], &[])]].concat();
+    for (own, later) in [(&shared[..], &member[..]), (&member[..], &shared[..])] {
+        let records = adopt_restrictions(&truncated(own), &log(later), TimestampMs(1)).changes;
+        let catalog = Log { records, ..truncated(own) }.catalog();
+        let acls = without_memberships(&catalog.permissions().iter().cloned().collect());
+        assert!(acls.contains(&acl("orders", false)) && !acls.contains(&acl("wiki", true)), "{acls:?}");
+    }
+}
+
+#[test]
+fn closing_the_topics_ends_an_acl_trial() {
+    let trial = Record::AlterAcls(AlterAcls { trial: Some(true), ..AlterAcls::default() });
+    let own = truncated(&[created(), alter(&[acl("*", true)], &[]), trial]);
+    let mut catalog = Log { records: close_topics(&own, TimestampMs(1)), ..own }.catalog();
+    assert_eq!((catalog.permissions().trial(), catalog.closed_topics()), (Some(false), 1));
+    catalog.apply(&alter(&[acl(&format!("orders.{ORDERS}.1.__purged"), true)], &[]));
+    assert_eq!(catalog.closed_topics(), 0);
 }

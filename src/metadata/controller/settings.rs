@@ -33,7 +33,7 @@ pub(super) fn alter(
     let configs =
         for_level(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(), level)?;
     if configs.iter().map(|entry| (&entry.key, &entry.value)).eq(&topic.configs) {
-        // The metadata log keeps every change forever, and tools set the same values repeatedly.
+        // Tools set the same values repeatedly.
         return Ok((Decided::Topic(topic.id), None));
     }
     if request.changes_only_groups() {
@@ -47,7 +47,10 @@ pub(super) fn alter(
     } else {
         check_size(&configs)?;
     }
-    Ok((Decided::Topic(topic.id), Some(request.change(topic, configs, level))))
+    Ok((
+        Decided::Topic(topic.id),
+        Some(request.change(topic, catalog.settings_to_log(topic, configs), level)),
+    ))
 }
 
 /// Validates a change of settings.

@@ -26,14 +26,9 @@ impl StorageChange {
         }
     }
 
-    /// Refuses a copy of records while a node reads only `level`, and would not apply the ACLs of their original.
+    /// Applies [`Catalog::check_may_copy`] if the change copies records.
     pub fn check_inheritance(&self, catalog: &Catalog, level: Level) -> Result<(), Refusal> {
-        if level >= Level::COPIES || catalog.permissions().count() == 0 || !self.creates_copy(catalog) {
-            return Ok(());
-        }
-        let message = "a node of an older release would serve these records without the ACLs of their original topic; \
-                       upgrade all nodes first";
-        Err(Refusal { reason: Reason::InvalidRequest, message: message.to_owned() })
+        if self.creates_copy(catalog) { catalog.check_may_copy(level) } else { Ok(()) }
     }
 
     /// Returns whether the change puts records under a name whose ACLs do not suffice to protect them.
@@ -47,6 +42,18 @@ impl StorageChange {
             }
             _ => false,
         }
+    }
+}
+
+impl Catalog {
+    /// Refuses a copy of records while a node reads only `level`, and would not apply the ACLs of their original.
+    pub fn check_may_copy(&self, level: Level) -> Result<(), Refusal> {
+        if level >= Level::COPIES || self.permissions().count() == 0 {
+            return Ok(());
+        }
+        let message = "a node of an older release would serve these records without the ACLs of their original topic; \
+                       upgrade all nodes first";
+        Err(Refusal { reason: Reason::InvalidRequest, message: message.to_owned() })
     }
 }
 

@@ -344,9 +344,15 @@ impl ShardHost {
         let log = self.state.store.partition(PartitionId::METADATA).into_iter();
         let log = log.flat_map(|it| [("metadata_log_start", it.log_start()), ("metadata_log_end", it.end())]);
         let log = log.map(|(name, offset)| (name, offset.get().unsigned_abs()));
-        let sharing = (self.state.identity.shard == ShardId(0))
-            .then(|| ("partitions_sharing_hosts", self.state.catalog.partitions_sharing_hosts() as u64));
-        let counters = counters.chain(log).chain(sharing).chain(self.data.queues.counters());
+        let catalog = Some(&self.state.catalog).filter(|_| self.state.identity.shard == ShardId(0));
+        let warnings = catalog.into_iter().flat_map(|it| {
+            [
+                ("partitions_sharing_hosts", it.partitions_sharing_hosts()),
+                ("closed_topics", it.closed_topics()),
+            ]
+        });
+        let warnings = warnings.map(|(name, count)| (name, count as u64));
+        let counters = counters.chain(log).chain(warnings).chain(self.data.queues.counters());
         let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
         counters
             .chain(heat_counters(self))

@@ -141,6 +141,7 @@ fn letters_of_an_older_release_are_protected_once_and_before_anybody_reads_them(
     node.wait_for_line(&["changed: topic \"copy.dead\" inherits the ACLs of \"payroll\"", "(dead letters)"]);
     assert_eq!(readers(&node, "restored"), [""; 0]);
     node.wait_for_line(&["topic \"restored\" is closed to readers"]);
+    assert!(node.run("cluster health --wait 30").contains("1 topic closed to readers"));
 
     node.run("topic alter copy.dead --unset acl.inherit.from");
     node.restart(&flags);
