@@ -17,10 +17,12 @@ class Cluster:
     """Running nodes, numbered from 1."""
 
     pids: list[int]
+    port_offset: int
 
     def target(self, is_kafka: bool = False) -> str:
         """The URL for `--target`."""
-        addresses = ",".join(f"127.0.0.1:{(KAFKA if is_kafka else NATIVE) + 1 + index}" for index in range(len(self.pids)))
+        first = (KAFKA if is_kafka else NATIVE) + self.port_offset + 1
+        addresses = ",".join(f"127.0.0.1:{first + index}" for index in range(len(self.pids)))
         return f"{'kafka' if is_kafka else 'ringmain'}://{addresses}"
 
 
@@ -32,24 +34,25 @@ def argument_parser(description: str | None) -> argparse.ArgumentParser:
 
 
 @contextmanager
-def brokers(options: argparse.Namespace, nodes: int, flags: str, wrapper: Sequence[str] = ()) -> Iterator[Cluster]:
+def brokers(options: argparse.Namespace, nodes: int, flags: str, wrapper: Sequence[str] = (), port_offset: int = 0) -> Iterator[Cluster]:
     """Starts nodes on new directories, and stops them at the end. `wrapper` is a command that runs each of them."""
     numbers = range(1, nodes + 1)
-    peers = ",".join(f"{node}@127.0.0.1:{RPC + node}" for node in numbers)
+    native, kafka, rpc = (port + port_offset for port in (NATIVE, KAFKA, RPC))
+    peers = ",".join(f"{node}@127.0.0.1:{rpc + node}" for node in numbers)
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(dir=options.dir))
         processes = []
         for node in numbers:
-            line = f"--native 127.0.0.1:{NATIVE + node} --kafka 127.0.0.1:{KAFKA + node} --http off --log error {flags}"
+            line = f"--native 127.0.0.1:{native + node} --kafka 127.0.0.1:{kafka + node} --http off --log error {flags}"
             line += f" --node-id {node} --peers {peers} --no-pin" if nodes > 1 else " --rpc off"
             command = [*wrapper, options.ringmain, "serve", "--data-dir", f"{directory}/{node}", *line.split()]
             processes.append(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)))
             # Under valgrind, a shard that waits in io_uring blocks the thread that handles signals.
             stack.callback(processes[-1].kill if wrapper else processes[-1].terminate)
         for node in numbers:
-            health = [options.ringmain, "cluster", "health", "--wait", "120", "--broker", f"127.0.0.1:{NATIVE + node}"]
+            health = [options.ringmain, "cluster", "health", "--wait", "120", "--broker", f"127.0.0.1:{native + node}"]
             subprocess.run(health, check=True, stdout=subprocess.DEVNULL)
-        yield Cluster([process.pid for process in processes])
+        yield Cluster([process.pid for process in processes], port_offset)
 
 
 def bench(options: argparse.Namespace, arguments: str, wrapper: Sequence[str] = ()) -> "subprocess.Popen[bytes]":

@@ -6,13 +6,15 @@ One node runs under callgrind. All records go to the first partition, one at a t
 
 import argparse
 import os
+import statistics
 import subprocess
 import time
 
 from brokers import KAFKA, NATIVE, argument_parser, brokers
 from callgrind import Profiler, profiler
 
-WARM_UP, MEASURED = 100, 100
+# The lower quartile of the rounds leaves out metadata refreshes. They would weigh too much, because the clocks of clients are not slowed.
+WARM_UP, ROUNDS, MEASURED = 100, 11, 20
 INTERVAL = 0.1
 BROKER = f"127.0.0.1:{NATIVE + 1}"
 
@@ -24,7 +26,7 @@ def count(options: argparse.Namespace, callgrind: Profiler, pids: list[int], par
     subprocess.run([*command, "create", topic, "--partitions", str(partitions), "--broker", BROKER], check=True, capture_output=True)
     # The consumer waits for one more record, so that its end is not counted.
     variables = {"RINGMAIN": options.ringmain, "NATIVE": BROKER, "KAFKA": f"127.0.0.1:{KAFKA + 1}", "TOPIC": topic}
-    variables["COUNT"] = str(WARM_UP + MEASURED + 1)
+    variables["COUNT"] = str(WARM_UP + ROUNDS * MEASURED + 1)
     with (
         subprocess.Popen(consumer or "true", shell=True, env=os.environ | variables, stdout=subprocess.DEVNULL) as reader,
         subprocess.Popen([*command, "produce", topic, "--partition", "0", "--broker", BROKER], stdin=subprocess.PIPE, bufsize=0) as producer,
@@ -37,13 +39,15 @@ def count(options: argparse.Namespace, callgrind: Profiler, pids: list[int], par
                 time.sleep(INTERVAL)
 
         send(WARM_UP)
-        callgrind.start(pids)
-        send(MEASURED)
-        instructions = callgrind.stop(pids)[0]["instructions"]
+        instructions = []
+        for _ in range(ROUNDS):
+            callgrind.start(pids)
+            send(MEASURED)
+            instructions.append(callgrind.stop(pids)[0]["instructions"])
         send(1)
     if reader.returncode or producer.returncode:
         raise SystemExit("a client failed")
-    return instructions / MEASURED
+    return statistics.quantiles(instructions)[0] / MEASURED
 
 
 def main() -> None:

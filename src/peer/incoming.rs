@@ -91,6 +91,7 @@ impl Incoming {
     }
 
     /// Handles a completed receive. Returns `None` at end of stream.
+    #[inline]
     pub(super) fn handle_received<'a>(
         &mut self,
         now: Mono,
@@ -124,9 +125,12 @@ impl Incoming {
     }
 
     /// Keeps the bytes that were not consumed as frames.
+    #[inline]
     pub(super) fn retain_unconsumed(&mut self, arrived: Arrived<'_>) {
         // This copy is small: a large frame is received exactly to its end.
-        self.received.extend_from_slice(&arrived.data.bytes()[arrived.consumed..]);
+        if let rest @ [_, ..] = &arrived.data.bytes()[arrived.consumed..] {
+            self.received.extend_from_slice(rest);
+        }
     }
 
     /// Returns the next receive: into a buffer of the event loop, or directly into the buffer of a large frame.
@@ -142,6 +146,7 @@ impl Incoming {
     }
 
     /// Returns the length of the buffered partial frame if it is a large one.
+    #[inline]
     fn large_frame_bytes(&self) -> Option<usize> {
         let header = FrameHeader::parse(&self.received).ok()??;
         header.check_size(frame_bytes_max(self.from)).ok()?;
@@ -206,6 +211,7 @@ enum Data<'a> {
 }
 
 impl Data<'_> {
+    #[inline]
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Lent(bytes) => bytes,
@@ -216,11 +222,13 @@ impl Data<'_> {
 
 impl Arrived<'_> {
     /// Returns the next complete frame. Kinds that this version does not know are skipped.
+    #[inline]
     pub fn next_frame(&mut self) -> Option<PeerFrame<'_>> {
         self.next_frame_if(|_| true)
     }
 
     /// Returns the next complete frame of a kind that is `wanted`, and skips the others.
+    #[inline]
     pub fn next_frame_if(&mut self, wanted: impl Fn(Kind) -> bool) -> Option<PeerFrame<'_>> {
         let from = self.from?;
         loop {
@@ -243,6 +251,7 @@ impl Arrived<'_> {
     }
 }
 
+#[inline]
 fn split<'a>(
     data: &'a Data<'_>,
     consumed: &mut usize,

@@ -247,6 +247,7 @@ impl Links {
     }
 
     /// Returns a node's number of shards, once it is known.
+    #[inline]
     pub fn shards(&self, node: NodeId) -> Option<u16> {
         let shards = self.nodes.get(&node)?.ports.len();
         u16::try_from(shards).ok().filter(|&shards| shards > 0)
@@ -258,6 +259,7 @@ impl Links {
     }
 
     /// Returns the newest protocol version that a node supported at last contact; 0 before first contact.
+    #[inline]
     pub fn version(&self, node: NodeId) -> u16 {
         self.nodes.get(&node).map_or(0, |node| node.version)
     }

@@ -33,7 +33,7 @@ pub(super) struct Link {
     /// Connection attempts since the last stable connection.
     attempts: u32,
     /// Frames waiting to be sent.
-    queue: SendQueue,
+    pub(super) queue: SendQueue,
     /// The send in flight.
     sending: Option<Sending>,
     last_reported: Reported,
@@ -103,6 +103,7 @@ impl Link {
     }
 
     /// Whether frames can be sent.
+    #[inline]
     pub(super) fn is_up(&self) -> bool {
         matches!(self.state, State::Up { .. })
     }
@@ -113,16 +114,19 @@ impl Link {
     }
 
     /// Returns the bytes that are queued or being sent.
+    #[inline]
     pub(super) fn held_bytes(&self) -> usize {
         self.queue.bytes() + self.sending.map_or(0, |sending| sending.bytes)
     }
 
     /// Returns how many more bytes of frames may be queued.
+    #[inline]
     pub(super) fn room(&self) -> usize {
         if self.is_up() { QUEUE_BYTES_MAX.saturating_sub(self.held_bytes()) } else { 0 }
     }
 
     /// Returns when [`poll_due`](Self::poll_due) next has an action.
+    #[inline]
     pub(super) fn deadline(&self) -> Option<Mono> {
         match &self.state {
             State::BackingOff { until } | State::Greeting { until, .. } => Some(*until),
@@ -231,6 +235,7 @@ impl Link {
     }
 
     /// Returns the next send, if frames are queued and no send is in flight.
+    #[inline]
     pub(super) fn poll_send(&mut self, now: Mono) -> Option<(ConnectionId, Vec<Bytes>)> {
         let State::Up { connection, .. } = self.state else { return None };
         if self.sending.is_some() {

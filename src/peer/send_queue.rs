@@ -38,6 +38,7 @@ impl SendQueue {
         self.segments.push_back(piece);
     }
 
+    #[inline]
     pub(super) fn push_copy(&mut self, piece: &[u8]) {
         if self.open.capacity() - self.open.len() < piece.len() {
             self.close_buffer();
@@ -54,9 +55,15 @@ impl SendQueue {
     }
 
     /// Takes the segments of the next send, and returns them with their size.
+    #[inline]
     pub(super) fn pop_send(&mut self) -> Option<(Vec<Bytes>, usize)> {
-        self.close_buffer();
-        let first = self.segments.pop_front()?;
+        if self.bytes == 0 {
+            return None;
+        }
+        if !self.segments.is_empty() {
+            self.close_buffer();
+        }
+        let first = self.segments.pop_front().unwrap_or_else(|| self.open.split().freeze());
         let (mut bytes, mut segments) = (first.len(), core::mem::take(&mut self.spare));
         segments.push(first);
         while segments.len() < SEND_SEGMENTS_MAX

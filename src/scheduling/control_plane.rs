@@ -64,6 +64,11 @@ impl ControlSchedule {
         self.due = earliest([Some(now + SKIP_TIME_MAX), background]);
     }
 
+    /// Returns false if the next run has been given a time after `deadline`.
+    pub fn runs_by(&self, deadline: Option<Mono>) -> bool {
+        self.due.zip(deadline).is_none_or(|(due, deadline)| due <= deadline)
+    }
+
     /// Ends an iteration without the control plane, unless that is due or the shard's `deadline` has come. Returns whether it has.
     #[inline]
     pub fn try_skip(&mut self, now: Mono, deadline: Option<Mono>) -> bool {

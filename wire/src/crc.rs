@@ -21,6 +21,21 @@ pub fn append(crc: u32, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, bytes)
 }
 
+/// Returns the checksum of `first`, followed by `second`.
+#[inline]
+#[cfg_attr(
+    target_arch = "x86_64",
+    expect(unsafe_code, reason = "a function that needs a feature of the CPU")
+)]
+pub(crate) fn checksum_of_two<const N: usize>(first: &[u8; N], second: &[u8]) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if second.len() <= serial::BYTES_MAX && is_x86_feature_detected!("sse4.2") {
+        // SAFETY: the CPU has the feature.
+        return unsafe { serial::checksum_of_two(first, second) };
+    }
+    crc32c::crc32c_append(crc32c::crc32c(first), second)
+}
+
 #[cfg(target_arch = "x86_64")]
 mod serial {
     use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
@@ -28,6 +43,12 @@ mod serial {
     /// Beyond this size, the crate's three interleaved checksums are faster.
     pub(super) const BYTES_MAX: usize = 2048;
 
+    #[target_feature(enable = "sse4.2")]
+    pub(super) fn checksum_of_two<const N: usize>(first: &[u8; N], second: &[u8]) -> u32 {
+        append(append(0, first), second)
+    }
+
+    #[inline]
     #[target_feature(enable = "sse4.2")]
     pub(super) fn append(crc: u32, bytes: &[u8]) -> u32 {
         let (blocks, rest) = bytes.as_chunks::<64>();

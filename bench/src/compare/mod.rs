@@ -25,6 +25,8 @@ const STOLEN_CORES_MAX: f64 = 0.12;
 const ATTEMPTS_MAX: u32 = 3;
 /// The name of the bare durable echo among the targets.
 const LIMIT_NAME: &str = "bare durable echo";
+/// The name of the echo with a leader on each node.
+pub const LEADER_PER_NODE_NAME: &str = "leader-per-node echo";
 
 /// What to compare.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,6 +41,8 @@ pub struct CompareOptions {
     pub warm_up_runs_max: u32,
     /// The bare durable echo, on the targets' disk and with the same replication factor; `None` to omit it.
     pub limit: Option<LimitOptions>,
+    /// With several replicas, also measure an echo whose partitions are led by all nodes in turn.
+    pub leader_per_node: bool,
     /// A directory on the disk that the targets use.
     pub directory: PathBuf,
     /// If there are no consumers, read everything back after each slot and check that all acknowledged records are present.
@@ -91,9 +95,11 @@ pub fn compare(
     let halted = Halted::find(&options.contenders, &options.scenario, stop.halts())?;
     let warmed = warm_up::warm_up(options, &halted, stop, observer);
     let limit = options.limit.as_ref().map(Turn::Limit);
+    let has_leaders = options.leader_per_node && options.scenario.replicas > Some(1);
+    let leaders = options.limit.as_ref().filter(|_| has_leaders).map(Turn::LeaderPerNode);
     let contenders =
         options.contenders.iter().enumerate().map(|(index, contender)| Turn::Contender(index, contender));
-    let turns: Vec<Turn<'_>> = limit.into_iter().chain(contenders).collect();
+    let turns: Vec<Turn<'_>> = limit.into_iter().chain(leaders).chain(contenders).collect();
     let mut slots = Vec::new();
     let mut failure = None;
     'rounds: for round in 1..=options.rounds {
@@ -166,6 +172,7 @@ fn better(before: Option<Run>, latest: Run) -> Run {
 /// The target measured in a slot.
 enum Turn<'a> {
     Limit(&'a LimitOptions),
+    LeaderPerNode(&'a LimitOptions),
     /// A contender and its index.
     Contender(usize, &'a Contender),
 }
@@ -174,6 +181,7 @@ impl Turn<'_> {
     fn name(&self) -> &str {
         match self {
             Self::Limit(_) => LIMIT_NAME,
+            Self::LeaderPerNode(_) => LEADER_PER_NODE_NAME,
             Self::Contender(_, contender) => &contender.name,
         }
     }
@@ -198,11 +206,12 @@ fn measure_once(
     };
     let pulse: &mut dyn FnMut(Pulse) = &mut |pulse| observer.pulse(pulse);
     match turn {
-        Turn::Limit(limit) => {
-            measurement.scenario = EchoTarget::supported(&options.scenario);
+        Turn::Limit(limit) | Turn::LeaderPerNode(limit) => {
+            let leader_per_node = matches!(turn, Turn::LeaderPerNode(_));
+            measurement.scenario = EchoTarget::supported(&options.scenario, leader_per_node);
             measurement.url = EchoTarget::url(&limit.directory);
             begin_slot();
-            let mut echo = EchoTarget::start(limit, &measurement.scenario)?;
+            let mut echo = EchoTarget::start(limit, &measurement.scenario, leader_per_node)?;
             measure(&mut echo, &measurement, stop, Some(pulse))
         }
         Turn::Contender(index, contender) => {

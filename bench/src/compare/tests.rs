@@ -33,6 +33,7 @@ fn options(contenders: Vec<Contender>) -> CompareOptions {
         rounds: 2,
         warm_up_runs_max: 0,
         limit: Some(limit),
+        leader_per_node: false,
         directory,
         verify: false,
         command: String::new(),
@@ -117,6 +118,21 @@ fn what_has_several_copies_is_held_against_an_echo_that_has() {
     assert_eq!(echo.target.name, LIMIT_NAME);
     assert!(echo.target.acknowledgement.words.ends_with("by 2 of 3"), "{:?}", echo.target);
     assert_eq!((echo.requests.acknowledged, echo.requests.refused), (echo.requests.sent, 0));
+    let read = echo.end_to_end.as_ref().expect("the scenario has a consumer").summary.samples;
+    assert!(read > 0 && echo.integrity.as_ref().is_some_and(Integrity::holds), "{echo:?}");
+}
+
+#[test]
+fn an_echo_with_a_leader_per_node_takes_part_beside_the_limit() {
+    let contender = Contender { name: "a".to_owned(), url: "null:".to_owned(), pids: Vec::new() };
+    let mut options = CompareOptions { rounds: 1, leader_per_node: true, ..options(vec![contender]) };
+    (options.scenario.replicas, options.scenario.partitions) = (Some(3), 6);
+    let comparison = compare(&options, &Stop::default(), &mut Heard(Vec::new())).unwrap();
+    let ratios = comparison.ratios.iter().filter(|ratio| ratio.target == "a");
+    assert_eq!(ratios.map(|ratio| &ratio.to).collect::<Vec<_>>(), [LIMIT_NAME, LEADER_PER_NODE_NAME]);
+    let echo = &comparison.slots[1].run;
+    assert_eq!(echo.scenario["partitions"], 3);
+    assert_eq!(echo.requests.acknowledged, echo.requests.sent);
     let read = echo.end_to_end.as_ref().expect("the scenario has a consumer").summary.samples;
     assert!(read > 0 && echo.integrity.as_ref().is_some_and(Integrity::holds), "{echo:?}");
 }

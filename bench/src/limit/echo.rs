@@ -7,6 +7,9 @@
 //! A replicated echo also forwards every request unchanged to its followers, and responds once a majority has it on disk. The followers are
 //! bare echoes whose only client is the leader.
 //!
+//! With a leader per node, each echo also follows the others. Their requests share its writes, and one connection between two nodes carries
+//! requests and acknowledgements in both directions.
+//!
 //! A reader is sent every request when it is acknowledged. It sends no requests of its own.
 
 use std::collections::VecDeque;
@@ -35,6 +38,10 @@ const GROUPS_PENDING_MAX: usize = 32;
 const RECEIVE_BYTES: usize = 16 * 1024;
 /// Socket operations use the connection index as their token; group writes use the group's sequence number.
 const CONNECTIONS_MAX: usize = 1 << 14;
+/// Between two leaders, this byte precedes each request.
+pub(super) const REQUEST: u8 = 1;
+/// Between two leaders, this byte says that one more request is on disk.
+pub(super) const ACK: u8 = 2;
 
 /// How an echo is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +50,8 @@ pub(super) struct EchoSettings {
     pub(super) connections: usize,
     /// Whether the first of the connections is a reader.
     pub(super) has_reader: bool,
+    /// Whether the followers are leaders too. The first one to exit ends the others.
+    pub(super) leader_per_node: bool,
     pub(super) payload_bytes: usize,
     pub(super) groups_in_flight: usize,
     pub(super) spin: Option<Duration>,
@@ -114,7 +123,7 @@ impl EchoServer {
     }
 }
 
-fn connect_pairs(count: usize) -> io::Result<(Vec<TcpStream>, Vec<TcpStream>)> {
+pub(super) fn connect_pairs(count: usize) -> io::Result<(Vec<TcpStream>, Vec<TcpStream>)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let address = listener.local_addr()?;
     let mut clients = Vec::with_capacity(count);
@@ -157,13 +166,16 @@ struct Echo {
     connections: Vec<EchoConnection>,
     clients: usize,
     has_reader: bool,
-    /// The client most recently checked for pending requests after a group was submitted.
+    leader_per_node: bool,
+    /// Whether acknowledgements for other leaders wait for the end of the iteration, to share a send with requests.
+    has_acks: bool,
+    /// The connection most recently checked for pending requests after a group was submitted.
     last_served: usize,
     gathering: Group,
     /// Groups being written or awaiting responses, oldest first. A group's token is its index plus the oldest group's number.
     in_flight: VecDeque<Group>,
     oldest_in_flight: u32,
-    spare: Vec<Group>,
+    spare: Vec<AlignedBuffer>,
     position: u64,
     served: EchoStats,
 }
@@ -176,20 +188,24 @@ struct EchoConnection {
     responses: Vec<u8>,
     /// Response bytes received from a follower.
     responded_bytes: usize,
+    /// Bytes of another leader's request that have not arrived yet.
+    missing_bytes: usize,
     sending: bool,
     receiving: bool,
     closed: bool,
 }
 
 struct Group {
-    /// `None` while the kernel writes it.
+    /// `None` once the write has been submitted.
     buffer: Option<AlignedBuffer>,
     filled: usize,
     responses: Vec<(usize, [u8; RESPONSE_BYTES])>,
+    /// The connection of each unacknowledged request from another leader.
+    followed: Vec<usize>,
     /// A copy of the requests for the reader, because followers may commit them while the kernel has the buffer.
     unread: Vec<u8>,
     durable: bool,
-    /// Total number of requests up to and including this group.
+    /// Total number of clients' requests up to and including this group.
     requests: u64,
     /// Whether the responses have been queued.
     responded: bool,
@@ -210,8 +226,6 @@ impl Echo {
         let receives = u16::try_from(sockets.len().next_power_of_two()).expect("connections are bounded");
         carrier.provide_receive_buffers(receives, RECEIVE_BYTES).map_err(LimitError::NoRing)?;
         let group_bytes_max = settings.group_bytes_max(file.length());
-        let is_alone = sockets.len() == client_count;
-        let groups = if is_alone { settings.groups_in_flight } else { GROUPS_PENDING_MAX };
         Ok(Self {
             carrier,
             file,
@@ -221,11 +235,13 @@ impl Echo {
             connections: sockets.into_iter().map(EchoConnection::new).collect(),
             clients: client_count,
             has_reader: settings.has_reader,
+            leader_per_node: settings.leader_per_node,
+            has_acks: false,
             last_served: 0,
-            gathering: Group::new(group_bytes_max),
+            gathering: Group::new(AlignedBuffer::zeroed(group_bytes_max)),
             in_flight: VecDeque::new(),
             oldest_in_flight: 0,
-            spare: (0..groups).map(|_| Group::new(group_bytes_max)).collect(),
+            spare: (0..settings.groups_in_flight).map(|_| AlignedBuffer::zeroed(group_bytes_max)).collect(),
             position: 0,
             served: EchoStats::default(),
         })
@@ -242,15 +258,19 @@ impl Echo {
                 self.handle(completion)?;
             }
             self.write_groups()?;
+            if self.has_acks {
+                self.send_to_followers()?;
+            }
         }
         Ok(())
     }
 
     fn has_work(&self) -> bool {
-        !self.in_flight.is_empty()
-            || self.connections[..self.clients]
-                .iter()
-                .any(|connection| connection.receiving || connection.sending)
+        let (clients, followers) = self.connections.split_at(self.clients);
+        if self.leader_per_node && followers.iter().any(|follower| follower.closed) {
+            return false;
+        }
+        !self.in_flight.is_empty() || clients.iter().any(|client| client.receiving || client.sending)
     }
 
     fn handle(&mut self, completion: Completion) -> Result<(), LimitError> {
@@ -272,11 +292,14 @@ impl Echo {
     ) -> Result<(), LimitError> {
         let connection = &mut self.connections[index];
         connection.receiving = false;
+        let may_close = index < self.clients || self.leader_per_node;
         match bytes {
             Ok(Some(bytes)) => {
                 let arrived = self.carrier.received(&bytes);
                 let is_follower = index >= self.clients;
-                if is_follower {
+                if is_follower && self.leader_per_node {
+                    connection.demultiplex(arrived, self.payload_bytes);
+                } else if is_follower {
                     connection.responded_bytes += arrived.len();
                 } else {
                     connection.pending.extend_from_slice(arrived);
@@ -284,20 +307,20 @@ impl Echo {
                 self.carrier.give_back(bytes);
                 if is_follower {
                     self.respond()?;
-                    self.receive(index)
-                } else {
-                    self.gather(index)
+                    // Even while its requests wait, because acknowledgements are behind them.
+                    self.receive(index)?;
                 }
+                self.gather(index)
             }
             // Losing a follower invalidates the measurement.
-            Ok(None) if index >= self.clients => {
+            Ok(None) if !may_close => {
                 Err(LimitError::io("following the durable echo")(io::ErrorKind::UnexpectedEof.into()))
             }
             Ok(None) => {
                 connection.closed = true;
                 Ok(())
             }
-            Err(error) if index < self.clients && error.kind() == io::ErrorKind::ConnectionReset => {
+            Err(error) if may_close && error.kind() == io::ErrorKind::ConnectionReset => {
                 connection.closed = true;
                 Ok(())
             }
@@ -342,19 +365,21 @@ impl Echo {
         if written != group.length() {
             return Err(self.file.error("writing a group")(io::ErrorKind::WriteZero.into()));
         }
-        group.buffer = Some(buffer);
+        self.spare.push(buffer);
         group.durable = true;
+        let durable = self.in_flight.iter_mut().take_while(|group| group.durable);
+        for leader in durable.flat_map(|group| group.followed.drain(..)) {
+            self.connections[leader].responses.push(ACK);
+            self.has_acks = true;
+        }
         self.respond()
     }
 
-    /// Responds to committed requests and recycles finished groups.
+    /// Responds to committed requests and drops finished groups.
     fn respond(&mut self) -> Result<(), LimitError> {
         self.respond_to_committed()?;
-        while self.in_flight.front().is_some_and(|group| group.durable && group.responded) {
-            let mut group = self.in_flight.pop_front().expect("there is a front");
+        while self.in_flight.pop_front_if(|group| group.durable && group.responded).is_some() {
             self.oldest_in_flight = self.oldest_in_flight.wrapping_add(1);
-            (group.filled, group.durable, group.responded) = (0, false, false);
-            self.spare.push(group);
         }
         Ok(())
     }
@@ -394,42 +419,67 @@ impl Echo {
 
     /// Moves a connection's complete requests into the open group, and receives more if they all fit.
     fn gather(&mut self, index: usize) -> Result<(), LimitError> {
-        let connection = &mut self.connections[index];
+        let mut pending = mem::take(&mut self.connections[index].pending);
         let mut taken = 0;
-        while connection.pending.len() - taken >= self.payload_bytes
+        while pending.len() - taken >= self.payload_bytes
             && self.gathering.filled + self.payload_bytes <= self.group_bytes_max
         {
-            self.gathering.add(index, &connection.pending[taken..taken + self.payload_bytes]);
+            self.add(index, &pending[taken..taken + self.payload_bytes]);
             taken += self.payload_bytes;
-            self.served.requests += 1;
         }
-        connection.pending.drain(..taken);
-        if connection.pending.len() < self.payload_bytes { self.receive(index) } else { Ok(()) }
+        pending.drain(..taken);
+        let needs_more = index < self.clients && pending.len() < self.payload_bytes;
+        self.connections[index].pending = pending;
+        if needs_more { self.receive(index) } else { Ok(()) }
+    }
+
+    /// Adds a request of a client or of another leader to the open group.
+    fn add(&mut self, index: usize, request: &[u8]) {
+        let group = &mut self.gathering;
+        let buffer = group.buffer.as_mut().expect("a group in flight takes no requests");
+        buffer[group.filled..group.filled + request.len()].copy_from_slice(request);
+        group.filled += request.len();
+        if index >= self.clients {
+            return group.followed.push(index);
+        }
+        let response = request.first_chunk::<RESPONSE_BYTES>().expect("a request is longer than its answer");
+        group.responses.push((index, *response));
+        self.served.requests += 1;
+        if self.has_reader {
+            group.unread.extend_from_slice(request);
+        }
+        if self.leader_per_node {
+            for follower in &mut self.connections[self.clients..] {
+                follower.responses.push(REQUEST);
+                follower.responses.extend_from_slice(request);
+            }
+        }
     }
 
     /// Returns whether fewer than K groups are being written. As in the broker, a group waiting for an earlier one counts.
     fn may_write(&self) -> bool {
         let written = self.in_flight.iter().take_while(|group| group.durable).count();
-        self.in_flight.len() - written < self.groups_in_flight_max && !self.spare.is_empty()
+        // Leaders that stopped writing until they are acknowledged would wait for each other.
+        let has_room = self.leader_per_node || self.in_flight.len() < GROUPS_PENDING_MAX;
+        self.in_flight.len() - written < self.groups_in_flight_max && has_room
     }
 
     /// Submits groups while fewer than K are in flight.
     fn write_groups(&mut self) -> Result<(), LimitError> {
         while self.gathering.filled > 0 && self.may_write() {
-            let next = self.spare.pop().expect("there is a spare group to gather in");
+            let next = Group::new(self.spare.pop().expect("there is a spare buffer to gather in"));
             let mut group = mem::replace(&mut self.gathering, next);
             let (length, mut buffer) = (group.length(), group.buffer.take().expect("not in flight yet"));
             buffer[group.filled..length].fill(0);
             let position = self.file.position(self.position, length);
             let token = self.oldest_in_flight.wrapping_add(self.in_flight.len() as u32);
             group.requests = self.served.requests;
-            if self.has_reader {
-                group.unread.extend_from_slice(&buffer[..group.filled]);
+            if !self.leader_per_node {
+                for follower in &mut self.connections[self.clients..] {
+                    follower.responses.extend_from_slice(&buffer[..group.filled]);
+                }
             }
-            for follower in self.clients..self.connections.len() {
-                self.connections[follower].responses.extend_from_slice(&buffer[..group.filled]);
-                self.send(follower)?;
-            }
+            self.send_to_followers()?;
             self.carrier
                 .write_synced(&self.file, buffer, length, position, token)
                 .map_err(LimitError::io("submitting a group"))?;
@@ -437,12 +487,12 @@ impl Echo {
             self.in_flight.push_back(group);
             self.served.groups += 1;
             self.served.bytes_written += length as u64;
-            for _ in 0..self.clients {
+            for _ in 0..self.connections.len() {
                 if self.gathering.filled + self.payload_bytes > self.group_bytes_max {
                     break;
                 }
                 // Round-robin, or with large requests the last clients would starve.
-                self.last_served = (self.last_served + 1) % self.clients;
+                self.last_served = (self.last_served + 1) % self.connections.len();
                 if self.connections[self.last_served].pending.len() >= self.payload_bytes {
                     self.gather(self.last_served)?;
                 }
@@ -460,6 +510,11 @@ impl Echo {
         let token = u32::try_from(index).expect("connections are bounded");
         let socket = connection.socket.as_fd();
         self.carrier.receive(socket, token).map_err(LimitError::io("submitting a receive"))
+    }
+
+    fn send_to_followers(&mut self) -> Result<(), LimitError> {
+        self.has_acks = false;
+        (self.clients..self.connections.len()).try_for_each(|follower| self.send(follower))
     }
 
     fn send(&mut self, index: usize) -> Result<(), LimitError> {
@@ -482,33 +537,41 @@ impl EchoConnection {
             pending: Vec::new(),
             responses: Vec::new(),
             responded_bytes: 0,
+            missing_bytes: 0,
             sending: false,
             receiving: false,
             closed: false,
         }
     }
+
+    /// Separates another leader's requests from its acknowledgements.
+    fn demultiplex(&mut self, mut bytes: &[u8], payload_bytes: usize) {
+        loop {
+            let (request, rest) = bytes.split_at(self.missing_bytes.min(bytes.len()));
+            self.pending.extend_from_slice(request);
+            self.missing_bytes -= request.len();
+            match rest.first() {
+                Some(&ACK) => self.responded_bytes += RESPONSE_BYTES,
+                Some(_) => self.missing_bytes = payload_bytes,
+                None => return,
+            }
+            bytes = &rest[1..];
+        }
+    }
 }
 
 impl Group {
-    fn new(bytes_max: usize) -> Self {
-        let buffer = Some(AlignedBuffer::zeroed(bytes_max));
+    fn new(buffer: AlignedBuffer) -> Self {
         Self {
-            buffer,
+            buffer: Some(buffer),
             filled: 0,
             responses: Vec::new(),
+            followed: Vec::new(),
             unread: Vec::new(),
             durable: false,
             requests: 0,
             responded: false,
         }
-    }
-
-    fn add(&mut self, connection: usize, request: &[u8]) {
-        let buffer = self.buffer.as_mut().expect("a group in flight takes no requests");
-        buffer[self.filled..self.filled + request.len()].copy_from_slice(request);
-        self.filled += request.len();
-        let response = request.first_chunk::<RESPONSE_BYTES>().expect("a request is longer than its answer");
-        self.responses.push((connection, *response));
     }
 
     /// Returns the length of the group's write, rounded up to whole blocks.

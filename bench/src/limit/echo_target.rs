@@ -24,19 +24,26 @@ const REPLICAS_MAX: u16 = 5;
 pub(crate) struct EchoTarget {
     broker: Broker,
     payload_bytes: usize,
+    leaders: Vec<Leader>,
+    /// The leaders, then the followers, which exit when their leader does.
+    servers: Vec<EchoServer>,
+    /// Partitions created so far. They are assigned to the leaders round-robin.
+    partitions: usize,
+}
+
+/// The client sockets of an echo.
+struct Leader {
     /// Connections not yet assigned to a producer.
     sockets: Vec<TcpStream>,
     /// The reader's connection, until the consumer takes it.
     reader: Option<TcpStream>,
-    server: Option<EchoServer>,
-    /// The followers, which exit when the leader does.
-    following: Vec<EchoServer>,
 }
 
 impl EchoTarget {
     /// Reduces a scenario to what the echo supports. It gets one consumer if the scenario has any, and its records have a rate and a fixed
-    /// size: the echo's requests have no framing, and it would buffer without limit for a reader that falls behind.
-    pub(crate) fn supported(scenario: &Scenario) -> Scenario {
+    /// size: the echo's requests have no framing, and it would buffer without limit for a reader that falls behind. Each leader then has at
+    /// most one partition.
+    pub(crate) fn supported(scenario: &Scenario, leader_per_node: bool) -> Scenario {
         let unread = Scenario {
             consumers: 0,
             fan_out: 1,
@@ -47,7 +54,9 @@ impl EchoTarget {
         let is_fixed =
             matches!(scenario.record_bytes, RecordBytes::Fixed(bytes) if bytes as usize >= RESPONSE_BYTES);
         if scenario.consumers > 0 && scenario.rate.is_some() && is_fixed {
-            Scenario { consumers: 1, consumer_rate: None, topics: 1, partitions: 1, ..unread }
+            let leaders = scenario.replicas.filter(|_| leader_per_node).unwrap_or(1);
+            let partitions = scenario.partitions.saturating_mul(scenario.topics).min(leaders.into());
+            Scenario { consumers: 1, consumer_rate: None, topics: 1, partitions, ..unread }
         } else {
             unread
         }
@@ -97,58 +106,58 @@ impl EchoTarget {
     ///
     /// # Errors
     /// Fails if the filesystem lacks direct IO or durability, or if [`check`](Self::check) fails.
-    pub(crate) fn start(options: &LimitOptions, scenario: &Scenario) -> Result<Self, LimitError> {
+    pub(crate) fn start(
+        options: &LimitOptions,
+        scenario: &Scenario,
+        leader_per_node: bool,
+    ) -> Result<Self, LimitError> {
         Self::check(options, scenario)?;
         let replica_count = scenario.replicas.unwrap_or(1);
         let files = (0..replica_count).map(|_| ProbeFile::create(&options.directory, options.file_bytes));
         let settings = settings(options, scenario);
         match &files.collect::<Result<Vec<_>, LimitError>>()?[..] {
             [only] => Self::start_on(only.try_clone()?, settings),
-            files => replicated::start(files, settings),
+            files => replicated::start(files, EchoSettings { leader_per_node, ..settings }),
         }
     }
 
     pub(super) fn start_on(file: ProbeFile, settings: EchoSettings) -> Result<Self, LimitError> {
         let started = EchoServer::start(settings, file)?;
-        Ok(Self::of(started, Vec::new(), settings))
+        Ok(Self::of(vec![started], Vec::new(), settings))
     }
 
-    /// Wraps a running echo, its client sockets and its followers.
+    /// Wraps running leaders, their client sockets and their followers.
     pub(super) fn of(
-        (server, mut sockets): (EchoServer, Vec<TcpStream>),
+        leading: Vec<(EchoServer, Vec<TcpStream>)>,
         following: Vec<EchoServer>,
         settings: EchoSettings,
     ) -> Self {
-        let product = if following.is_empty() { "bare durable echo" } else { "bare replicated echo" };
-        let broker = Broker { product: product.to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() };
-        let reader = settings.has_reader.then(|| sockets.remove(0));
-        Self {
-            broker,
-            payload_bytes: settings.payload_bytes,
-            sockets,
-            reader,
-            server: Some(server),
-            following,
+        let (mut servers, mut leaders) = (Vec::new(), Vec::new());
+        for (server, mut sockets) in leading {
+            servers.push(server);
+            leaders.push(Leader { reader: settings.has_reader.then(|| sockets.remove(0)), sockets });
         }
+        servers.extend(following);
+        let product = if servers.len() == 1 { "bare durable echo" } else { "bare replicated echo" };
+        let broker = Broker { product: product.to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() };
+        Self { broker, payload_bytes: settings.payload_bytes, leaders, servers, partitions: 0 }
     }
 
-    /// Takes an unused producer connection.
-    pub(super) fn take_producer(&mut self) -> Option<Link<dyn Producer>> {
+    /// Takes an unused producer connection to a leader.
+    pub(super) fn take_producer(&mut self, leader: u16) -> Option<Link<dyn Producer>> {
         let protocol: Box<dyn Producer> =
             Box::new(EchoProducer { payload_bytes: self.payload_bytes, waiting: VecDeque::new() });
-        self.sockets.pop().map(|socket| Link { socket: socket.into(), protocol })
+        self.leaders[usize::from(leader)].sockets.pop().map(|socket| Link { socket: socket.into(), protocol })
     }
 
-    /// Waits for the server to exit, which happens when all connections are closed.
+    /// Waits for the servers to exit, which happens when all connections are closed. Returns the first leader's counters.
     pub(super) fn join(&mut self) -> Result<EchoStats, LimitError> {
-        self.sockets.clear();
-        self.reader = None;
-        let served = self.server.take().map_or(Ok(EchoStats::default()), EchoServer::join);
-        let followed: Result<Vec<EchoStats>, LimitError> =
-            self.following.drain(..).map(EchoServer::join).collect();
-        // Report the leader's error first: it explains the followers' errors.
-        let served = served?;
-        followed.map(|_| served)
+        self.leaders.clear();
+        // A leader's error comes first: it explains the followers' errors.
+        let results = self.servers.drain(..).map(EchoServer::join);
+        results
+            .reduce(|first, next| first.and_then(|served| next.map(|_| served)))
+            .unwrap_or(Ok(EchoStats::default()))
     }
 
     /// Returns the URL that identifies the echo in a result.
@@ -162,6 +171,7 @@ fn settings(options: &LimitOptions, scenario: &Scenario) -> EchoSettings {
         driver: options.driver,
         connections: scenario.producers as usize + usize::from(scenario.consumers > 0),
         has_reader: scenario.consumers > 0,
+        leader_per_node: false,
         payload_bytes: payload_bytes(scenario),
         groups_in_flight: options.groups_in_flight,
         spin: options.spin,
@@ -185,8 +195,13 @@ impl Target for EchoTarget {
     }
 
     fn create_topic(&mut self, _name: &str, partitions: u32) -> Result<Vec<SocketAddr>, TargetError> {
-        // The connections already exist; this placeholder address represents all of them.
-        Ok(vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 0)); partitions as usize])
+        // The connections already exist; the port of a placeholder address is the leader's index.
+        let leaders = (0..).take(self.leaders.len()).cycle().skip(self.partitions);
+        self.partitions += partitions as usize;
+        Ok(leaders
+            .take(partitions as usize)
+            .map(|leader| SocketAddr::from((Ipv4Addr::LOCALHOST, leader)))
+            .collect())
     }
 
     fn delete_topic(&mut self, _name: &str) -> Result<(), TargetError> {
@@ -196,25 +211,26 @@ impl Target for EchoTarget {
 
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
         let mut message = "written with O_DIRECT and RWF_DSYNC into a zero-written file".to_owned();
-        let replica_count = self.following.len() + 1;
+        let replica_count = self.servers.len();
         if replica_count > 1 {
             message.push_str(&format!(", by {} of {replica_count}", replica_count / 2 + 1));
         }
         Ok(Acknowledgement { durability: Durability::Synced, words: message, stated_by: StatedBy::Broker })
     }
 
-    fn connect_producer(&mut self, _address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {
-        self.take_producer().ok_or_else(|| TargetError::Unsupported {
+    fn connect_producer(&mut self, address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {
+        self.take_producer(address.port()).ok_or_else(|| TargetError::Unsupported {
             message: "the bare durable echo has one connection for each producer and none to idle".to_owned(),
         })
     }
 
     fn connect_consumer(
         &mut self,
-        _address: SocketAddr,
+        address: SocketAddr,
         partitions: &[Partition],
     ) -> Result<Link<dyn Consumer>, TargetError> {
-        let (Some(socket), &[partition]) = (self.reader.take(), partitions) else {
+        let reader = self.leaders[usize::from(address.port())].reader.take();
+        let (Some(socket), &[partition]) = (reader, partitions) else {
             let message = "the bare durable echo has at most one partition and one consumer".to_owned();
             return Err(TargetError::Unsupported { message });
         };

@@ -336,6 +336,7 @@ fn run_on(
         driver: options.driver,
         connections: scenario.producers as usize,
         has_reader: false,
+        leader_per_node: false,
         payload_bytes: options.payload_bytes,
         groups_in_flight: options.groups_in_flight,
         spin,
@@ -348,7 +349,7 @@ fn run_on(
         ..scenario.clone()
     };
     let mut echo = start(settings)?;
-    let producers: Vec<_> = std::iter::from_fn(|| echo.take_producer()).collect();
+    let producers: Vec<_> = std::iter::from_fn(|| echo.take_producer(0)).collect();
     let partition = Partition { topic: 0, index: 0 };
     let routes: Vec<_> = (0..producers.len()).map(|link| vec![Route { partition, link }]).collect();
     let cast = Cast { run: 0, producers, consumers: Vec::new(), readers: Vec::new(), leaders: None };

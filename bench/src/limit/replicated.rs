@@ -1,9 +1,10 @@
 //! The bare replicated echo: three threads with one file each. The leader writes and forwards each request, and responds once a majority
 //! has it on disk. No three nodes on this host can be faster.
 
+use std::net::TcpStream;
 use std::time::Duration;
 
-use super::echo::{EchoServer, EchoSettings, EchoStats};
+use super::echo::{EchoServer, EchoSettings, EchoStats, connect_pairs};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::report::{ClosedLoopReport, EchoReport, LightLoadReport};
@@ -40,10 +41,13 @@ pub(super) fn measure(
     Ok(EchoReport { waiting: REPLICATED.to_owned(), spin_us: None, light_load, closed_loops })
 }
 
-/// Starts one echo per file. The first is the leader and serves the clients; the others are followers.
+/// Starts one echo per file. Unless each is a leader, the first serves the clients and the others are followers.
 pub(super) fn start(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoTarget, LimitError> {
     // No pinning or spinning: on a small host, the kernel schedules the nodes across shared CPUs.
     let settings = EchoSettings { spin: None, cpu: None, ..settings };
+    if settings.leader_per_node {
+        return start_leaders(files, settings);
+    }
     let (first, others) = files.split_first().expect("there is one copy at least");
     let (mut following, mut sockets) = (Vec::new(), Vec::new());
     for file in others {
@@ -53,7 +57,22 @@ pub(super) fn start(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoT
         sockets.append(&mut clients);
     }
     let leading = EchoServer::start_leading(settings, first.try_clone()?, sockets)?;
-    Ok(EchoTarget::of(leading, following, settings))
+    Ok(EchoTarget::of(vec![leading], following, settings))
+}
+
+/// Starts one leader per file, with one connection between any two.
+fn start_leaders(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoTarget, LimitError> {
+    let mut peers: Vec<Vec<TcpStream>> = Vec::new();
+    for node in 0..files.len() {
+        let (own, others) = connect_pairs(node).map_err(LimitError::io("connecting the echoes"))?;
+        peers.iter_mut().zip(others).for_each(|(earlier, socket)| earlier.push(socket));
+        peers.push(own);
+    }
+    let leaders = files
+        .iter()
+        .zip(peers)
+        .map(|(file, peers)| EchoServer::start_leading(settings, file.try_clone()?, peers));
+    Ok(EchoTarget::of(leaders.collect::<Result<_, _>>()?, Vec::new(), settings))
 }
 
 /// Runs a load against a leader with two followers.
@@ -69,16 +88,18 @@ fn run_replicated(
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
-    use std::net::{TcpListener, TcpStream};
+    use std::net::TcpListener;
 
     use super::super::Driver;
-    use super::super::echo::RESPONSE_BYTES;
+    use super::super::echo::{ACK, REQUEST, RESPONSE_BYTES};
     use super::*;
+    use crate::target::Target;
 
     const SETTINGS: EchoSettings = EchoSettings {
         driver: Driver::Uring,
         connections: 1,
         has_reader: false,
+        leader_per_node: false,
         payload_bytes: 1024,
         groups_in_flight: 4,
         spin: None,
@@ -137,6 +158,58 @@ mod tests {
         }
         drop(clients);
         assert_eq!(server.join().unwrap().requests, 5);
+    }
+
+    fn read<const BYTES: usize>(mut socket: &TcpStream) -> [u8; BYTES] {
+        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        let mut bytes = [0; BYTES];
+        socket.read_exact(&mut bytes).unwrap();
+        bytes
+    }
+
+    #[test]
+    fn a_leader_follows_another_while_its_own_requests_wait() {
+        let ((one, mut first), (two, second)) = (pair(), pair());
+        let settings = EchoSettings { leader_per_node: true, ..SETTINGS };
+        let (server, mut clients) = EchoServer::start_leading(settings, file(), vec![one, two]).unwrap();
+        // More groups than a single leader keeps pending.
+        for number in 0..20 {
+            clients[0].write_all(&[number; 1024]).unwrap();
+            for peer in [&first, &second] {
+                assert_eq!((read(peer), read(peer)), ([REQUEST], [number; 1024]));
+            }
+            first.write_all(&[REQUEST]).unwrap();
+            first.write_all(&[ACK; 1024]).unwrap();
+            assert_eq!(read(&first), [ACK]);
+        }
+        clients[0].set_nonblocking(true).unwrap();
+        assert!(clients[0].peek(&mut [0]).is_err(), "they are on one disk only");
+        clients[0].set_nonblocking(false).unwrap();
+        first.write_all(&[ACK; 20]).unwrap();
+        (0..20).for_each(|number| assert_eq!(read(&clients[0]), [number; RESPONSE_BYTES]));
+        drop(first);
+        assert_eq!(server.join().unwrap(), EchoStats { requests: 20, groups: 40, bytes_written: 40 * 4096 });
+    }
+
+    #[test]
+    fn saturated_leaders_share_the_partitions_and_answer_everything() {
+        for driver in [Driver::Uring, Driver::Epoll] {
+            let settings = EchoSettings { driver, leader_per_node: true, groups_in_flight: 1, ..SETTINGS };
+            let mut echo = start(&[file(), file(), file()], settings).unwrap();
+            let owners = echo.create_topic("", 6).unwrap();
+            assert_eq!(owners[..3], owners[3..]);
+            let links = [0, 1, 2].map(|partition| echo.connect_producer(owners[partition]).unwrap());
+            std::thread::scope(|scope| {
+                for (mut socket, number) in links.iter().map(|link| link.socket.tcp()).zip(1..) {
+                    scope.spawn(move || socket.write_all(&vec![number; 3_000 * 1024]).unwrap());
+                    scope.spawn(move || {
+                        (0..3_000).for_each(|_| assert_eq!(read(socket), [number; RESPONSE_BYTES]));
+                    });
+                }
+            });
+            drop(links);
+            assert_eq!(echo.join().unwrap().requests, 3_000);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ fn settings(connections: usize) -> EchoSettings {
         driver,
         connections,
         has_reader: false,
+        leader_per_node: false,
         payload_bytes,
         groups_in_flight: 4,
         spin: None,

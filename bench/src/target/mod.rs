@@ -54,6 +54,9 @@ pub fn open(url: TargetUrl, options: &ProduceOptions) -> Result<Box<dyn Target>,
 /// The setting of a topic that says how many copies have to keep up.
 const IN_SYNC_MIN: &str = "min.insync.replicas";
 
+/// A consumer of more partitions than this asks for a fetch session, as the Rust client does.
+const FULL_FETCH_PARTITIONS_MAX: usize = 8;
+
 /// Those that [`open`] knows, for messages.
 const SCHEMES: &str = "ringmain, kafka, nats and redis with ://HOST:PORT, and null:";
 

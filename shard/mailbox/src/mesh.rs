@@ -98,7 +98,7 @@ impl<M> Mailbox<M> {
 
     /// Returns the next shard that must be woken because it was asleep when its message was sent. Call this until it returns `None`, after
     /// the last [`send`](Self::send) of an iteration. A shard is returned only once per sleep.
-    #[inline]
+    #[inline(always)]
     pub fn next_wake(&mut self) -> Option<ShardId> {
         while let Some(to) = self.wake_candidates.pop() {
             if self.flags[usize::from(to.get())].should_wake() {
@@ -133,6 +133,7 @@ impl<M> Mailbox<M> {
     }
 
     /// Returns whether [`receive`](Self::receive) may return a message. Once that has returned `None`, this is `false` until more is sent.
+    #[inline(always)]
     pub fn has_mail(&self) -> bool {
         let has_some =
             |&from: &usize| self.incoming[from].as_ref().is_some_and(|receiver| !receiver.is_empty());

@@ -52,9 +52,6 @@ impl Replicas {
 
     /// Reports the missing entries to the leaders of partitions that now have capacity.
     pub(super) fn report_freed_capacity(&mut self, store: &Store) {
-        if self.awaiting_capacity.is_empty() {
-            return;
-        }
         let found = self
             .awaiting_capacity
             .extract_if(.., |&id, &mut bytes| store.has_capacity_as_follower(id, bytes));

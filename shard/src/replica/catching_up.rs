@@ -155,6 +155,7 @@ impl CatchUpReads {
     }
 
     /// Returns the next partition whose follower may get a read now.
+    #[inline]
     pub(super) fn next_turn(&mut self, now: Mono) -> Option<PartitionId> {
         if self.waiting.order.is_empty() {
             self.turn = None;

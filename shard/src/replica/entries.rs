@@ -33,25 +33,25 @@ pub(super) fn entries_after_position(
 pub(super) fn entries_of(
     partition: &Partition,
     position: Position,
-    batches: impl Iterator<Item = (Offset, Offset, Bytes)>,
+    mut batches: impl Iterator<Item = (Offset, Offset, Bytes)>,
 ) -> (Entries, Position, usize) {
     let (mut entries, mut at, mut bytes) = (Entries::new(), position, 0);
     let epochs = partition.epochs().rows();
-    let mut next_epochs =
-        epochs[epochs.partition_point(|&(epoch, _)| epoch <= position.epoch)..].iter().peekable();
-    let mut batches = batches.map(|batch| clipped(batch, position.offset)).peekable();
+    let mut next_epochs = &epochs[epochs.partition_point(|&(epoch, _)| epoch <= position.epoch)..];
     loop {
-        if let Some(&(epoch, _)) = next_epochs.next_if(|&&(_, start)| start <= at.offset) {
+        while let [(epoch, start), ref rest @ ..] = *next_epochs
+            && start <= at.offset
+        {
             entries.push(Entry::EpochStart { epoch, voters: partition.voters_of(epoch) });
-            at.epoch = epoch;
-        } else if let Some((_, next_offset, batch)) = batches.next_if(|(base_offset, _, batch)| {
-            *base_offset == at.offset && (bytes == 0 || bytes + batch.len() <= APPEND_BYTES_MAX)
-        }) {
-            bytes += batch.len();
-            at.offset = next_offset;
-            entries.push(Entry::Batch(batch));
-        } else {
-            return (entries, at, bytes);
+            (at.epoch, next_epochs) = (epoch, rest);
         }
+        let Some(batch) = batches.next() else { break };
+        let (base_offset, next_offset, batch) = clipped(batch, position.offset);
+        if base_offset != at.offset || bytes > 0 && bytes + batch.len() > APPEND_BYTES_MAX {
+            break;
+        }
+        (at.offset, bytes) = (next_offset, bytes + batch.len());
+        entries.push(Entry::Batch(batch));
     }
+    (entries, at, bytes)
 }

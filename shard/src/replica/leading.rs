@@ -108,6 +108,11 @@ impl LeaderState {
         }
     }
 
+    /// Returns whether a refill or a leadership check waits for followers to confirm this leader.
+    pub(super) fn awaits_confirmations(&self) -> bool {
+        !self.unheard.is_empty() || self.followers.iter().any(|it| it.confirmations.is_outstanding())
+    }
+
     /// Starts refilling a damaged replica.
     pub(super) fn replace(&mut self, id: ReplicaId) {
         self.followers.iter_mut().filter(|follower| follower.id == id).for_each(Follower::replace);
@@ -131,6 +136,9 @@ impl LeaderState {
 
 /// Returns the highest offset that at least `count` of the `offsets` reach. For so few, that is faster than sorting them.
 fn reached_by(offsets: &[Offset], count: usize) -> Option<Offset> {
+    if let (&[first, second, third], 2) = (offsets, count) {
+        return Some(first.min(second).max(first.max(second).min(third)));
+    }
     let is_reached = |offset: &Offset| offsets.iter().filter(|other| *other >= offset).count() >= count;
     offsets.iter().copied().filter(is_reached).max()
 }

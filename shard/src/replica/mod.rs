@@ -288,6 +288,7 @@ impl Replicas {
     }
 
     /// Records that a message of any kind was received from a peer.
+    #[inline]
     pub fn handle_peer_activity(&mut self, now: Mono, peer: Peer) {
         if let Some(liveness) = self.liveness.get_mut(&peer) {
             liveness.last = now;
@@ -338,10 +339,10 @@ impl Replicas {
         effects: &mut Effects<M>,
     ) {
         let &Message { partition: id, epoch, from, ref body } = message;
-        if !self.local_replicas.contains_key(&id) || store.partition(id).is_none() {
+        let (Some(replica), Some(_)) = (self.local_replicas.get(&id), store.partition(id)) else {
             // This node's catalog is behind. The sender will retry.
             return;
-        }
+        };
         match *body {
             Body::Append(ref append) => {
                 self.handle_append(now, peer, (id, epoch, from), append, store, effects);
@@ -350,9 +351,13 @@ impl Replicas {
                 self.handle_restart(now, peer, (id, epoch, from), restart, store, effects);
             }
             Body::Appended { round, response } => {
+                let is_awaited =
+                    matches!(&replica.role, Role::Leader(leading) if leading.awaits_confirmations());
                 self.handle_response(now, (id, epoch, from), round, response, store);
-                self.note_follows(now, (id, epoch, from), round, store);
-                self.note_leadership_ack((id, epoch, from), round, response);
+                if is_awaited {
+                    self.note_follows(now, (id, epoch, from), round, store);
+                    self.note_leadership_ack((id, epoch, from), round, response);
+                }
             }
             Body::RequestVote { position, is_real } => {
                 self.note_ahead(id, from, position, store);
@@ -366,6 +371,7 @@ impl Replicas {
     }
 
     /// Reacts to progress in the store, such as a higher durable position or submitted batches. Call this after every change to the store.
+    #[inline(always)]
     pub fn handle_store<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
         while let Some(id) = store.poll_advanced() {
             match self.local_replicas.get(&id).map(|replica| &replica.role) {
@@ -377,7 +383,9 @@ impl Replicas {
                 None => {}
             }
         }
-        self.report_freed_capacity(store);
+        if !self.awaiting_capacity.is_empty() {
+            self.report_freed_capacity(store);
+        }
         while let Some(id) = store.poll_damaged() {
             self.handle_damage(id);
         }
@@ -455,8 +463,8 @@ impl Replicas {
     }
 
     /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
-    /// log.
-    pub fn send_to_followers<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
+    /// log. Returns whether there may be messages to send, or congestion to end.
+    pub fn send_to_followers<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) -> bool {
         self.handle_store(now, store, effects);
         while let Some(id) = self.due.pop_first() {
             self.send_appends(now, id, store, effects);
@@ -466,9 +474,11 @@ impl Replicas {
             self.send_appends(now, id, store, effects);
         }
         self.catching_up.finish_turn(store);
+        self.outbox.has_messages() || !self.congested.is_empty()
     }
 
     /// Returns when [`poll_timers`](Self::poll_timers) must be called next if no event arrives first.
+    #[inline]
     pub fn deadline(&self) -> Option<Mono> {
         let look = (!self.local_replicas.is_empty()).then_some(self.checked_at + HEARTBEAT_EVERY);
         // Replicas waiting for an election slot proceed when an election ends, or at the next periodic check.

@@ -19,6 +19,7 @@ pub(super) struct Outbox {
 
 impl Outbox {
     /// Sends a message immediately.
+    #[inline(always)]
     pub(super) fn send(&mut self, to: NodeId, message: Message) {
         self.ready.push_back((to, message));
     }
@@ -33,13 +34,20 @@ impl Outbox {
         self.own.push_back((sequence, message));
     }
 
+    /// Returns whether there are messages for other nodes.
+    pub(super) fn has_messages(&self) -> bool {
+        !self.ready.is_empty() || !self.waiting.is_empty()
+    }
+
     /// Returns the next message for another node, given that everything up to `durable` is durable.
+    #[inline(always)]
     pub(super) fn poll(&mut self, durable: Sequence) -> Option<(NodeId, Message)> {
         let due = self.waiting.pop_front_if(|(sequence, ..)| *sequence <= durable);
         due.map(|(_, to, message)| (to, message)).or_else(|| self.ready.pop_front())
     }
 
     /// Returns the next message for this shard itself.
+    #[inline]
     pub(super) fn poll_own(&mut self, durable: Sequence) -> Option<Message> {
         self.own.pop_front_if(|(sequence, _)| *sequence <= durable).map(|(_, message)| message)
     }

@@ -24,6 +24,7 @@ const RESUME_GRACE: Duration = SILENCE_MAX.saturating_add(PEER_CHECK_GAP_MAX);
 const BACKLOG_READ_TIME: Duration = PEER_CHECK_GAP_MAX;
 
 /// Returns whether peers consider a shard lost that is silent for `span`.
+#[inline]
 fn is_considered_lost(span: Duration) -> bool {
     span + HEARTBEAT_EVERY >= SILENCE_MAX
 }
@@ -54,6 +55,7 @@ impl Replicas {
 
     /// Clears the pause state once enough time has passed. Call this before [`was_recently_paused`](Self::was_recently_paused) in an iteration
     /// without events.
+    #[inline]
     pub fn forget_pause(&mut self, now: Mono) {
         self.resumed_at = self.resumed_at.filter(|&resumed_at| now < resumed_at + RESUME_GRACE);
     }

@@ -29,7 +29,11 @@ pub struct LogShape<'a> {
 impl LogShape<'_> {
     /// Returns the position of the log's end.
     pub fn end_position(&self) -> Position {
-        self.rows().next_back().map_or(self.start, |(epoch, _)| Position { epoch, offset: self.end })
+        match self.epochs.last() {
+            Some(&(epoch, _)) if epoch > self.start.epoch => Position { epoch, offset: self.end },
+            _ if self.start == Position::default() => self.start,
+            _ => Position { offset: self.end, ..self.start },
+        }
     }
 
     /// Returns whether the log contains this position, including its start. Positions before the start are unknown.
@@ -37,11 +41,15 @@ impl LogShape<'_> {
         if position.epoch == LeaderEpoch(0) {
             return position == self.start;
         }
-        let found = self.rows().position(|(epoch, _)| epoch == position.epoch);
-        found.is_some_and(|row| {
-            let start = self.rows().nth(row).map_or(self.end, |(_, start)| start);
-            (start..=self.end_of(row)).contains(&position.offset)
-        })
+        // Most positions are in the newest epoch.
+        let mut end = self.end;
+        for &(epoch, start) in self.epochs.iter().rev().take_while(|&&(epoch, _)| epoch > self.start.epoch) {
+            if epoch == position.epoch {
+                return (start..=end).contains(&position.offset);
+            }
+            end = start;
+        }
+        position.epoch == self.start.epoch && (self.start.offset..=end).contains(&position.offset)
     }
 
     /// Returns where an epoch begins, or the log start if that is inside it. Returns `None` if the log has nothing of the epoch.

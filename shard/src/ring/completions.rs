@@ -47,6 +47,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     }
 
     /// Handles the completion of a file operation.
+    #[inline(never)]
     fn handle_file_completion(&mut self, token: FileToken, call: FileCall, result: Result<usize, i32>) {
         match call {
             FileCall::Open { file, .. } => {
@@ -118,6 +119,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         self.file_event(token, result.map(|()| FileOutcome::Done));
     }
 
+    #[inline(never)]
     fn accepted(&mut self, listener: usize, result: Result<usize, i32>) {
         let socket = result.map(adopt);
         let Some(protocol) = self.listeners.completed(listener, socket.is_ok()) else { return };
@@ -242,6 +244,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         connection.shut_down();
     }
 
+    #[inline(never)]
     fn handle_doorbell(&mut self) {
         if self.doorbell.shutdown_requested() && !self.shutdown_delivered {
             self.shutdown_delivered = true;

@@ -239,7 +239,7 @@ impl Connections {
     ///
     /// # Panics
     /// Panics if an operation was started on it after it had ended.
-    #[inline]
+    #[inline(always)]
     pub(super) fn poll_closed(&mut self) -> Option<(ConnectionId, Vec<Bytes>)> {
         let id = self.ended.pop_front()?;
         assert!(self.get(id).is_finished(), "{id:?} is closed with nothing under way");

@@ -151,7 +151,7 @@ impl Dials {
     }
 
     /// Returns the next attempt that has timed out. It has failed if its name is being resolved, and must be cancelled otherwise.
-    #[inline]
+    #[inline(always)]
     pub(super) fn poll_expired(&mut self, now: Mono) -> Option<ExpiredDial> {
         self.deadline()?;
         let is_late = |dial: &Dial| dial.deadline().is_some_and(|deadline| deadline <= now);

@@ -223,12 +223,14 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
     }
 
+    #[inline(always)]
     fn send_wakes(&mut self) {
         while let Some(shard) = self.mailbox.next_wake() {
             self.wake(shard);
         }
     }
 
+    #[inline(never)]
     pub(super) fn wake(&mut self, shard: ShardId) {
         self.engine.wake(shard, self.wake_fds[usize::from(shard.get())].as_raw_fd());
     }

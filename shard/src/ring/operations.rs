@@ -85,7 +85,7 @@ pub(super) const DIRECTORY_FLAGS: i32 = libc::O_RDONLY | libc::O_DIRECTORY | lib
 impl Operation {
     /// Returns how many bytes the kernel may copy, or prepare memory for, when the operation is submitted. A receive into an
     /// engine-provided buffer is bounded by that buffer.
-    #[inline]
+    #[inline(always)]
     pub(super) fn piece_bytes(&self) -> usize {
         match self {
             // Bytes that the socket has not received yet are copied when they arrive.

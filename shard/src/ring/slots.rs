@@ -51,6 +51,7 @@ impl<S: Copy> Slots<S> {
     }
 
     /// Stores the operation `id` in its reserved slot.
+    #[inline(always)]
     pub(super) fn put(&mut self, id: OperationId, operation: Operation) -> &mut Operation {
         self.slots[id.slot as usize].operation.insert(operation)
     }
@@ -68,6 +69,7 @@ impl<S: Copy> Slots<S> {
     ///
     /// # Panics
     /// Panics if the operation is not in flight, which means that it completed twice.
+    #[inline(always)]
     pub(super) fn finish(&mut self, id: OperationId) -> Operation {
         let entry = &mut self.slots[id.slot as usize];
         assert_eq!(entry.generation, id.generation, "an operation completes once");

@@ -142,6 +142,8 @@ pub struct Sockets {
 pub(super) struct Listeners {
     all: Vec<ListenSocket>,
     closed: bool,
+    /// The number of accepts in flight.
+    accepting: usize,
 }
 
 #[derive(Debug)]
@@ -189,12 +191,13 @@ impl Listeners {
                 failing: false,
             });
         }
-        Ok(Self { all, closed: false })
+        Ok(Self { all, closed: false, accepting: 0 })
     }
 
     /// Returns a socket on which an accept should start now. The caller then calls [`started`](Self::started).
+    #[inline]
     pub(super) fn poll_start(&self, now: Mono) -> Option<(usize, RawFd)> {
-        if self.closed {
+        if self.accepting == self.all.len() || self.closed {
             return None;
         }
         let ready = |listening: &ListenSocket| match listening.state {
@@ -208,11 +211,13 @@ impl Listeners {
 
     pub(super) fn started(&mut self, listener: usize, operation: OperationId) {
         self.all[listener].state = AcceptState::UnderWay(operation);
+        self.accepting += 1;
     }
 
     /// Records that the accept on `listener` completed. Returns the listener's protocol, or `None` if it has been closed.
     pub(super) fn completed(&mut self, listener: usize, succeeded: bool) -> Option<Listener> {
         let listening = &mut self.all[listener];
+        self.accepting -= usize::from(matches!(listening.state, AcceptState::UnderWay(_)));
         listening.state = AcceptState::Idle;
         listening.failing &= !succeeded;
         (!self.closed).then_some(listening.protocol)
@@ -226,12 +231,13 @@ impl Listeners {
     }
 
     /// Returns when the earliest pause ends.
+    #[inline]
     pub(super) fn deadline(&self) -> Option<Mono> {
         let pauses = self.all.iter().filter_map(|listening| match listening.state {
             AcceptState::PausedUntil(end) if !self.closed => Some(end),
             _ => None,
         });
-        pauses.min()
+        if self.accepting == self.all.len() { None } else { pauses.min() }
     }
 
     /// Stops accepting. Returns the in-flight accepts for the caller to cancel.

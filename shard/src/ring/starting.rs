@@ -21,7 +21,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Starts the host's effects in order. Effects after `Stop` are dropped.
     #[inline]
     pub(super) fn start_effects(&mut self) {
-        if !self.effects.is_empty() {
+        while !self.effects.is_empty() {
             self.start_all();
         }
     }
@@ -29,17 +29,16 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     #[inline(never)]
     fn start_all(&mut self) {
         let mut effects: Effects<H::Mail> = core::mem::take(&mut self.effects);
-        while !effects.is_empty() {
-            for effect in effects.drain(..) {
-                if self.stopping.is_none() {
-                    self.start(effect);
-                }
+        for effect in effects.drain(..) {
+            if self.stopping.is_none() {
+                self.start(effect);
             }
-            // An effect that could not start was reported immediately, and the host may have responded with more effects.
-            effects.append(&mut self.effects);
         }
-        // Reuse the allocation in the next iteration.
-        self.effects = effects;
+        // An effect that could not start was reported immediately, and the host may have responded with more effects.
+        if self.effects.is_empty() {
+            // Reuse the allocation in the next iteration.
+            self.effects = effects;
+        }
     }
 
     fn start(&mut self, effect: Effect<H::Mail>) {

@@ -29,6 +29,7 @@ impl Store {
         }
     }
 
+    #[inline(never)]
     pub(super) fn start_group<M>(&mut self, mut group: GroupWrite, now: Now, effects: &mut Effects<M>) {
         self.pending.handle_started(group.sequence, now.mono);
         let entries = self.pending.entries(group.sequence);

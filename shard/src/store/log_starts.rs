@@ -59,6 +59,9 @@ impl Store {
         let committed = Position { epoch: here.partition.leader_epoch(), offset: committed };
         let log_start = here.partition.log_start();
         let deleted = here.uncommitted.take_deleted(committed);
+        if deleted.is_empty() {
+            return;
+        }
         self.completions.extend(deleted.into_iter().map(|(ticket, base_offset)| Completion {
             ticket,
             result: Ok(Appended { base_offset, log_start, duplicate: false }),

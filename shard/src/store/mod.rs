@@ -496,11 +496,13 @@ impl Store {
     }
 
     /// Returns the next completed wait.
+    #[inline]
     pub fn poll_completion(&mut self) -> Option<Completion> {
         self.completions.pop_front()
     }
 
     /// Returns the next fault to report to the operator: corrupt data, a failed read, or a file that could not be removed.
+    #[inline]
     pub fn poll_fault(&mut self) -> Option<StorageFault> {
         self.faults.pop_front()
     }

@@ -210,6 +210,7 @@ impl Store {
     }
 
     /// Returns whether [`poll_read`](Self::poll_read) has a completion to return.
+    #[inline]
     pub fn has_completed_read(&self) -> bool {
         self.reading.has_done()
     }

@@ -93,6 +93,7 @@ impl Store {
     }
 
     /// Returns the next partition in which stored data was found to be corrupt.
+    #[inline]
     pub fn poll_damaged(&mut self) -> Option<PartitionId> {
         self.damaged.pop_first()
     }

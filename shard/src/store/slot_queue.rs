@@ -21,6 +21,7 @@ impl SlotQueue {
         }
     }
 
+    #[inline]
     pub(super) fn pop(&mut self) -> Option<Slot> {
         self.order.pop_front().inspect(|slot| self.is_queued[slot.0] = false)
     }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use ringmain_bench::client_loop::{Pulse, Stop};
-use ringmain_bench::compare::{CompareObserver, CompareOptions, Contender, SlotStart, compare};
+use ringmain_bench::compare::{
+    CompareObserver, CompareOptions, Contender, LEADER_PER_NODE_NAME, SlotStart, compare,
+};
 use ringmain_bench::limit::LimitOptions;
 use ringmain_bench::result::{Content, Document, Slot};
 use ringmain_commands::common::Format;
@@ -53,6 +55,9 @@ pub(in crate::cli) struct CompareArguments {
     /// Leave the bare durable echo out.
     #[arg(long)]
     no_limit: bool,
+    /// With several replicas, also measure an echo that has a leader on each node, as a cluster with many partitions has.
+    #[arg(long, conflicts_with = "no_limit")]
+    leader_per_node: bool,
     /// Without consumers: read everything back at the end of each slot and check that all acknowledged records are there.
     #[arg(long)]
     verify: bool,
@@ -123,6 +128,7 @@ impl CompareArguments {
             rounds,
             warm_up_runs_max,
             limit,
+            leader_per_node: self.leader_per_node,
             directory,
             verify,
             command,
@@ -142,8 +148,17 @@ pub(super) fn run_pair(arguments: PairArguments, format: Format) -> Result<(), F
     let limit = Some(arguments.echo.options(directory.clone()));
     let (rounds, warm_up_runs_max) = (arguments.pairs, arguments.warming.warm_up_runs);
     let (verify, command) = (arguments.verify, command_line());
-    let options =
-        CompareOptions { scenario, contenders, rounds, warm_up_runs_max, limit, directory, verify, command };
+    let options = CompareOptions {
+        scenario,
+        contenders,
+        rounds,
+        warm_up_runs_max,
+        limit,
+        leader_per_node: false,
+        directory,
+        verify,
+        command,
+    };
     run_options(&options, format)
 }
 
@@ -163,7 +178,7 @@ fn run_options(options: &CompareOptions, format: Format) -> Result<(), Failure> 
     evaluate(comparison.slots.iter(), limit, options.verify, failure, &stop)
 }
 
-/// Checks that the measurements are valid and complete. The `limit` target stores nothing that could be read back.
+/// Checks that the measurements are valid and complete. The echoes store nothing that could be read back.
 pub(super) fn evaluate<'a>(
     slots: impl Iterator<Item = &'a Slot> + Clone,
     limit: Option<&str>,
@@ -173,7 +188,8 @@ pub(super) fn evaluate<'a>(
 ) -> Result<(), Failure> {
     for Slot { round, run, .. } in slots.clone() {
         let name = run.target.name.as_str();
-        let checked = check_run(run, verify && limit != Some(name));
+        let is_echo = limit.is_some_and(|limit| [limit, LEADER_PER_NODE_NAME].contains(&name));
+        let checked = check_run(run, verify && !is_echo);
         checked.map_err(|failure| failure.followed_by(&format!(" ({name}, round {round})")))?;
     }
     if let Some(message) = failure {

@@ -224,11 +224,13 @@ impl ShardHost {
         if frame.kind.is_response() {
             cluster.echoes.handle_response(from);
         }
-        if !matches!(frame.kind, Kind::Replication | Kind::Alive) {
+        if !matches!(frame.kind, Kind::Replication | Kind::Append | Kind::Durable | Kind::Alive) {
             self.clients.turns.control.note(Input::Control);
         }
         match frame.kind {
-            Kind::Replication => self.handle_replication_frame(now.mono, from, frame, effects),
+            Kind::Replication | Kind::Append | Kind::Durable => {
+                self.handle_replication_frame(now.mono, from, frame, effects);
+            }
             Kind::Membership => self.state.handle_cluster_status(from, frame),
             Kind::Produce => self.handle_forwarded_produce(now, from, frame, effects),
             Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),
@@ -377,8 +379,9 @@ impl ShardState {
     pub(crate) fn feed_replicas(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.cluster else { return };
         cluster.now = now;
-        cluster.replicas.send_to_followers(now, &mut self.store, effects);
-        self.send_replication_messages();
+        if cluster.replicas.send_to_followers(now, &mut self.store, effects) || cluster.has_backlog() {
+            self.send_replication_messages();
+        }
         let disk = effects.len() - start;
         self.links.iter_mut().for_each(|links| links.poll(now, effects));
         if effects.len() - start > disk {

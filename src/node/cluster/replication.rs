@@ -11,7 +11,7 @@ use ringmain_wire::peer::Replication;
 use tracing::warn;
 
 use super::backlog::Backlog;
-use super::replication_frames::{FRAME_MESSAGES_MAX, message_of};
+use super::replication_frames::{FRAME_MESSAGES_MAX, fixed_message, message_of, send_fixed};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -35,6 +35,12 @@ impl ShardHost {
         frame: &PeerFrame<'_>,
         effects: &mut Effects<Mail>,
     ) {
+        if frame.kind != Kind::Replication {
+            return match &fixed_message(frame) {
+                Some(message) => self.handle_replication_message(now, from, message, effects),
+                None => warn!("{from} sent a malformed {:?} frame", frame.kind),
+            };
+        }
         let replicas = match frame::access::<Replication>(frame.body) {
             Ok(replicas) => replicas,
             Err(error) => {
@@ -96,15 +102,21 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Moves the local replicas' outgoing messages to the backlog of each peer.
+    /// Sends those of the local replicas' outgoing messages that have fixed frames, and moves the others to the backlog of each peer.
     fn queue_replication_messages(&mut self) {
         while let Some((node, message)) =
             self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_message(&self.store))
         {
             if let Some(peer) = self.counterpart(node, message.partition)
                 && let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up)
+                && let Some(links) = &mut self.links
             {
-                cluster.backlog.queue(peer).push_back(message);
+                let may_send = cluster.backlog.queues.iter().all(|(other, _)| *other != peer)
+                    && cluster.past.may_begin(cluster.now, links)
+                    && cluster.past.has_report_from(node, links);
+                if !(may_send && send_fixed(links, peer, &message, RESERVED_QUEUE_BYTES)) {
+                    cluster.backlog.queue(peer).push_back(message);
+                }
             }
         }
     }
@@ -119,6 +131,7 @@ impl ShardState {
     }
 
     /// Sends the local replicas' outgoing messages.
+    #[inline(never)]
     pub(crate) fn send_replication_messages(&mut self) {
         self.queue_replication_messages();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };

@@ -1,16 +1,19 @@
 //! Converts replication messages to and from frames. A frame carries messages for many partitions, followed by their batches, and is read in
-//! place.
+//! place. Small appends and their acknowledgements have fixed frames of their own instead, which are written straight into a link's buffer.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringmain_peer::{Kind, Links, Peer, PeerFrame};
 use ringmain_shard::replica::message::{Append, AppendResult, Body, Entries, Entry, Message, Restart};
 use ringmain_shard::replica::position::Position;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
-    ArchivedLogPosition, ArchivedReplicationEntry, ArchivedReplicationMessage, ArchivedReplicationPart,
-    LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
+    AppendHeader, ArchivedLogPosition, ArchivedReplicationEntry, ArchivedReplicationMessage,
+    ArchivedReplicationPart, FIXED_HEAD_BYTES_MAX, LogPosition, ReplicaPosition, Replication,
+    ReplicationEntry, ReplicationMessage, ReplicationPart, encode_fixed_head,
 };
 
 /// Maximum bytes of batches per frame, though one message always fits.
@@ -19,6 +22,68 @@ const FRAME_BYTES: usize = 2 << 20;
 pub(super) const FRAME_MESSAGES_MAX: usize = 4_096;
 /// The number of lists of entries that are kept for later frames, and their maximum capacity.
 const SPARE_MAX: usize = 64;
+
+/// Maximum bytes of batches in a fixed frame. They are copied.
+const FIXED_PAYLOAD_BYTES_MAX: usize = 8 << 10;
+
+/// Sends a message in a fixed frame, leaving `reserved` bytes of the link's queue. Returns false if the message has no such frame, or the
+/// peer does not take it.
+#[inline]
+pub(super) fn send_fixed(links: &mut Links, to: Peer, message: &Message, reserved: usize) -> bool {
+    let &Message { partition, epoch, from, ref body } = message;
+    let at = |round, position| ReplicaPosition {
+        partition,
+        epoch,
+        replica: from.copy,
+        round,
+        position: wire(position),
+    };
+    let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
+    let (head, entries) = match *body {
+        _ if links.version(to.node) < Kind::Append.since() => return false,
+        Body::Append(Append { round, previous, ref entries, high_watermark, log_start, forgotten_upto }) => {
+            let bytes = entries.iter().try_fold(0, |bytes, entry| Some(bytes + batch_of(entry)?.len()));
+            let Some(bytes @ ..=FIXED_PAYLOAD_BYTES_MAX) = bytes else { return false };
+            let header =
+                AppendHeader { previous: at(round, previous), high_watermark, log_start, forgotten_upto };
+            (encode_fixed_head(buffer, Kind::Append, &header, bytes as u32), &entries[..])
+        }
+        Body::Appended { round, response: AppendResult::Durable(position) } => {
+            (encode_fixed_head(buffer, Kind::Durable, &at(round, position), 0), &[][..])
+        }
+        _ => return false,
+    };
+    let room = reserved + FIXED_HEAD_BYTES_MAX + FIXED_PAYLOAD_BYTES_MAX;
+    links.send_small(to, head, entries.iter().filter_map(batch_of), room)
+}
+
+/// Returns the message in a fixed frame, unless that is malformed.
+#[inline]
+pub(super) fn fixed_message<'a>(frame: &PeerFrame<'a>) -> Option<Message<&'a [u8]>> {
+    let position = |at: ReplicaPosition| Position { epoch: at.position.epoch, offset: at.position.offset };
+    let (at, body) = if frame.kind == Kind::Durable {
+        let at: ReplicaPosition = frame::decode(frame.body).ok()?;
+        (at, Body::Appended { round: at.round, response: AppendResult::Durable(position(at)) })
+    } else {
+        let AppendHeader { previous: at, high_watermark, log_start, forgotten_upto } =
+            frame::decode(frame.body).ok()?;
+        let (mut entries, mut payload) = (Entries::new(), frame.payload);
+        while !payload.is_empty() {
+            // A batch begins with its base offset and the length of the rest.
+            let start = payload.first_chunk::<12>()?;
+            let length = start.len() + u32::from_be_bytes(*start.last_chunk()?) as usize;
+            entries.push(Entry::Batch(payload.split_off(..length)?));
+        }
+        let (round, previous) = (at.round, position(at));
+        (at, Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto }))
+    };
+    let from = ReplicaId { node: frame.from.peer.node, copy: at.replica };
+    Some(Message { partition: at.partition, epoch: at.epoch, from, body })
+}
+
+const fn batch_of(entry: &Entry) -> Option<&Bytes> {
+    if let Entry::Batch(batch) = entry { Some(batch) } else { None }
+}
 
 /// The memory in which outgoing frames are put together.
 #[derive(Debug, Default)]
@@ -60,13 +125,7 @@ impl FrameBuilder {
 
 fn payload_bytes(body: &Body) -> usize {
     match body {
-        Body::Append(append) => {
-            let batches = append.entries.iter().filter_map(|entry| match entry {
-                Entry::Batch(batch) => Some(batch.len()),
-                Entry::EpochStart { .. } => None,
-            });
-            batches.sum()
-        }
+        Body::Append(append) => append.entries.iter().filter_map(batch_of).map(Bytes::len).sum(),
         Body::Restart(restart) => restart.state.len(),
         _ => 0,
     }

@@ -1,11 +1,12 @@
-//! Serves a client's fetch. Each shard that owns requested partitions runs a [sub-fetch](super::fetch), and the client's shard gathers the
-//! results.
+//! Serves a client's fetch. If its shard leads all partitions and has their records in memory, it reads them directly. Otherwise each shard
+//! that owns some runs a [sub-fetch](super::fetch), and the client's shard gathers the results.
 //!
 //! A connection has one fetch at a time, which starts only when all earlier responses have been sent. Fetch memory is therefore bounded by
 //! one response per connection, even if the client never reads. The total is bounded by each shard's limit on borrowed memory (`lending`).
 
 use core::time::Duration;
 
+use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
@@ -20,16 +21,20 @@ use super::fetch_session::{FetchSession, Watcher};
 use super::fetch_watches::SessionChange;
 use super::gathering::{FetchProgress, ProgressReporter};
 use super::permissions::refuse_records;
+use super::readable::decrypt;
 use super::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
 use crate::host::connection::{Connection, Phase, Segment};
+use crate::host::lending::Allowance;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
 use crate::host::protocol::Flow;
 use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
-use crate::host::requests::{FetchGather, FetchedParts, LocalFetch, RequestSender, Waiting};
+use crate::host::requests::{
+    ClientFetch, FetchGather, FetchedParts, LocalFetch, RequestSender, Waiting, ticket,
+};
 
 /// The longest that a fetch waits.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -49,28 +54,22 @@ impl ShardHost {
     ) -> Flow {
         if let Some(connection) = self.clients.connections.get_mut(&from.connection) {
             let reply = Reply { key: connection.reserve_response(), context };
-            self.start_fetch(now, from, reply, request, effects);
+            let deadline = now + request.wait_max.min(FETCH_WAIT_MAX);
+            self.start_fetch(now, ClientFetch { reply, request, deadline }, effects);
         }
         Flow::Next
     }
 
-    fn start_fetch(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        reply: Reply,
-        mut request: FetchRequest,
-        effects: &mut Effects<Mail>,
-    ) {
-        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
-        let own_shard = self.state.identity.shard;
+    /// Selects, orders and authorizes the parts of a fetch, and then waits or reads.
+    fn start_fetch(&mut self, now: Mono, mut fetch: ClientFetch, effects: &mut Effects<Mail>) {
+        let ClientFetch { reply, request, deadline } = &mut fetch;
+        let (id, own_shard) = (reply.key.connection, self.state.identity.shard);
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         if let Some(session) = connection.fetch_session.as_mut().filter(|_| request.is_incremental) {
             // A fetch that starts over could not keep the bytes that it has gathered towards a larger minimum.
-            request.parts = session.begin_fetch(request.bytes_min <= 1, |slot, part| {
-                let (watcher, owner) = (
-                    Watcher { shard: own_shard, connection: from.connection.slot, slot },
-                    self.state.owner(part.partition),
-                );
+            session.begin_fetch(request.bytes_min <= 1, &mut request.parts, |slot, part| {
+                let watcher = Watcher { shard: own_shard, connection: id.slot, slot };
+                let owner = self.state.owner(part.partition);
                 if owner != own_shard {
                     self.peers.fetch_outbox.push(owner, FetchMail::Watch { watcher, part: *part });
                 }
@@ -78,35 +77,125 @@ impl ShardHost {
             });
         }
         connection.fetch_order.begin(&request.parts);
-        let mut sub_fetches: SortedMap<ShardId, Vec<(u32, FetchPart)>> = SortedMap::new();
-        let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
-        // The Kafka layer checks rights and leadership only for the partitions that a request names.
+        // The Kafka layer checks rights and leadership only for the partitions that a request changes.
         let is_unchecked = request.is_incremental && reply.context.native.is_none();
-        let api = reply.context.native_api().or(is_unchecked.then_some(Api::Fetch));
         let is_led_elsewhere = |state: &ShardState, id| {
             state.cluster.is_some()
                 && (state.knowledge().is_stale() || state.known_leader(id).0 != Some(state.identity.node))
         };
-        let mut has_refused = false;
-        for position in self.clients.connections[&from.connection].fetch_order.indexes() {
-            let part = request.parts[position as usize];
-            let refused = api.and_then(|api| {
-                refuse_records(self.authorizer(), from, &api, Operation::Read, part.partition)
-            });
-            let misdirected = || {
-                (is_unchecked && is_led_elsewhere(&self.state, part.partition)).then_some(Reason::NotLeader)
-            };
-            if let Some(reason) = refused.map(|error| error.reason).or_else(misdirected) {
-                parts[position as usize].0 = FetchedPart::failed(reason);
-                has_refused = true;
-            } else {
-                sub_fetches.entry(self.state.owner(part.partition)).or_default().push((position, part));
+        let mut refused = Vec::new();
+        if let Some(api) = reply.context.native_api().or(is_unchecked.then_some(Api::Fetch)) {
+            let from = self.clients.connections[&id].client();
+            for (position, &FetchPart { partition, .. }) in request.parts.iter().enumerate() {
+                if let Some(error) = refuse_records(self.authorizer(), from, &api, Operation::Read, partition)
+                {
+                    refused.push((position, error.reason));
+                } else if is_unchecked && is_led_elsewhere(&self.state, partition) {
+                    refused.push((position, Reason::NotLeader));
+                }
             }
         }
-        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
         // Errors are reported without waiting.
-        let wait_max = if has_refused { Duration::ZERO } else { request.wait_max.min(FETCH_WAIT_MAX) };
-        let deadline = now + wait_max;
+        if !refused.is_empty() || request.bytes_min == 0 || !self.life.is_serving() {
+            *deadline = now;
+        }
+        if !refused.is_empty() {
+            return self.gather_fetch(now, fetch, &refused, effects);
+        }
+        let is_caught_up = |part| self.state.readable(part).is_ok_and(|it| FetchPart::is_caught_up(part, it));
+        if *deadline <= now || !request.parts.iter().all(is_caught_up) {
+            return self.read_fetch(now, fetch, effects);
+        }
+        let number = self.requests.next_number();
+        request.parts.iter().for_each(|part| self.state.store.watch(part.partition, ticket(number, 0)));
+        self.requests.set_deadline(*deadline, number);
+        self.requests.insert(Waiting::CaughtUpFetch(fetch));
+        if let Some(connection) = self.clients.connections.get_mut(&id) {
+            connection.set_fetch(Some(number));
+        }
+    }
+
+    /// Ends the wait of a fetch that was caught up. Drops it if its client is gone.
+    pub(super) fn resume_fetch(
+        &mut self,
+        number: RequestNumber,
+        may_wait: bool,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(Waiting::CaughtUpFetch(mut fetch)) = self.requests.remove(number) else { return };
+        self.requests.clear_deadline(fetch.deadline, number);
+        fetch.request.parts.iter().for_each(|it| self.state.store.unwatch(it.partition, ticket(number, 0)));
+        let (id, now) = (fetch.reply.key.connection, self.stages.event_began());
+        if !may_wait {
+            fetch.deadline = now;
+        }
+        if fetch.request.is_incremental
+            && self.clients.fetch_session(id).is_some_and(FetchSession::has_unfetched_changes)
+        {
+            self.start_fetch(now, fetch, effects);
+        } else {
+            self.read_fetch(now, fetch, effects);
+        }
+    }
+
+    /// Responds from this shard's memory if it can, and starts sub-fetches otherwise.
+    fn read_fetch(&mut self, now: Mono, fetch: ClientFetch, effects: &mut Effects<Mail>) {
+        let Some(connection) = self.clients.connections.get(&fetch.reply.key.connection) else { return };
+        let (state, request, own_shard) = (&self.state, &fetch.request, self.state.identity.shard);
+        let read = || {
+            let Allowance::Bytes(allowance) = self.data.lending.allowance() else { return None };
+            if state.identity.shards > 1
+                && request.parts.iter().any(|it| state.owner(it.partition) != own_shard)
+            {
+                return None;
+            }
+            let bytes_max = request.bytes_max.min(connection.records_bytes_max()).min(allowance);
+            let (mut parts, mut total) = (vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()], 0);
+            for position in connection.fetch_order.indexes() {
+                let (part, (fetched, batches)) =
+                    (&request.parts[position as usize], &mut parts[position as usize]);
+                let partition = state.readable(part).ok().filter(|it| it.is_led_here())?;
+                let budget = bytes_max.saturating_sub(total).min(part.bytes_max as usize);
+                total +=
+                    part.read_memory(partition, budget, total == 0 && part.bytes_max > 0, batches).ok()??;
+                *fetched = part.fetched(partition, batches);
+                decrypt(&state.catalog, &state.store, part.partition, batches).ok()?;
+                (fetched.log_start, fetched.bytes) =
+                    (state.start_of(partition), batches.iter().map(Bytes::len).sum());
+            }
+            (total >= request.bytes_min || fetch.deadline <= now).then_some((parts, total))
+        };
+        let Some((read, total)) = read() else { return self.gather_fetch(now, fetch, &[], effects) };
+        let lend = |bytes| Segment { bytes, owner: Some(own_shard), times: None };
+        let parts = read.into_iter().zip(&request.parts).map(|((fetched, batches), part)| {
+            self.trace_fetched(part, &batches);
+            self.data.lending.acquire(fetched.bytes);
+            (fetched, batches.into_iter().map(lend).collect())
+        });
+        let parts = parts.collect();
+        self.finish_fetch(fetch, parts, usize::from(total > 0), effects);
+    }
+
+    /// Starts sub-fetches for all parts but the `refused` ones.
+    fn gather_fetch(
+        &mut self,
+        now: Mono,
+        fetch: ClientFetch,
+        refused: &[(usize, Reason)],
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(connection) = self.clients.connections.get_mut(&fetch.reply.key.connection) else { return };
+        let (request, deadline, own_shard) = (&fetch.request, fetch.deadline, self.state.identity.shard);
+        let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
+        refused.iter().for_each(|&(position, reason)| parts[position].0 = FetchedPart::failed(reason));
+        let mut sub_fetches: SortedMap<ShardId, Vec<(u32, FetchPart)>> = SortedMap::new();
+        for position in connection.fetch_order.indexes().filter(|&it| parts[it as usize].0.error.is_none()) {
+            let part = request.parts[position as usize];
+            sub_fetches.entry(self.state.owner(part.partition)).or_default().push((position, part));
+        }
+        if sub_fetches.is_empty() {
+            return self.finish_fetch(fetch, parts, 0, effects);
+        }
         let bytes_max = request.bytes_max.min(connection.records_bytes_max());
         // A client that only wants the one guaranteed batch still waits for it.
         let bytes_min = request.bytes_min.min(bytes_max.max(1));
@@ -115,24 +204,14 @@ impl ShardHost {
         let progress = (shards > 1 && bytes_min > 1).then(|| FetchProgress::new(bytes_min, shards));
         let step_bytes = progress.as_ref().map(FetchProgress::step_bytes);
         let number = self.requests.insert(Waiting::Fetch(FetchGather {
-            reply,
+            fetch: Box::new(fetch),
             parts,
             shards: sub_fetches.keys().copied().collect(),
             cancelled: false,
             progress,
             giving: 0,
-            // The client's own limit: a sub-fetch may return a large batch even if the connection's limit is small.
-            bytes_max: request.bytes_max,
-            incremental: request.is_incremental.then_some((request.bytes_min, deadline)),
         }));
         connection.set_fetch(Some(number));
-        if shards == 0 {
-            let waits = request.is_incremental && bytes_min > 0 && deadline > now && self.life.is_serving();
-            if waits {
-                return self.requests.set_deadline(deadline, number);
-            }
-            return self.finish_gathered_fetch(number, effects);
-        }
         // Divide the limit among as many shards as had records last time. If more have records now, the excess is dropped.
         let giving = connection.fetch_order.shards_with_records.map_or(shards, |giving| giving.min(shards));
         let bytes_max = (bytes_max / giving).max(bytes_min).max(SUB_FETCH_BYTES_MIN).min(bytes_max);
@@ -189,9 +268,26 @@ impl ShardHost {
 
     /// Tells the outstanding sub-fetches to respond with what they have, or completes the fetch if there are none.
     pub(crate) fn expedite_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number) else { return };
+        let gather = match self.requests.get_mut(number) {
+            Some(Waiting::Fetch(gather)) => gather,
+            Some(Waiting::CaughtUpFetch(fetch)) => {
+                let id = fetch.reply.key.connection;
+                self.resume_fetch(number, false, effects);
+                // It may have started sub-fetches.
+                let pending = self.clients.connections.get(&id).and_then(Connection::fetch);
+                return pending.into_iter().for_each(|number| self.expedite_fetch(number, effects));
+            }
+            _ => return,
+        };
         if gather.shards.is_empty() {
-            self.finish_gathered_fetch(number, effects);
+            let Some(Waiting::Fetch(mut gather)) = self.requests.remove(number) else { return };
+            // The client's own limit: a sub-fetch may return a large batch even if the connection's limit is small.
+            self.trim_to_limit(
+                gather.fetch.reply.key.connection,
+                &mut gather.parts,
+                gather.fetch.request.bytes_max,
+            );
+            self.finish_fetch(*gather.fetch, gather.parts, gather.giving, effects);
         } else if !core::mem::replace(&mut gather.cancelled, true) {
             let missing = gather.shards.clone();
             self.cancel_sub_fetches(number, missing, effects);
@@ -200,8 +296,9 @@ impl ShardHost {
 
     /// Abandons a fetch whose client has disconnected.
     pub(crate) fn abandon_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        if let Some(Waiting::Fetch(gather)) = self.requests.remove(number) {
-            gather.incremental.inspect(|&(_, deadline)| self.requests.clear_deadline(deadline, number));
+        if let Some(Waiting::CaughtUpFetch(_)) = self.requests.get(number) {
+            self.resume_fetch(number, false, effects);
+        } else if let Some(Waiting::Fetch(gather)) = self.requests.remove(number) {
             let held = gather.parts.into_iter().flat_map(|(_, segments)| segments);
             self.release(held.map(|segment| (segment.owner, segment.bytes)));
             if !gather.cancelled {
@@ -225,14 +322,17 @@ impl ShardHost {
         }
     }
 
-    fn finish_gathered_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        let Some(Waiting::Fetch(gather)) = self.requests.remove(number) else { return };
-        let is_empty = !gather.has_records_or_error();
-        let FetchGather { reply, mut parts, giving, bytes_max, incremental, .. } = gather;
-        let (id, now) = (reply.key.connection, self.stages.event_began());
-        self.trim_to_limit(id, &mut parts, bytes_max);
+    /// Responds with what `giving` shards have returned, or starts over if that is nothing and a parked partition has changed.
+    fn finish_fetch(
+        &mut self,
+        fetch: ClientFetch,
+        mut parts: Vec<(FetchedPart, Vec<Segment>)>,
+        giving: usize,
+        effects: &mut Effects<Mail>,
+    ) {
+        let (id, now) = (fetch.reply.key.connection, self.stages.event_began());
         let Some(connection) = self.clients.connections.get_mut(&id) else {
-            return reply.respond(self, Response::Fetched(parts));
+            return fetch.reply.respond(self, Response::Fetched(parts));
         };
         connection.set_fetch(None);
         let order = &mut connection.fetch_order;
@@ -248,19 +348,16 @@ impl ShardHost {
         }
         order.finish(|position| parts[position as usize].0.bytes);
         order.shards_with_records = Some(giving).filter(|&giving| giving > 0).or(order.shards_with_records);
-        let may_wait = is_empty && connection.phase() != Phase::Closing;
-        if let Some(((bytes_min, deadline), session)) = incremental.zip(connection.fetch_session.as_mut()) {
-            self.requests.clear_deadline(deadline, number);
-            if may_wait && now < deadline && session.has_unfetched_changes() {
-                let (from, wait_max) = (connection.client().clone(), deadline.since(now));
-                let request =
-                    FetchRequest { wait_max, bytes_min, bytes_max, parts: Vec::new(), is_incremental: true };
-                return self.start_fetch(now, &from, reply, request, effects);
+        let is_empty = giving == 0 && parts.iter().all(|(part, _)| part.error.is_none());
+        let may_wait = is_empty && now < fetch.deadline && connection.phase() != Phase::Closing;
+        if let Some(session) = connection.fetch_session.as_mut().filter(|_| fetch.request.is_incremental) {
+            if may_wait && session.has_unfetched_changes() {
+                return self.start_fetch(now, fetch, effects);
             }
-            parts = session.finish_fetch(parts);
+            session.finish_fetch(&mut parts);
         }
         let has_session_ended = connection.fetch_session.as_deref().is_some_and(FetchSession::has_ended);
-        reply.respond(self, Response::Fetched(parts));
+        fetch.reply.respond(self, Response::Fetched(parts));
         if has_session_ended {
             self.change_fetch_session(id, SessionChange::Close);
         }

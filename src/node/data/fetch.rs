@@ -10,6 +10,7 @@ use ringmain_wire::ids::ShardId;
 
 use super::fetch_messages::FetchMail;
 use super::gathering::ProgressAction;
+use super::readable::decrypt;
 use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::lending::Allowance;
@@ -45,10 +46,13 @@ impl ShardHost {
         self.report_available_bytes(number, bytes, effects);
     }
 
-    /// Rechecks a waiting sub-fetch after one of its partitions has advanced.
+    /// Rechecks a waiting fetch or sub-fetch after one of its partitions has advanced.
     pub(crate) fn retry_local_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
-        let positions: Vec<_> = here.positions().collect();
+        match self.requests.get(number) {
+            Some(Waiting::CaughtUpFetch(_)) => return self.resume_fetch(number, true, effects),
+            Some(Waiting::LocalFetch(_)) => {}
+            _ => return,
+        }
         let Some(Waiting::LocalFetch(mut here)) = self.requests.remove(number) else { return };
         self.request_remote_records(&here);
         reads::start(&mut self.state, self.stages.event_began(), &mut here);
@@ -57,7 +61,7 @@ impl ShardHost {
             self.end_wait(number, &here);
             self.serve_fetch(here, effects);
         } else {
-            let wants_next = here.bytes_min <= 1;
+            let (wants_next, positions) = (here.bytes_min <= 1, Vec::from_iter(here.positions()));
             reads::wait(&mut self.state, &here, number);
             self.requests.put_back(number, Waiting::LocalFetch(here));
             self.state.wait_for_remote_reads(&positions, number);
@@ -137,8 +141,8 @@ impl ShardHost {
 
     /// Serves a sub-fetch, or a fetch that has none, whose deadline has passed.
     pub(crate) fn finish_local_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
-        if let Some(Waiting::Fetch(_)) = self.requests.get(number) {
-            self.expedite_fetch(number, effects);
+        if let Some(Waiting::CaughtUpFetch(_)) = self.requests.get(number) {
+            self.resume_fetch(number, false, effects);
         } else if let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) {
             self.end_wait(number, &here);
             self.serve_fetch(here, effects);
@@ -191,10 +195,15 @@ impl ShardHost {
     /// Reads a sub-fetch and passes it to the gathering shard, first reading from segments what is not in memory. Waits if too much of this
     /// shard's memory is borrowed.
     fn serve_fetch(&mut self, here: LocalFetch, effects: &mut Effects<Mail>) {
+        let has_records = |(_, part): &(u32, FetchPart)| {
+            self.state.remote_cached_bytes(part) != Ok(0)
+                || reads::is_ready(&self.state, part)
+                || self.state.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
+        };
         match self.data.lending.allowance() {
             Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
             // An empty result needs no memory, and a stopping shard must not wait for clients that do not read.
-            Allowance::Wait if !self.life.is_serving() || !self.state.has_records(&here) => {
+            Allowance::Wait if !self.life.is_serving() || !here.parts.iter().any(has_records) => {
                 self.serve_without_waiting(here, effects);
             }
             Allowance::Wait => {
@@ -234,8 +243,9 @@ impl ShardHost {
         };
         // The first part with records always gets one batch. The parts before `first_in_segment` have their records in memory.
         let first_batch = here.parts[..first_in_segment].iter().find_map(|(_, part)| {
-            let read = self.state.read_memory(part, 0, part.bytes_max > 0, &mut Vec::new());
-            read.ok().filter(|&bytes| bytes > 0)
+            let read =
+                part.read_memory(self.state.readable(part).ok()?, 0, part.bytes_max > 0, &mut Vec::new());
+            read.ok()?.filter(|&bytes| bytes > 0)
         });
         // Those parts come first, so segment reads get only the budget that they leave.
         let in_memory = here.parts[..first_in_segment].iter().filter_map(|(_, part)| {
@@ -290,14 +300,17 @@ impl ShardHost {
                         (budget, one_at_least),
                         &mut batches,
                     )
-                    .unwrap_or_else(|| self.state.read_memory(part, budget, one_at_least, &mut batches))
+                    .unwrap_or_else(|| {
+                        part.read_memory(self.state.readable(part)?, budget, one_at_least, &mut batches)
+                            .map(Option::unwrap_or_default)
+                    })
                     .inspect(|bytes| total += bytes)
                 }
             };
             has_given |= matches!(read, Ok(1..));
             let fetched_part = read.and_then(|_| self.state.readable(part)).and_then(|partition| {
                 let fetched = part.fetched(partition, &mut batches);
-                self.state.decrypt(part.partition, &mut batches)?;
+                decrypt(&self.state.catalog, &self.state.store, part.partition, &mut batches)?;
                 let (log_start, bytes) =
                     (self.state.start_of(partition), batches.iter().map(Bytes::len).sum());
                 Ok(FetchedPart { log_start, bytes, ..fetched })

@@ -48,6 +48,9 @@ impl FetchOrder {
     /// first, which an oversized batch requires. A partition that got less than half of the largest amount may have had only the leftover,
     /// and keeps its position.
     pub(super) fn finish(&mut self, bytes_at: impl Fn(u32) -> usize) {
+        if self.partitions_max <= 1 {
+            return;
+        }
         let largest = self.indexes().map(&bytes_at).max().unwrap_or(0);
         if largest > 0 && self.indexes().all(|index| 2 * bytes_at(index) >= largest) {
             // All partitions were served, so the client's own order applies next time.
@@ -55,7 +58,7 @@ impl FetchOrder {
             return;
         }
         let mut served = self.serving.iter().filter(|&&(index, _)| bytes_at(index) > 0);
-        let Some(first) = served.next().filter(|_| self.partitions_max > 1) else { return };
+        let Some(first) = served.next() else { return };
         for &(_, partition) in served.filter(|&&(index, _)| 2 * bytes_at(index) >= largest).chain([first]) {
             self.sequence += 1;
             self.last_served.insert(partition, self.sequence);

@@ -5,6 +5,7 @@
 
 use ringmain_shard::partition::Isolation;
 use ringmain_shard::store::Ticket;
+use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 
@@ -15,7 +16,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::ShardId;
 
 /// A session of at most this many partitions parks none. A fetch that waits at the owner responds without another message between shards.
-const UNPARKED_MAX: usize = 8;
+pub const UNPARKED_MAX: usize = 8;
 
 /// The partitions that one connection reads.
 #[derive(Debug, Default)]
@@ -26,6 +27,10 @@ pub struct FetchSession {
     pub epoch: i32,
     /// The topics' names, if the client's protocol version uses them.
     pub names: SortedMap<TopicId, String>,
+    /// When it expires, if the client does not know of it, and [lists](Listing) all partitions in each request.
+    pub implicit_until: Option<Mono>,
+    /// The slots of the last listing, in its order.
+    listed: Vec<u32>,
     slots: SortedMap<PartitionId, u32>,
     /// By slot.
     members: Vec<Option<Member>>,
@@ -44,6 +49,12 @@ struct Member {
     /// The offsets in the last response, unless that was an error.
     known: Option<LogBounds>,
     state: State,
+    /// Its index in the last listing that had it.
+    position: u32,
+    /// The slot that last followed it in a listing. Clients keep or rotate their order, so this saves a search.
+    next: u32,
+    /// A result has been reported for it since it was last listed.
+    is_reported: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,15 +62,19 @@ enum State {
     /// It is parked at the next fetch if the client has read it to its end.
     Active,
     Parked,
-    /// It has changed since it was parked.
+    /// It is part of the next fetch, because it has changed.
     Changed,
 }
 
+/// The offsets that a response reports for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct LogBounds {
-    log_start: Offset,
-    stable_end: Offset,
-    high_watermark: Offset,
+pub struct LogBounds {
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The last stable offset.
+    pub stable_end: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
 }
 
 impl Member {
@@ -75,24 +90,32 @@ impl Member {
 }
 
 impl FetchSession {
-    /// Adds a partition, or changes how it is read. Ends the session if it has no room.
-    pub(super) fn set(&mut self, part: FetchPart) {
+    /// Adds a partition, or changes how it is read, and returns its slot. Ends the session if it has no room.
+    pub(super) fn set(&mut self, part: FetchPart) -> u32 {
         if let Some(&slot) = self.slots.get(&part.partition)
             && let Some(member) = &mut self.members[slot as usize]
         {
             member.part = part;
             // The new position may be out of range, or the new epoch wrong.
             self.wake(slot);
-            return;
+            return slot;
         }
         let slot = self.free.pop().unwrap_or_else(|| {
             self.members.push(None);
             self.members.len() as u32 - 1
         });
         self.has_ended |= slot as usize >= PARTS_MAX - 1;
-        self.members[slot as usize] = Some(Member { part, known: None, state: State::Active });
+        self.members[slot as usize] = Some(Member {
+            part,
+            known: None,
+            state: State::Active,
+            position: 0,
+            next: 0,
+            is_reported: false,
+        });
         self.slots.insert(part.partition, slot);
         self.unparked.push(slot);
+        slot
     }
 
     /// Removes a partition, and returns its slot.
@@ -124,13 +147,15 @@ impl FetchSession {
         is_read && self.fetching.is_some()
     }
 
-    /// Begins a fetch, and returns its parts. `watch` has the owner watch the partition in a slot, unless that is known to have changed.
+    /// Begins a fetch, and sets its `parts`. `watch` has the owner watch the partition in a slot, unless that is known to have changed.
     pub(super) fn begin_fetch(
         &mut self,
         may_park: bool,
+        parts: &mut Vec<FetchPart>,
         mut watch: impl FnMut(u32, &FetchPart) -> bool,
-    ) -> Vec<FetchPart> {
-        let (may_park, mut parts) = (may_park && self.slots.len() > UNPARKED_MAX, Vec::new());
+    ) {
+        let may_park = may_park && self.slots.len() > UNPARKED_MAX;
+        parts.clear();
         self.unparked.retain(|&slot| {
             let Some(member) = &mut self.members[slot as usize] else {
                 self.free.push(slot);
@@ -145,7 +170,6 @@ impl FetchSession {
             true
         });
         self.fetching = Some(parts.len());
-        parts
     }
 
     /// Returns whether partitions have changed that the fetch in progress lacks.
@@ -153,35 +177,46 @@ impl FetchSession {
         !self.has_ended && self.fetching.is_some_and(|count| count < self.unparked.len())
     }
 
-    /// Completes the fetch in progress. Returns the results that tell the client something new, in the order of [`reported`](Self::reported).
-    pub(super) fn finish_fetch(
-        &mut self,
-        results: Vec<(FetchedPart, Vec<Segment>)>,
-    ) -> Vec<(FetchedPart, Vec<Segment>)> {
+    /// Completes the fetch in progress. Keeps the results that tell the client something new, in the order of [`reported`](Self::reported).
+    pub(super) fn finish_fetch(&mut self, results: &mut Vec<(FetchedPart, Vec<Segment>)>) {
         self.fetching = None;
-        let mut news = Vec::new();
-        for (&slot, (fetched, batches)) in self.unparked.iter().zip(results) {
+        self.reported.clear();
+        let mut slots = self.unparked.iter();
+        results.retain(|(fetched, batches)| {
+            let &slot = slots.next().expect("each result is that of a slot");
             let member =
                 self.members[slot as usize].as_mut().expect("a session does not change during a fetch");
-            let FetchedPart { error, log_start, stable_end, high_watermark, .. } = fetched;
+            let FetchedPart { error, log_start, stable_end, high_watermark, .. } = *fetched;
             let bounds = error.is_none().then_some(LogBounds { log_start, stable_end, high_watermark });
             let known = core::mem::replace(&mut member.known, bounds);
             member.state = State::Active;
             // A client must not make the broker remember partitions that do not exist.
             self.has_ended |= error == Some(Reason::UnknownTopicOrPartition);
-            if error.is_some() || known != bounds || !batches.is_empty() {
-                news.push((member.part.partition, (fetched, batches)));
+            member.is_reported = error.is_some() || known != bounds || !batches.is_empty();
+            if member.is_reported {
+                self.reported.push(member.part.partition);
             }
+            member.is_reported
+        });
+        if results.len() > 1 {
+            let position = |id| self.members[self.slots[&id] as usize].as_ref().map(|member| member.position);
+            let mut news = Vec::from_iter(self.reported.drain(..).zip(results.drain(..)));
+            news.sort_by_cached_key(|&(id, _)| (self.implicit_until.and_then(|_| position(id)), id));
+            (self.reported, *results) = news.into_iter().unzip();
         }
-        news.sort_unstable_by_key(|&(partition, _)| partition);
-        self.reported.clear();
-        self.reported.extend(news.iter().map(|&(partition, _)| partition));
-        news.into_iter().map(|(_, result)| result).collect()
     }
 
-    /// Returns the partitions of the last response, in ascending order.
+    /// Returns the partitions of the last response, in the order of the listing or else in ascending order.
     pub fn reported(&self) -> &[PartitionId] {
         &self.reported
+    }
+
+    /// Returns for each partition of the last listing its unchanged offsets, or `None` if the last response has a result for it.
+    #[inline]
+    pub fn listed(&self) -> impl Iterator<Item = Option<&LogBounds>> {
+        self.listed
+            .iter()
+            .map(|&slot| self.members[slot as usize].as_ref().filter(|it| !it.is_reported)?.known.as_ref())
     }
 
     /// Returns whether the client has to name all its partitions again.
@@ -193,6 +228,74 @@ impl FetchSession {
     pub fn isolation(&self) -> Option<Isolation> {
         let (_, &slot) = self.slots.first_key_value()?;
         Some(self.members[slot as usize].as_ref()?.part.isolation)
+    }
+}
+
+/// Updates a session from a request that lists all partitions.
+#[derive(Debug)]
+pub struct Listing<'a> {
+    session: &'a mut FetchSession,
+    /// The slot that probably comes next.
+    expected: u32,
+}
+
+impl<'a> Listing<'a> {
+    /// Begins an empty listing.
+    pub fn begin(session: &'a mut FetchSession) -> Self {
+        session.listed.clear();
+        Self { session, expected: 0 }
+    }
+
+    /// Adds the next partition. Returns `None` if it is a duplicate, or if it is not parked and fails `is_valid`.
+    #[inline]
+    pub fn add(&mut self, part: FetchPart, is_valid: &dyn Fn(PartitionId) -> bool) -> Option<()> {
+        let slot = match self.session.members.get(self.expected as usize) {
+            Some(Some(member)) if member.state == State::Parked && member.part == part => self.expected,
+            _ => self.find(part, is_valid)?,
+        };
+        let FetchSession { members, listed, .. } = &mut *self.session;
+        let member = members[slot as usize].as_mut()?;
+        if listed.get(member.position as usize) == Some(&slot) {
+            return None;
+        }
+        (member.position, member.is_reported, self.expected) = (listed.len() as u32, false, member.next);
+        listed.push(slot);
+        Some(())
+    }
+
+    /// Returns the slot of a partition, after adding or changing it if necessary.
+    fn find(&mut self, part: FetchPart, is_valid: &dyn Fn(PartitionId) -> bool) -> Option<u32> {
+        let session = &mut *self.session;
+        let known = session.slots.get(&part.partition).and_then(|&slot| {
+            session.members[slot as usize].as_ref().filter(|it| it.part == part).map(|it| (slot, it.state))
+        });
+        let slot = match known {
+            Some((slot, State::Parked)) => slot,
+            _ if session.has_ended || !is_valid(part.partition) => return None,
+            Some((slot, _)) => slot,
+            None => {
+                let slot = session.set(part);
+                // It is read before it is parked, so that no outdated offset tells the client that it has reached the end.
+                session.members[slot as usize].as_mut()?.state = State::Changed;
+                slot
+            }
+        };
+        if let Some(&previous) = session.listed.last() {
+            session.members[previous as usize].as_mut()?.next = slot;
+        }
+        Some(slot)
+    }
+
+    /// Returns the session's partitions that were not listed.
+    pub fn missing(self) -> Vec<PartitionId> {
+        let FetchSession { members, listed, slots, .. } = &*self.session;
+        if listed.len() == slots.len() {
+            return Vec::new();
+        }
+        let all = (0..).zip(members).filter_map(|(slot, member)| Some((slot, member.as_ref()?)));
+        all.filter(|(slot, it)| listed.get(it.position as usize) != Some(slot))
+            .map(|(_, it)| it.part.partition)
+            .collect()
     }
 }
 

@@ -10,6 +10,7 @@ use super::fetch_session::{FetchSession, Watcher};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
+use crate::host::requests::Waiting;
 
 /// What a request changes in its connection's fetch session.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +53,7 @@ impl ShardHost {
             SessionChange::Close => (before, None, &[][..], &[][..]),
         };
         if let Some(session) = &mut session {
-            parts.iter().for_each(|&part| session.set(part));
+            parts.iter().for_each(|&part| _ = session.set(part));
             removed.iter().filter_map(|&it| Some((it, session.remove(it)?))).for_each(&mut unwatch);
         }
         for ended in ended.into_iter().chain(session.take_if(|session| session.has_ended())) {
@@ -80,15 +81,19 @@ impl ShardHost {
                 fetches.extend(connection.fetch());
             }
         }
-        fetches.into_iter().for_each(|fetch| self.expedite_fetch(fetch, effects));
+        for fetch in fetches {
+            match self.requests.get(fetch) {
+                Some(Waiting::CaughtUpFetch(_)) => self.resume_fetch(fetch, true, effects),
+                _ => self.expedite_fetch(fetch, effects),
+            }
+        }
     }
 }
 
 impl ShardState {
     /// Watches one of this shard's partitions for a session. Returns false instead if a fetch would have a result, or need another node.
     pub(super) fn watch_parked(&mut self, watcher: Watcher, part: &FetchPart) -> bool {
-        let is_at_end =
-            self.readable(part).is_ok_and(|it| it.is_led_here() && part.offset >= it.end_for(part.isolation));
+        let is_at_end = self.readable(part).is_ok_and(|it| part.is_caught_up(it));
         if is_at_end {
             self.store.watch(part.partition, watcher.ticket());
         }

@@ -7,6 +7,7 @@ use ringmain_peer::Peer;
 use ringmain_scheduling::stages::ProduceTimes;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, ProduceOutcome, Terms, Ticket, Until, keyring};
 use ringmain_shard::time::{Mono, Now};
@@ -435,7 +436,10 @@ impl ShardHost {
         let needed = topic.min_insync_replicas();
         if acks == Acks::All && needed > 1 {
             let in_sync = self.state.in_sync_replica_count(now.mono, partition);
-            if in_sync < needed as usize {
+            // A replica that has stepped down is listed as the leader until the iteration ends. The store reports that it is not.
+            if in_sync < needed as usize
+                && self.state.store.partition(partition).is_none_or(Partition::is_leading)
+            {
                 let never = topic.in_sync_problem().map(PartError::never_enough_replicas);
                 let error = never.unwrap_or_else(|| PartError::too_few_replicas(in_sync, needed));
                 if let Some(error) = self.state.error_unless_stored(partition, &header, error) {
@@ -493,4 +497,38 @@ impl ShardState {
 /// Whether a batch is too large for any topic. Any shard may then reject it, so it is never copied to another.
 pub const fn is_too_large(batch: &[u8]) -> bool {
     batch.len() > MAX_MESSAGE_BYTES_LIMIT as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Record;
+    use ringmain_shard::replica::LeaderChange;
+    use ringmain_wire::batch::{BatchBuilder, Codec};
+    use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+    use ringmain_wire::native::messages::ConfigEntry;
+
+    use super::*;
+    use crate::cluster::testing::follower_with;
+
+    #[test]
+    fn follower_that_is_still_listed_as_leader_does_not_report_too_few_replicas() {
+        let (mut node, _) = follower_with(|host| host);
+        let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        node.apply(&Record::CreateTopic {
+            id: partition.topic,
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 2,
+            configs: vec![ConfigEntry { key: "min.insync.replicas".to_owned(), value: "2".to_owned() }],
+            assignment: None,
+        });
+        let (now, owner) = (node.now, node.shard(0).state.owner(partition));
+        let host = node.shard_mut(usize::from(owner.get()));
+        host.note_leaders(&[LeaderChange { partition, epoch: LeaderEpoch(1), leader: Some(NodeId(1)) }]);
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.append(now.wall, None, None, &[]);
+        let terms = (Acks::All, Order::ByClient, Within::Nothing);
+        let begun = host.produce_local(now, partition, terms, &batch.finish().unwrap(), Ticket(0));
+        assert_eq!(begun.result.and_then(Result::err), Some(Reason::NotLeader.into()));
+    }
 }

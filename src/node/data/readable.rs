@@ -2,10 +2,11 @@
 
 use crate::tier::reads;
 use bytes::Bytes;
+use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::level::Level;
-use ringmain_shard::partition::Partition;
+use ringmain_shard::partition::{Located, Partition};
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{Read, keyring};
+use ringmain_shard::store::{Store, keyring};
 use ringmain_wire::ids::Offset;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 
@@ -36,42 +37,6 @@ impl ShardState {
             }
         }
         readable
-    }
-
-    /// Whether a sub-fetch has anything to read.
-    pub(super) fn has_records(&self, here: &LocalFetch) -> bool {
-        here.parts.iter().any(|(_, part)| {
-            self.remote_cached_bytes(part) != Ok(0)
-                || reads::is_ready(self, part)
-                || self.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
-        })
-    }
-
-    /// Reads the records that are in memory; returns nothing for those that are only in a segment.
-    pub(super) fn read_memory(
-        &self,
-        part: &FetchPart,
-        budget: usize,
-        one_at_least: bool,
-        batches: &mut Vec<Bytes>,
-    ) -> Result<usize, Reason> {
-        if part.offset >= self.readable(part)?.end_for(part.isolation) {
-            return Ok(0);
-        }
-        match self.store.read_records(part.partition, part.offset, budget, one_at_least, batches)? {
-            Read::Given(bytes) => Ok(bytes),
-            Read::InSegment => Ok(0),
-        }
-    }
-
-    /// Decrypts what was read from a partition, if its topic is encrypted.
-    pub(super) fn decrypt(&self, id: PartitionId, batches: &mut Vec<Bytes>) -> Result<(), Reason> {
-        if !batches.is_empty()
-            && self.catalog.topic_of(id).is_some_and(|topic| topic.settings_in_force().is_encrypted)
-        {
-            keyring(&self.store).decrypt_pieces(batches)?;
-        }
-        Ok(())
     }
 
     pub(super) fn fetch_error(&self, id: PartitionId, code: Reason) -> FetchedPart {
@@ -138,6 +103,44 @@ impl ShardState {
     pub(crate) fn start_of(&self, partition: &Partition) -> Offset {
         self.catalog.storage().start(partition.id(), partition.log_start())
     }
+}
+
+impl FetchPart {
+    /// Whether this shard leads the partition, and the client has all its records.
+    pub(super) fn is_caught_up(&self, partition: &Partition) -> bool {
+        partition.is_led_here() && self.offset >= partition.end_for(self.isolation)
+    }
+
+    /// Reads the records that are in memory, and returns their size. Returns `None` if the next ones are only in a segment.
+    pub(super) fn read_memory(
+        &self,
+        partition: &Partition,
+        budget: usize,
+        one_at_least: bool,
+        batches: &mut Vec<Bytes>,
+    ) -> Result<Option<usize>, Reason> {
+        if self.offset >= partition.end_for(self.isolation) {
+            return Ok(Some(0));
+        }
+        match partition.locate(self.offset)? {
+            Located::Tail => partition.read_records(self.offset, budget, one_at_least, batches).map(Some),
+            Located::Segment(_) => Ok(None),
+        }
+    }
+}
+
+/// Decrypts what was read from a partition, if its topic is encrypted.
+pub(super) fn decrypt(
+    catalog: &Catalog,
+    store: &Store,
+    id: PartitionId,
+    batches: &mut Vec<Bytes>,
+) -> Result<(), Reason> {
+    if !batches.is_empty() && catalog.topic_of(id).is_some_and(|topic| topic.settings_in_force().is_encrypted)
+    {
+        keyring(store).decrypt_pieces(batches)?;
+    }
+    Ok(())
 }
 
 /// Whether no replica can have served records up to the requested offset, because this replica is the leader and has all that was ever

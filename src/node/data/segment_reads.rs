@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::with_records;
-use ringmain_shard::store::{Found, Read, ReadCompletion};
+use ringmain_shard::store::{Found, Read, ReadCompletion, Store};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::Offset;
@@ -47,7 +47,7 @@ impl ShardHost {
         let wanted: Vec<(usize, FetchPart)> =
             indexes.iter().map(|&index| (index, here.parts[index].1)).collect();
         let discarded_aborts =
-            wanted.iter().map(|(index, part)| (*index, self.state.last_forgotten(part))).collect();
+            wanted.iter().map(|(index, part)| (*index, last_forgotten(&self.state.store, part))).collect();
         let reading = FetchReading { here, found: SortedMap::new(), discarded_aborts, missing: 0, room };
         self.data.lending.acquire(reading.reservation_bytes());
         let number = self.requests.insert(Waiting::FetchReading(reading));
@@ -163,7 +163,7 @@ impl ShardHost {
         self.data.lending.give_back(reading.reservation_bytes());
         for (position, discarded_aborts) in &reading.discarded_aborts {
             // The result may contain records that are no longer known to be aborted. Drop it; the reader fetches again.
-            if self.state.last_forgotten(&reading.here.parts[*position].1) != *discarded_aborts
+            if last_forgotten(&self.state.store, &reading.here.parts[*position].1) != *discarded_aborts
                 && let Some(Ok(batches)) = reading.found.get_mut(position)
             {
                 batches.clear();
@@ -179,10 +179,10 @@ impl ShardState {
         self.readable(part).is_ok_and(|partition| part.offset < partition.end_for(part.isolation))
             && self.store.read(part.partition, part.offset, 0, false, &mut Vec::new()) == Ok(Read::InSegment)
     }
+}
 
-    fn last_forgotten(&self, part: &FetchPart) -> Option<Offset> {
-        self.store.partition(part.partition)?.transactions().last_forgotten()
-    }
+fn last_forgotten(store: &Store, part: &FetchPart) -> Option<Offset> {
+    store.partition(part.partition)?.transactions().last_forgotten()
 }
 
 #[cfg(test)]

@@ -74,6 +74,7 @@ impl ShardHost {
     }
 
     /// Updates the traces with writes that may have completed, here or on other nodes.
+    #[inline]
     pub(crate) fn trace_progress(&mut self, now: Mono) {
         let Some(traces) = &mut self.traces else { return };
         traces.handle_progress(now, |partition| {

@@ -18,6 +18,7 @@ use crate::hot::poll_heat;
 use crate::metadata::{first_user, trash};
 
 /// Runs all stages of an iteration in order, including those of the data path.
+#[inline(never)]
 pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     host.poll_listings(now.mono);
     poll_heat(host, now.mono);
@@ -88,8 +89,8 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     debug_assert_eq!(tasks::find_unscheduled(host), None, "a task has work but no timer");
 }
 
-/// Returns the deadline of the work that no request waits for. Records may bring it forward, which can go unnoticed until the control
-/// plane's next run.
+/// Returns the deadline of the work that no produce or fetch request waits for. Records may bring the store's forward, which can go
+/// unnoticed until the control plane's next run.
 pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
     earliest([
         host.state.frozen_until().or_else(|| host.state.store.deadline()),
@@ -97,6 +98,9 @@ pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
         host.state.controller.as_ref().and_then(Controller::deadline),
         host.state.growth.deadline(),
         trash::deadline(host),
+        host.groups.deadline(),
+        host.transactions.deadline(),
+        host.data.queues.deadline(),
     ])
 }
 
@@ -108,9 +112,6 @@ pub(super) fn request_deadline(host: &ShardHost) -> Option<Mono> {
         host.data.congestion.deadline(),
         host.data.chunked_produces.deadline(),
         host.state.timers.deadline(),
-        host.groups.deadline(),
-        host.transactions.deadline(),
-        host.data.queues.deadline(),
         host.throttling.report_deadline(),
         host.clients.turns.deadline(),
         host.state.links.as_ref().and_then(Links::deadline),
@@ -121,22 +122,27 @@ pub(super) fn request_deadline(host: &ShardHost) -> Option<Mono> {
 /// Returns whether a part of the shard waits for something that has no deadline, and that records or their responses may bring about.
 pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
     let ShardHost { state, clients, data, .. } = host;
-    let is_waiting = host.life != Lifecycle::Serving
-        || state.store.needs_maintenance()
-        || state.frozen_until().is_some()
+    let is_waiting = state.store.needs_maintenance()
         // The requests of services come with no event.
-|| state.service_port().is_some_and(ShardPort::is_woken)
-|| host.hot.watch.is_due(now) || host.hot.windows.is_active()
+        || state.service_port().is_some_and(ShardPort::is_woken)
+        || host.hot.watch.is_due(now)
+        || host.hot.windows.is_active()
+        || data.queues.has_tasks()
         // Requests that wait for capacity.
         || !clients.resumed.is_empty()
         || host.peers.has_stalled()
         || data.congestion.deadline().is_some()
         || data.lending.has_waiting()
-        || !data.chunked_produces.requests.is_empty()
-        // Responses that wait for followers to confirm their leader.
-        || host.groups.awaits_confirmation()
-        || host.transactions.awaits_confirmation()
-        || data.queues.awaits_confirmation();
+        || !data.chunked_produces.requests.is_empty();
+    debug_assert!(
+        is_waiting
+            || clients.turns.control.runs_by(earliest([
+                host.groups.deadline(),
+                host.transactions.deadline(),
+                data.queues.deadline()
+            ])),
+        "the data path has brought a coordinator's deadline forward"
+    );
     debug_assert!(
         is_waiting || !has_leftovers(host) && tasks::find_unscheduled(host).is_none(),
         "the data path has given the control plane work without making it run"
@@ -144,11 +150,17 @@ pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
     is_waiting
 }
 
-/// Returns whether metadata waits to be applied, or messages to be sent. Records alone never bring that about.
+/// Returns whether the shard is stopping or frozen, or has metadata to apply or messages to send. Records alone never bring that about.
 fn has_leftovers(host: &ShardHost) -> bool {
     let metadata = host.state.cluster.as_ref().zip(host.state.store.partition(PartitionId::METADATA));
     metadata.is_some_and(|(cluster, log)| cluster.applied < log.end())
         || host.peers.metadata_outbox.is_dirty()
         || host.groups.has_messages()
         || host.transactions.has_messages()
+        || host.life != Lifecycle::Serving
+        || host.state.frozen_until().is_some()
+        // Responses that wait for followers to confirm their leader.
+        || host.groups.awaits_confirmation()
+        || host.transactions.awaits_confirmation()
+        || host.data.queues.awaits_confirmation()
 }

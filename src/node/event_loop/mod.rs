@@ -127,6 +127,7 @@ impl Host for ShardHost {
 }
 
 impl ShardHost {
+    #[inline(never)]
     fn handle_mail(&mut self, now: Now, from: ShardId, mail: Mail, effects: &mut Effects<Mail>) {
         match mail {
             Mail::Produce { request, acks, batches, sent } => {

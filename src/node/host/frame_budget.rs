@@ -134,6 +134,7 @@ impl FrameBudget {
     }
 
     /// Returns when the next connection may have to be closed.
+    #[inline]
     pub fn deadline(&self) -> Option<Mono> {
         if self.has_no_waiters() {
             None

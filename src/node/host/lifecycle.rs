@@ -74,14 +74,13 @@ impl ShardHost {
     /// Stops accepting requests from clients.
     fn drain(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.life = Lifecycle::Draining(Some(now + DRAIN_TIMEOUT));
-        let mut incremental = Vec::new();
+        let mut fetches = Vec::new();
         for (&id, connection) in &mut self.clients.connections {
             connection.close();
             self.clients.touched.push(id);
-            incremental.extend(connection.fetch().filter(|_| connection.fetch_session.is_some()));
+            fetches.extend(connection.fetch());
         }
-        // Those whose partitions are all parked wait on no shard.
-        incremental.into_iter().for_each(|fetch| self.expedite_fetch(fetch, effects));
+        fetches.into_iter().for_each(|fetch| self.expedite_fetch(fetch, effects));
         for request in self.requests.local_fetches() {
             self.cancel_local_fetch_wait(request, effects);
         }

@@ -93,6 +93,7 @@ impl ShardHost {
     }
 
     /// Handles an event that [concerns](Links::concern) the links.
+    #[inline(never)]
     pub(crate) fn handle_link(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
         let Some(links) = &mut self.state.links else { return };
         let Now { mono, .. } = now;
@@ -124,21 +125,21 @@ impl ShardHost {
             _ => unreachable!("it is not for the links"),
         }
         // Must happen before anything is sent on a new connection: the peer may be a different process now.
-        self.handle_link_events(now.mono, effects);
+        if self.state.links.as_ref().is_some_and(Links::has_events) {
+            self.handle_link_events(now.mono, effects);
+        }
     }
 
     /// Starts the connection attempts and sends that are due.
     pub(crate) fn poll_links(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if let Some(links) = &mut self.state.links {
-            links.poll(now, effects);
+        let Some(links) = &mut self.state.links else { return };
+        links.poll(now, effects);
+        if links.has_events() {
+            self.handle_link_events(now, effects);
         }
-        self.handle_link_events(now, effects);
     }
 
     fn handle_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if !self.state.links.as_ref().is_some_and(Links::has_events) {
-            return;
-        }
         while let Some(event) = self.state.links.as_mut().and_then(Links::poll_event) {
             self.handle_link_event(now, event, effects);
         }

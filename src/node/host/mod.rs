@@ -330,6 +330,7 @@ impl ShardHost {
     }
 
     /// Handles the result of appending a batch, either locally or on the partition's leader.
+    #[inline(never)]
     pub(crate) fn complete(
         &mut self,
         now: Mono,
@@ -390,7 +391,9 @@ impl ShardHost {
         if !parked.is_empty() {
             self.wake_fetch_sessions(parked, effects);
         }
-        while let Some(read) = self.state.store.poll_read() {
+        while self.state.store.has_completed_read()
+            && let Some(read) = self.state.store.poll_read()
+        {
             match self.state.cluster.as_mut().filter(|cluster| cluster.replicas.waits_for(read.ticket)) {
                 Some(cluster) => cluster.replicas.handle_read(now, read, &self.state.store),
                 None => self.handle_segment_read(now, read, effects),

@@ -142,6 +142,7 @@ impl Peers {
     }
 
     /// Sends the queued messages of fetches and share groups. Runs late in an iteration, because the earlier steps may add to them.
+    #[inline(always)]
     pub(crate) fn poll_outboxes(&mut self, effects: &mut Effects<Mail>) {
         for (to, letter) in self.fetch_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Fetches { letter } });

@@ -20,7 +20,7 @@ use crate::data::gathering::{FetchProgress, ProgressReporter};
 use crate::data::list_offsets::{ListOffsetsGather, LocalListOffsets, TimeSearch};
 use crate::data::partition_tasks::{LocalTasks, TaskGather};
 use crate::data::produce::{ProduceGather, RemoteProduce};
-use crate::data::{FetchPart, FetchedPart};
+use crate::data::{FetchPart, FetchRequest, FetchedPart};
 use crate::groups::GroupGather;
 use crate::metadata::topics::PendingCommands;
 use crate::transactions::{RequestKind, StoreOperation};
@@ -51,8 +51,10 @@ pub(crate) enum Waiting {
     DeadLetters(Box<(crate::queues::Letters, Option<String>)>),
     /// The log entry of a metadata change.
     Change,
-    /// A fetch from a client of this shard.
+    /// The sub-fetches of a client of this shard.
     Fetch(FetchGather),
+    /// The next record, for a fetch that needs no sub-fetch: this shard leads its partitions, and the client has read them to their ends.
+    CaughtUpFetch(ClientFetch),
     /// A sub-fetch waiting on partitions of this shard.
     LocalFetch(LocalFetch),
     /// A sub-fetch whose records are being read from segments.
@@ -131,11 +133,21 @@ impl Waiting {
     }
 }
 
+/// A fetch from a client of this shard.
+#[derive(Debug)]
+pub(crate) struct ClientFetch {
+    /// The destination of the response.
+    pub(crate) reply: Reply,
+    /// For an incremental fetch, its parts are those that the session has not parked.
+    pub(crate) request: FetchRequest,
+    /// When to respond at the latest.
+    pub(crate) deadline: Mono,
+}
+
 /// A fetch, gathered from the shards that own its partitions.
 #[derive(Debug)]
 pub(crate) struct FetchGather {
-    /// The destination of the response.
-    pub(crate) reply: Reply,
+    pub(crate) fetch: Box<ClientFetch>,
     /// Results so far, with their batches.
     pub(crate) parts: Vec<(FetchedPart, Vec<Segment>)>,
     /// Shards whose results are missing.
@@ -146,10 +158,6 @@ pub(crate) struct FetchGather {
     pub(crate) progress: Option<FetchProgress>,
     /// The number of shards that returned records.
     pub(crate) giving: usize,
-    /// The response's size limit, though it contains at least one batch if there is one.
-    pub(crate) bytes_max: usize,
-    /// For an incremental fetch, which may have to start over: the client's minimum, and when to respond at the latest.
-    pub(crate) incremental: Option<(usize, Mono)>,
 }
 
 /// The shard that gathers the results of a sub-request.
@@ -306,13 +314,13 @@ impl Requests {
         fetches.map(|(&number, _)| number).collect()
     }
 
-    /// Returns the numbers of the waiting sub-fetches that read `topic`.
+    /// Returns the numbers of the waiting fetches and sub-fetches that read `topic`.
     pub(crate) fn fetches_of(&self, topic: TopicId) -> Vec<RequestNumber> {
-        let reads = |here: &LocalFetch| here.positions().any(|(partition, _)| partition.topic == topic);
-        let fetches = self
-            .waiting
-            .iter()
-            .filter(|(_, waiting)| matches!(waiting, Waiting::LocalFetch(here) if reads(here)));
+        let fetches = self.waiting.iter().filter(|(_, waiting)| match waiting {
+            Waiting::LocalFetch(here) => here.positions().any(|(partition, _)| partition.topic == topic),
+            Waiting::CaughtUpFetch(fetch) => fetch.request.parts.iter().any(|it| it.partition.topic == topic),
+            _ => false,
+        });
         fetches.map(|(&number, _)| number).collect()
     }
 

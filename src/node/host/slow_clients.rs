@@ -56,14 +56,12 @@ impl Clients {
 
     #[inline(never)]
     fn poll_connections(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let mut touched = core::mem::take(&mut self.touched);
-        touched.sort_unstable();
-        touched.dedup();
-        for id in touched.drain(..) {
-            self.poll_connection(now, id, effects);
+        self.touched.sort_unstable();
+        self.touched.dedup();
+        for index in 0..self.touched.len() {
+            self.poll_connection(now, self.touched[index], effects);
         }
-        // Reuse the allocation in the next iteration.
-        self.touched = touched;
+        self.touched.clear();
         while let Some(id) = self.frame_memory_budget.poll_admitted(now) {
             self.poll_connection(now, id, effects);
         }

@@ -128,6 +128,11 @@ impl Queues {
         !self.unconfirmed.is_empty()
     }
 
+    /// Returns whether there is work that waits for nothing.
+    pub(crate) fn has_tasks(&self) -> bool {
+        !self.tasks.is_empty()
+    }
+
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let tasks = (!self.tasks.is_empty()).then_some(Mono(0));

@@ -1,26 +1,18 @@
-//! Fetch: sends batches without copying them, interleaved with the encoded parts of the response.
+//! Fetch: checks the request, and hands it to the data path.
 
 use core::time::Duration;
 
-use ringmain_node::data::{FetchPart, FetchRequest, FetchedPart};
+use ringmain_node::data::{FetchPart, FetchRequest};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Isolation;
-use ringmain_shard::reason::Reason;
-use ringmain_wal::state::AbortedTransaction as Aborted;
 use ringmain_wire::ids::{LeaderEpoch, Offset};
-use ringmain_wire::kafka::fetch::{
-    AbortedTransaction, FetchRequest as KafkaRequest, FetchResponse, FetchTopic, FetchableTopicResponse,
-    LeaderIdAndEpoch, NodeEndpoint, PartitionData,
-};
-use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
+use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest as KafkaRequest, FetchResponse, FetchTopic};
 
-use super::brokers::Broker;
 use super::brokers::refuse_led_elsewhere_unless;
-use super::errors::code_of;
-use super::fetch_session;
+use super::fetch_session::{self, SessionUse};
 use super::follower_fetch::ServingReplica;
 use super::follower_fetch::choose_replicas;
 use super::follower_fetch::serves_rack;
@@ -28,7 +20,7 @@ use super::respond;
 use super::response_context::SavedRequest;
 use super::topics::requested_topic;
 use super::topics::requested_topic_by_id;
-use super::topics::{PartitionRejection, Topic, Topics};
+use super::topics::{Topic, Topics};
 use super::{Closing, IncomingRequest};
 
 /// From this version on topics are named by id.
@@ -57,23 +49,25 @@ pub(super) fn kafka_fetch(
         }
     };
     let mut topics = Topics::new(request.topics.iter().map(of));
-    refuse_led_elsewhere_unless(&host.state, &host.kafka, context.from, &mut topics, |id| {
-        serves_rack(&host.state, id, request.rack_id)
-    });
-    let parts = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
-        wanted.partitions.iter().map(|part| FetchPart {
-            partition: topic.partition(part.partition),
-            offset: Offset(part.fetch_offset),
-            bytes_max: u32::try_from(part.partition_max_bytes).unwrap_or(0),
-            leader_epoch: LeaderEpoch(part.current_leader_epoch),
-            // Like a native client, a mirror needs the empty batches at the end of a compacted partition.
-            from_leader: context.header.client_id != ringmain_metadata::mirror::CLIENT_ID,
-            isolation: isolation(request.isolation_level),
-        })
-    });
-    let mut parts: Vec<FetchPart> = topics.accepted(parts);
-    topics.servers = choose_replicas(&host.state, context.from, request.rack_id, &mut parts);
-    let session = match fetch_session::apply(host, context, &request, (&topics, &parts)) {
+    let mut parts = Vec::new();
+    let session = if fetch_session::apply_implicit(host, context, &request, &topics) {
+        Ok(SessionUse::Implicit)
+    } else {
+        refuse_led_elsewhere_unless(&host.state, &host.kafka, context.from, &mut topics, |id| {
+            serves_rack(&host.state, id, request.rack_id)
+        });
+        let convert = part_converter(context, &request);
+        parts = Vec::with_capacity(topics.partitions());
+        for (topic, wanted) in topics.iter().zip(&request.topics) {
+            parts.extend(wanted.partitions.iter().map(|part| convert(topic, part)));
+        }
+        if topics.has_refused() {
+            parts = topics.accepted(parts.into_iter());
+        }
+        topics.servers = choose_replicas(&host.state, context.from, request.rack_id, &mut parts);
+        fetch_session::apply(host, context, &request, (&topics, &parts))
+    };
+    let session = match session {
         Ok(session) => session,
         Err(error_code) => {
             return Ok(respond(
@@ -83,7 +77,7 @@ pub(super) fn kafka_fetch(
             ));
         }
     };
-    let (session_id, is_incremental) = (session.id, session.is_incremental);
+    let (session_id, is_incremental) = (session.id(), !matches!(session, SessionUse::Full(_)));
     let Some(quota_bytes) = host.admit_fetch(context.now.mono, context.from.connection) else {
         let throttle_time_ms = host.throttle_time_ms(context.from.connection);
         return Ok(respond(
@@ -92,16 +86,10 @@ pub(super) fn kafka_fetch(
             &FetchResponse { throttle_time_ms, session_id, ..Default::default() },
         ));
     };
-    if parts.is_empty() && !is_incremental {
-        return Ok(respond(
-            &mut host.clients,
-            context,
-            &FetchResponse { session_id, ..topics.fetched(&[], false) },
-        ));
-    }
     // Errors and redirects to another broker are returned immediately.
     let is_redirected = topics.servers.iter().any(|server| matches!(server, ServingReplica::Other(_)));
-    let wait_max = if parts.len() < topics.partitions() || is_redirected { 0 } else { request.max_wait_ms };
+    let is_empty = parts.is_empty() && !is_incremental;
+    let wait_max = if is_empty || topics.has_refused() || is_redirected { 0 } else { request.max_wait_ms };
     let wanted = FetchRequest {
         wait_max: Duration::from_millis(u64::try_from(wait_max).unwrap_or(0)),
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
@@ -114,76 +102,21 @@ pub(super) fn kafka_fetch(
     Ok(host.fetch(context.now.mono, context.from, response_context, wanted, effects))
 }
 
-impl Topics {
-    /// Builds the response without the records, which are sent from their own buffers.
-    pub(super) fn fetched<'a>(&'a self, parts: &[FetchedPart], committed_only: bool) -> FetchResponse<'a> {
-        let partition =
-            |topic: &Topic,
-             partition_index,
-             part: Result<(&FetchedPart, ServingReplica), PartitionRejection>| match part {
-                Ok((part, server)) => PartitionData {
-                    partition_index,
-                    error_code: match (part.error, server) {
-                        (Some(reason), _) => fetch_error(topic, reason),
-                        (None, ServingReplica::Follower(offset)) if offset > part.high_watermark => {
-                            KafkaError::OffsetNotAvailable
-                        }
-                        (None, _) => KafkaError::None,
-                    },
-                    preferred_read_replica: match (part.error, server) {
-                        (None, ServingReplica::Other(broker)) => broker,
-                        _ => -1,
-                    },
-                    high_watermark: part.high_watermark.get(),
-                    last_stable_offset: part.stable_end.get(),
-                    log_start_offset: part.log_start.get(),
-                    aborted_transactions: committed_only.then(|| part.aborted.iter().map(aborted).collect()),
-                    records: Records::Apart(
-                        u32::try_from(part.bytes).expect("answers are bounded far below 4 GiB"),
-                    ),
-                    ..Default::default()
-                },
-                Err(PartitionRejection { code, leader: (leader_id, leader_epoch) }) => PartitionData {
-                    partition_index,
-                    error_code: code,
-                    high_watermark: -1,
-                    current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
-                    preferred_read_replica: -1,
-                    ..Default::default()
-                },
-            };
-        let topic = |topic: &'a Topic, partitions| FetchableTopicResponse {
-            topic: topic.response_name(),
-            topic_id: topic.id,
-            partitions,
-        };
-        let endpoint = |broker: &Broker| NodeEndpoint {
-            node_id: broker.id,
-            host: broker.host.clone(),
-            port: broker.port,
-            rack: broker.rack.clone(),
-        };
-        let servers = self.servers.iter().copied().chain(core::iter::repeat(ServingReplica::Leader));
-        FetchResponse {
-            responses: self.responses(parts.iter().zip(servers), partition, topic),
-            node_endpoints: self.leaders().map(endpoint).collect(),
-            ..Default::default()
-        }
-    }
-}
-
-fn aborted(aborted: &Aborted) -> AbortedTransaction {
-    AbortedTransaction { producer_id: aborted.producer.get(), first_offset: aborted.first.get() }
-}
-
-fn fetch_error(topic: &Topic, reason: Reason) -> KafkaError {
-    match reason {
-        Reason::UnknownTopicOrPartition if topic.is_unknown_id => KafkaError::UnknownTopicId,
-        // After this code consumers stop and report the offset instead of retrying forever.
-        Reason::PartitionDamaged => KafkaError::CorruptMessage,
-        // Consumers retry after this code, whereas a request timeout is thrown to the application.
-        Reason::TimedOut | Reason::OverBudget => KafkaError::KafkaStorageError,
-        reason => code_of(reason),
+/// Returns the function that converts the partitions of a request.
+pub(super) fn part_converter(
+    context: &IncomingRequest<'_>,
+    request: &KafkaRequest<'_>,
+) -> impl Fn(&Topic, &FetchPartition) -> FetchPart + use<> {
+    // Like a native client, a mirror needs the empty batches at the end of a compacted partition.
+    let from_leader = context.header.client_id != ringmain_metadata::mirror::CLIENT_ID;
+    let isolation = isolation(request.isolation_level);
+    move |topic, part| FetchPart {
+        partition: topic.partition(part.partition),
+        offset: Offset(part.fetch_offset),
+        bytes_max: u32::try_from(part.partition_max_bytes).unwrap_or(0),
+        leader_epoch: LeaderEpoch(part.current_leader_epoch),
+        from_leader,
+        isolation,
     }
 }
 
@@ -192,7 +125,8 @@ mod tests {
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_wire::batch::Batches;
     use ringmain_wire::ids::TopicId;
-    use ringmain_wire::kafka::fetch::FetchPartition;
+    use ringmain_wire::kafka::fetch::PartitionData;
+    use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 
     use super::*;
     use crate::kafka::testing::{Client, batch};
@@ -346,19 +280,6 @@ mod tests {
         let reported = fetched(&response.read());
         assert_eq!(reported.len(), parts.len());
         assert_eq!(reported.last(), Some(&(KafkaError::None, 1, vec![0])));
-    }
-
-    #[test]
-    fn consumer_retries_when_a_segment_could_not_be_opened() {
-        let topic = Topic {
-            name: "orders".into(),
-            id: TopicId([9; 16]),
-            is_unknown_id: false,
-            is_denied: false,
-            partitions: vec![0],
-        };
-        assert_eq!(fetch_error(&topic, Reason::OverBudget), KafkaError::KafkaStorageError);
-        assert_eq!(fetch_error(&topic, Reason::NotLeader), KafkaError::NotLeaderOrFollower);
     }
 
     #[test]

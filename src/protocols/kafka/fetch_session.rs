@@ -1,9 +1,14 @@
 //! Kafka's ids and epochs of [fetch sessions](ringmain_node::data::fetch_session). A session lasts as long as its connection.
 //!
 //! Whatever is unusual about a partition ends the session. The client then names all partitions, and gets the ordinary response to that.
+//!
+//! A client without sessions gets an *implicit* one, which it cannot see: each request is compared with the last. The response still has
+//! every partition. Clients may reject one that does not, and librdkafka reports the end of a partition only if it is listed.
+
+use core::time::Duration;
 
 use ringmain_node::data::FetchPart;
-use ringmain_node::data::fetch_session::FetchSession;
+use ringmain_node::data::fetch_session::{Listing, UNPARKED_MAX};
 use ringmain_node::data::fetch_watches::SessionChange;
 use ringmain_node::host::ShardHost;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
@@ -11,21 +16,37 @@ use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::fetch::FetchRequest;
 
 use super::IncomingRequest;
-use super::fetch::{VERSION_WITH_IDS, isolation};
+use super::brokers::remote_leader_lookup;
+use super::fetch::{VERSION_WITH_IDS, isolation, part_converter};
 use super::follower_fetch::ServingReplica;
-use super::topics::{NO_TOPIC, Topic, Topics};
+use super::topics::{NO_TOPIC, Topics};
 
 /// The epoch of a request that opens a session.
 const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that closes its session, or has none.
 const FINAL_EPOCH: i32 = -1;
+/// An implicit session is replaced at this age, because some offsets change without waking it, such as the start of a log in the tier.
+const IMPLICIT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The session of a request.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct SessionUse {
-    /// The id for the response; 0 if there is no session.
-    pub(super) id: i32,
-    pub(super) is_incremental: bool,
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SessionUse {
+    /// All partitions are read and reported. Has the id of the session that the request has opened, or 0.
+    Full(i32),
+    /// The changed partitions of the session with this id are read and reported.
+    Incremental(i32),
+    /// The changed partitions are read, and all are reported.
+    Implicit,
+}
+
+impl SessionUse {
+    /// Returns the id for the response.
+    pub(super) const fn id(self) -> i32 {
+        match self {
+            Self::Full(id) | Self::Incremental(id) => id,
+            Self::Implicit => 0,
+        }
+    }
 }
 
 /// Applies a request, of whose `topics` the `parts` were accepted, to its connection's session. Returns the response's error if that fails.
@@ -37,7 +58,7 @@ pub(super) fn apply(
 ) -> Result<SessionUse, ErrorCode> {
     let (connection, epoch) = (incoming.from.connection, request.session_epoch);
     if request.session_id == 0 && epoch != INITIAL_EPOCH {
-        return Ok(SessionUse::default());
+        return Ok(SessionUse::Full(0));
     }
     let is_incremental = ![INITIAL_EPOCH, FINAL_EPOCH].contains(&epoch);
     let is_for_leader = topics.servers.iter().all(|&server| server == ServingReplica::Leader);
@@ -77,25 +98,57 @@ pub(super) fn apply(
     match host.change_fetch_session(connection, change) {
         Some(session) => {
             (session.id, session.epoch) = (id, epoch.checked_add(1).unwrap_or(1));
-            session
-                .names
-                .extend(topics.iter().filter(|it| !it.name.is_empty()).map(|it| (it.id, it.name.clone())));
-            Ok(SessionUse { id, is_incremental })
+            for topic in topics.iter().filter(|topic| !topic.name.is_empty()) {
+                session.names.entry(topic.id).or_default().clone_from(&topic.name);
+            }
+            Ok(if is_incremental { SessionUse::Incremental(id) } else { SessionUse::Full(id) })
         }
         None if is_incremental => Err(ErrorCode::FetchSessionIdNotFound),
         // franz-go never asks again once it is declined, so a passing error gets an id that the next request does not find.
-        None if epoch == INITIAL_EPOCH && is_for_leader => Ok(SessionUse { id, is_incremental }),
-        None => Ok(SessionUse::default()),
+        None if epoch == INITIAL_EPOCH && is_for_leader => Ok(SessionUse::Full(id)),
+        None => Ok(SessionUse::Full(0)),
     }
 }
 
-/// Returns the partitions of the response to an incremental fetch.
-pub(super) fn reported_topics(session: &FetchSession) -> Topics {
-    Topics::new(session.reported().chunk_by(|one, next| one.topic == next.topic).map(|partitions| {
-        let id = partitions[0].topic;
-        let name = session.names.get(&id).cloned().unwrap_or_default();
-        let partitions = partitions.iter().map(|partition| partition.index.get().cast_signed()).collect();
-        // A topic that is named by its id has another error code if it turns out not to exist.
-        Topic { is_unknown_id: name.is_empty(), name, id, is_denied: false, partitions }
-    }))
+/// Makes the partitions of a request without a session those of its connection's implicit one. Returns false if all have to be read.
+pub(super) fn apply_implicit(
+    host: &mut ShardHost,
+    incoming: &IncomingRequest<'_>,
+    request: &FetchRequest<'_>,
+    topics: &Topics,
+) -> bool {
+    let (connection, now) = (incoming.from.connection, incoming.now.mono);
+    // Only a fetch that waits learns in time of changes on other shards.
+    let is_eligible = topics.partitions() > UNPARKED_MAX
+        && (request.session_id, request.session_epoch, request.min_bytes) == (0, FINAL_EPOCH, 1)
+        && request.max_wait_ms > 0
+        && (request.rack_id.is_empty() || host.state.cluster.is_none())
+        && !host.state.knowledge().is_stale()
+        && topics.iter().all(|topic| !topic.is_denied && !topic.is_unknown_id && topic.id != NO_TOPIC);
+    if !is_eligible {
+        return false;
+    }
+    match host.clients.fetch_session(connection).map(|session| session.implicit_until) {
+        Some(None) => return false,
+        Some(Some(until)) if now < until => {}
+        _ => _ = host.change_fetch_session(connection, SessionChange::Open(&[])),
+    }
+    let mut compare = || {
+        let session = host.clients.connections.get_mut(&connection)?.fetch_session.as_deref_mut()?;
+        session.implicit_until.get_or_insert(now + IMPLICIT_AGE_MAX);
+        let (convert, remote_leader) = (part_converter(incoming, request), remote_leader_lookup(&host.state));
+        let is_valid = |id| host.state.catalog.visible_topic_of(id).is_some() && remote_leader(id).is_none();
+        let mut listing = Listing::begin(session);
+        for (topic, wanted) in topics.iter().zip(&request.topics) {
+            for part in &wanted.partitions {
+                listing.add(convert(topic, part), &is_valid)?;
+            }
+        }
+        Some(listing.missing())
+    };
+    let removed = compare();
+    let change = removed
+        .as_ref()
+        .map_or(SessionChange::Close, |removed| SessionChange::Update { parts: &[], removed });
+    host.change_fetch_session(connection, change).is_some()
 }

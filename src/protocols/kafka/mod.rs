@@ -40,6 +40,7 @@ mod errors;
 mod fairness_tests;
 mod fence;
 mod fetch;
+mod fetch_response;
 mod fetch_session;
 #[cfg(test)]
 mod fetch_session_tests;
@@ -74,6 +75,8 @@ mod quota_tests;
 mod registry;
 mod response_context;
 mod sasl;
+#[cfg(test)]
+mod sessionless_fetch_tests;
 mod settings;
 mod share;
 mod sync_group;

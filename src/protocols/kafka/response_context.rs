@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use ringmain_coordinators::groups::{self, GroupError, GroupSummary, Leaving};
 use ringmain_metadata::controller::{Decision, Refusal};
-use ringmain_node::data::fetch_session::FetchSession;
+use ringmain_node::data::ProducedPart;
 use ringmain_node::data::list_offsets::Listed;
 use ringmain_node::data::partition_tasks::TaskResult;
-use ringmain_node::data::{FetchedPart, ProducedPart};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::PendingChange;
 use ringmain_node::host::connection::{ResponseKey, Segment};
@@ -18,7 +17,6 @@ use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::Response;
 use ringmain_wire::kafka::create_partitions::CreatePartitionsResponse;
 use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
-use ringmain_wire::kafka::fetch::FetchResponse;
 use ringmain_wire::native::frame::NativeHeader;
 
 use super::ClientAuthorizer;
@@ -30,7 +28,7 @@ use super::create_topics::Creating;
 use super::delete_topics::Deleting;
 use super::describe_log_dirs::respond_with_sizes;
 use super::describe_quorum::quorum;
-use super::fetch_session::{SessionUse, reported_topics};
+use super::fetch_session::SessionUse;
 use super::groups::Named;
 use super::list_groups::Filter;
 use super::long_lists::complete_with_list;
@@ -150,22 +148,6 @@ impl ResponseContext {
             unreachable!("batches are settled for a produce")
         };
         self.encode(&topics.produced(parts, throttle_time_ms))
-    }
-
-    pub(crate) fn fetched(
-        self,
-        parts: Vec<(FetchedPart, Vec<Segment>)>,
-        current: Option<&FetchSession>,
-    ) -> Vec<Segment> {
-        let SavedRequest::Fetch { topics, committed_only, session } = &self.saved else {
-            unreachable!("partitions are read for a fetch")
-        };
-        let (parts, records): (Vec<FetchedPart>, Vec<Vec<Segment>>) = parts.into_iter().unzip();
-        let reported = current.filter(|_| session.is_incremental).map(reported_topics);
-        let response = reported.as_ref().unwrap_or(topics).fetched(&parts, *committed_only);
-        let response = FetchResponse { session_id: session.id, ..response };
-        let piece = |bytes| Segment { bytes, owner: None, times: None };
-        response.encode(self.correlation_id, self.version).weave(records, piece)
     }
 
     pub(crate) fn offsets(self, parts: Vec<Listed>) -> Bytes {

@@ -160,6 +160,11 @@ impl Topics {
         self.refused.contains_key(&position)
     }
 
+    /// Returns the error of the partition at this position, if it was rejected.
+    pub(super) fn rejection(&self, position: usize) -> Option<PartitionRejection> {
+        self.refused.get(&position).copied()
+    }
+
     /// Returns whether any partition was rejected.
     pub(super) fn has_refused(&self) -> bool {
         !self.refused.is_empty()

@@ -93,7 +93,7 @@ fn native_fetch(
 
 pub(super) fn encode_response(
     header: NativeHeader,
-    parts: Vec<(FetchedPart, Vec<Segment>)>,
+    mut parts: Vec<(FetchedPart, Vec<Segment>)>,
     session: Option<&FetchSession>,
 ) -> Vec<Segment> {
     let native = |(part, _): &(FetchedPart, _)| NativePart {
@@ -123,6 +123,8 @@ pub(super) fn encode_response(
             frame::encode(api, true, 0, correlation, &FetchResponse { parts: results.collect() }, payload)
         }
     };
-    let batches = parts.into_iter().flat_map(|(_, segments)| segments);
-    core::iter::once(Segment { bytes: head, owner: None, times: None }).chain(batches).collect()
+    let mut segments = Vec::with_capacity(1 + parts.iter().map(|(_, batches)| batches.len()).sum::<usize>());
+    segments.push(Segment::made(head));
+    parts.iter_mut().for_each(|(_, batches)| segments.append(batches));
+    segments
 }

@@ -96,7 +96,10 @@ pub(super) fn encode_response(header: NativeHeader, parts: Vec<ProducedPart>) ->
             }
         }
     };
-    header.encode(&ProduceResponse { parts: parts.into_iter().map(part).collect() })
+    // Collecting them in place would cost a reallocation, because the sizes differ.
+    let mut response = ProduceResponse { parts: Vec::with_capacity(parts.len()) };
+    response.parts.extend(parts.into_iter().map(part));
+    header.encode(&response)
 }
 
 /// Returns an error unless the client may write to every topic that the request names.

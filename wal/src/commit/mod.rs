@@ -92,6 +92,7 @@ impl GroupCommit {
 
     /// Returns the gathered bytes plus those whose write is in flight.
     #[must_use]
+    #[inline]
     pub fn unwritten_bytes(&self) -> u64 {
         self.gather.bytes() as u64 + self.window.bytes()
     }
@@ -421,6 +422,7 @@ impl GroupCommit {
     }
 
     /// Returns the next sync to start, if one is needed. Call this after every event, after [`Self::poll_group`].
+    #[inline]
     pub fn poll_sync(&mut self, now_ns: u64) -> Option<SyncLog> {
         if self.phase == Phase::Poisoned {
             return None;
@@ -455,6 +457,7 @@ impl GroupCommit {
     /// Returns when [`Self::poll_group`] or [`Self::poll_sync`] next has work without an external event, in nanoseconds of the owner's
     /// clock. Call this after both have returned `None`.
     #[must_use]
+    #[inline]
     pub fn deadline_ns(&self) -> Option<u64> {
         let is_possible = || {
             self.phase == Phase::Open && self.files.has_capacity(BLOCK_BYTES) && self.can_afford_empty_group()
@@ -500,6 +503,7 @@ impl GroupCommit {
     }
 
     /// Assigns a group its position, writes its header and hands it out.
+    #[inline(never)]
     fn start(&mut self, group: BufferedGroup, closed: bool, now_ns: u64) -> GroupWrite {
         let BufferedGroup { mut bytes, heads, directory_position, directory_crc, durability } = group;
         let sequence = self.window.next_sequence();
@@ -543,6 +547,7 @@ impl GroupCommit {
 
     /// Returns whether a block may be spent on a mark-only group. The space of the last files, and half of a first file if the disk has
     /// none for another, is reserved for entries that release files. A mark-only group after each of those would use it up.
+    #[inline]
     fn can_afford_empty_group(&self) -> bool {
         self.files.spare_bytes() >= 2 * self.config.file_bytes
             && self.files.ready_bytes() >= self.config.first_file_bytes / 2

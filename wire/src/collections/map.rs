@@ -416,9 +416,12 @@ impl<K, V> SortedMap<K, V> {
 impl<K: Ord, V> SortedMap<K, V> {
     /// Sets the value of a key, and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        if self.len == 0 && self.earlier.is_empty() {
+        // Most keys are numbers or times that only grow.
+        if self.last.last().map_or(self.earlier.is_empty(), |(last, _)| *last < key)
+            && self.last.len() < Self::CHUNK_ENTRIES
+        {
             self.last.push((key, value));
-            self.len = 1;
+            self.len += 1;
             return None;
         }
         match self.find(&key) {

@@ -113,7 +113,7 @@ pub(super) fn encode_response<'a, T: Field<'a>>(
     writer.finish()
 }
 
-fn begin_response(api: Api, correlation_id: i32, version: i16) -> Writer {
+pub(super) fn begin_response(api: Api, correlation_id: i32, version: i16) -> Writer {
     let mut writer = writer(api, version);
     correlation_id.write(&mut writer);
     writer.set_flexible(has_tagged_header(api, version));

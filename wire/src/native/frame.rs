@@ -74,6 +74,7 @@ impl FrameHeader {
     ///
     /// # Errors
     /// [`FrameError::BadMagic`] or [`FrameError::UnknownFlags`] if the peer does not speak this protocol.
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, FrameError> {
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
@@ -123,6 +124,7 @@ impl FrameHeader {
     ///
     /// # Panics
     /// Panics if `bytes` is shorter than the header and body.
+    #[inline]
     pub fn verify(&self, bytes: &[u8]) -> Result<(), FrameError> {
         let body = &bytes[HEADER_BYTES..HEADER_BYTES + self.body_length as usize];
         let (stored, computed) = (u32_at(bytes, CRC_AT), checksum(&bytes[..CRC_AT], body));
@@ -164,6 +166,7 @@ impl<T> Body for T where
 /// # Errors
 /// Returns an error if the peer does not speak the protocol, the frame exceeds `frame_bytes_max`, or its checksum is wrong. The rest of the
 /// stream cannot be trusted, so the connection must be closed.
+#[inline]
 pub fn split(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
     let Some(header) = FrameHeader::parse(bytes)? else {
         return Ok(None);
@@ -183,6 +186,7 @@ pub fn split(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<(Frame<'_>, us
 ///
 /// # Errors
 /// [`FrameError::Malformed`] if the body is not an archived `T`.
+#[inline]
 pub fn access<T: Body>(body: &[u8]) -> Result<&T::Archived, FrameError> {
     rkyv::access::<T::Archived, Failure>(body).map_err(|Failure| FrameError::Malformed)
 }
@@ -191,6 +195,7 @@ pub fn access<T: Body>(body: &[u8]) -> Result<&T::Archived, FrameError> {
 ///
 /// # Errors
 /// [`FrameError::Malformed`] if the body is not an archived `T`.
+#[inline]
 pub fn decode<T: Body>(body: &[u8]) -> Result<T, FrameError> {
     let archived = access::<T>(body)?;
     rkyv::deserialize::<T, Failure>(archived).map_err(|Failure| FrameError::Malformed)
@@ -221,7 +226,7 @@ pub fn encode<T: Body>(
 /// Like [`encode`], in the memory of `frame`.
 pub(crate) fn encode_in<T: Body>(
     mut frame: Vec<u8>,
-    (api, response, error, correlation): (u16, bool, u16, u32),
+    header: (u16, bool, u16, u32),
     body: &T,
     payload_length: u32,
 ) -> Vec<u8> {
@@ -230,6 +235,17 @@ pub(crate) fn encode_in<T: Body>(
     // Only a body beyond the reach of 32-bit pointers can fail to serialise into memory.
     let mut frame =
         rkyv::api::high::to_bytes_in::<_, Failure>(body, frame).expect("a body within 32-bit lengths");
+    write_header(&mut frame, header, payload_length);
+    frame
+}
+
+/// Fills in the zeroed header of `frame`, which ends with the body.
+#[inline]
+pub(crate) fn write_header(
+    frame: &mut [u8],
+    (api, response, error, correlation): (u16, bool, u16, u32),
+    payload_length: u32,
+) {
     let body_length = u32::try_from(frame.len() - HEADER_BYTES).expect("a body within 32-bit lengths");
     frame[0..2].copy_from_slice(&MAGIC.to_le_bytes());
     frame[2..4].copy_from_slice(&api.to_le_bytes());
@@ -240,7 +256,6 @@ pub(crate) fn encode_in<T: Body>(
     frame[16..20].copy_from_slice(&payload_length.to_le_bytes());
     let crc = checksum(&frame[..CRC_AT], &frame[HEADER_BYTES..]);
     frame[CRC_AT..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
-    frame
 }
 
 /// Encodes the response to a request that failed as a whole.
@@ -316,14 +331,17 @@ impl std::error::Error for FrameError {}
 /// Initial capacity, large enough to encode the header and body of a typical request with one allocation.
 const FRAME_CAPACITY: usize = 256;
 
+#[inline]
 fn checksum(header: &[u8], body: &[u8]) -> u32 {
-    crate::crc::append(crate::crc::checksum(header), body)
+    crate::crc::checksum_of_two(header.first_chunk::<CRC_AT>().expect("a whole header"), body)
 }
 
+#[inline]
 fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([bytes[at], bytes[at + 1]])
 }
 
+#[inline]
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }

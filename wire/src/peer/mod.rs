@@ -40,6 +40,8 @@ mod transactions;
 use core::fmt;
 
 use bytes::Bytes;
+use rkyv::rancor::{Failure, Strategy};
+use rkyv::ser::writer::Buffer;
 
 pub use self::clients::{Leads, Listens, RunsOn, ShardPorts};
 pub use self::founding::MembershipStatus;
@@ -53,8 +55,9 @@ pub use self::inquiry::{
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
 pub use self::replication::{
-    ArchivedLogPosition, ArchivedReplicationEntry, ArchivedReplicationMessage, ArchivedReplicationPart, Held,
-    LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
+    AppendHeader, ArchivedLogPosition, ArchivedReplicationEntry, ArchivedReplicationMessage,
+    ArchivedReplicationPart, Held, LogPosition, ReplicaPosition, Replication, ReplicationEntry,
+    ReplicationMessage, ReplicationPart,
 };
 pub use self::requests::{
     ControllerOperation, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, ListChange,
@@ -257,6 +260,10 @@ pub enum Kind {
     TrafficReport = KINDS_FROM + 57,
     /// The sender's host as a failure domain; its body is an `Option<String>`.
     Host = KINDS_FROM + 58,
+    /// Small batches of one partition: [`AppendHeader`].
+    Append = KINDS_FROM + 59,
+    /// A follower's acknowledgement: [`ReplicaPosition`].
+    Durable = KINDS_FROM + 60,
 }
 
 impl Kind {
@@ -321,6 +328,8 @@ impl Kind {
         Self::TrafficRequest,
         Self::TrafficReport,
         Self::Host,
+        Self::Append,
+        Self::Durable,
     ];
 
     /// Returns the wire encoding.
@@ -329,6 +338,7 @@ impl Kind {
     }
 
     /// Returns the kind for a wire number, or `None` for a kind of a newer version.
+    #[inline]
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.get(usize::from(number.checked_sub(KINDS_FROM)?)).copied()
     }
@@ -384,7 +394,7 @@ impl Kind {
             Self::ShareRequest | Self::ShareResponse => QUEUES_VERSION,
             Self::StatusRequest | Self::StatusResponse => STATUS_VERSION,
             Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
-            Self::Host => RESTORES_VERSION,
+            Self::Host | Self::Append | Self::Durable => RESTORES_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site
@@ -412,6 +422,30 @@ pub fn encode<T: Body>(kind: Kind, body: &T, payload: impl IntoIterator<Item = B
     let payload_length = u32::try_from(payload_length).expect("a frame is far below 4 GiB");
     segments[0] = frame::encode(kind.number(), false, 0, 0, body, payload_length);
     segments
+}
+
+/// The most bytes that [`encode_fixed_head`] needs.
+pub const FIXED_HEAD_BYTES_MAX: usize = frame::HEADER_BYTES + size_of::<rkyv::Archived<AppendHeader>>();
+
+/// Like [`encode_head`], for a body without pointers.
+///
+/// # Panics
+/// Panics if the body is larger than an [`AppendHeader`].
+#[inline]
+pub fn encode_fixed_head<'a, T>(
+    buffer: &'a mut [u8; FIXED_HEAD_BYTES_MAX],
+    kind: Kind,
+    body: &T,
+    payload_length: u32,
+) -> &'a [u8]
+where
+    T: for<'b> rkyv::Serialize<Strategy<Buffer<'b>, Failure>>,
+{
+    let head = &mut buffer[..frame::HEADER_BYTES + size_of::<T::Archived>()];
+    let mut writer = Buffer::from(&mut head[frame::HEADER_BYTES..]);
+    rkyv::api::serialize_using::<_, Failure>(body, &mut writer).expect("the buffer has the body's size");
+    frame::write_header(head, (kind.number(), false, 0, 0), payload_length);
+    head
 }
 
 /// Returns what [`encode`] puts before `payload`, in the memory of `buffer`.

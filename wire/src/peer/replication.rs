@@ -1,5 +1,7 @@
 //! Replication messages between the replicas of partitions, with many partitions per frame. Batches are in the payload, in the order in
 //! which the parts refer to them.
+//!
+//! The two messages that every record causes also have frames of their own. Their bodies have no pointers, so there is nothing to validate.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -10,6 +12,34 @@ use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 pub struct Replication {
     /// The messages, in the order in which they were sent.
     pub parts: Vec<ReplicationPart>,
+}
+
+/// Body of [`Kind::Append`](super::Kind::Append): a [`ReplicationMessage::Append`] whose entries are the batches in the payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct AppendHeader {
+    /// The leader, and the position that the batches follow.
+    pub previous: ReplicaPosition,
+    /// Records below this offset are committed.
+    pub high_watermark: Offset,
+    /// Records below this offset may be deleted.
+    pub log_start: Offset,
+    /// Tombstones below this offset may have been removed from the leader's log.
+    pub forgotten_upto: Offset,
+}
+
+/// A position in the sender's log. As the body of [`Kind::Durable`](super::Kind::Durable), it is a [`ReplicationMessage::Durable`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct ReplicaPosition {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The newest epoch that the replica knows.
+    pub epoch: LeaderEpoch,
+    /// Distinguishes this replica from earlier replicas on the same node.
+    pub replica: u64,
+    /// The round of the append.
+    pub round: u32,
+    /// The position.
+    pub position: LogPosition,
 }
 
 /// Body of [`Kind::Held`](super::Kind::Held): for partitions whose records are compacted.

@@ -1,4 +1,5 @@
-//! Consumes from Kafka with consecutive long polls, each covering all partitions of a connection.
+//! Consumes from Kafka with consecutive long polls, each covering all partitions of a connection. In a fetch session (KIP-227), a request
+//! names only those whose position has changed.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use ringmain_wire::ids::Offset;
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
 use ringmain_wire::kafka::{ErrorCode, Records};
 
-use super::super::{Consumer, Partition, ProtocolError};
+use super::super::{Consumer, FULL_FETCH_PARTITIONS_MAX, Partition, ProtocolError};
 use super::frames;
 
 /// The defaults of Kafka's own consumer.
@@ -22,19 +23,33 @@ const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 #[derive(Debug)]
 pub(super) struct KafkaConsumer {
     topics: Arc<[String]>,
-    /// The next offset of each partition, in the order in which the broker should fill its response.
+    /// The next offset of each partition, sorted by partition.
     positions: Vec<(Partition, Offset)>,
+    /// The positions that the next request names, in the order in which the broker should fill its response.
+    named: Vec<(Partition, Offset)>,
+    /// 0 without a session.
+    session_id: i32,
+    session_epoch: i32,
     requests: u32,
 }
 
 impl KafkaConsumer {
     /// Reads `partitions` from their first record.
     pub(super) fn new(topics: Arc<[String]>, partitions: &[Partition]) -> Self {
-        let positions = partitions.iter().map(|&partition| (partition, Offset::ZERO)).collect();
-        Self { topics, positions, requests: 0 }
+        let mut positions: Vec<_> = partitions.iter().map(|&partition| (partition, Offset::ZERO)).collect();
+        positions.sort_unstable();
+        Self { topics, positions, named: Vec::new(), session_id: 0, session_epoch: 0, requests: 0 }
     }
 
     fn send_request(&mut self, out: &mut Vec<u8>) {
+        if self.session_id == 0 {
+            self.session_epoch = if self.positions.len() > FULL_FETCH_PARTITIONS_MAX { 0 } else { -1 };
+            self.named.clone_from(&self.positions);
+            // Rotate the partitions, so that none starves when responses are full.
+            self.named.rotate_left(self.requests as usize % self.positions.len());
+        } else {
+            self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
+        }
         self.requests = self.requests.wrapping_add(1);
         let partition = |(partition, position): &(Partition, Offset)| FetchPartition {
             partition: partition.index.cast_signed(),
@@ -42,39 +57,37 @@ impl KafkaConsumer {
             partition_max_bytes: PARTITION_BYTES_MAX,
             ..Default::default()
         };
-        let topics = self.positions.chunk_by(|(one, _), (next, _)| one.topic == next.topic);
+        let topics = self.named.chunk_by(|(one, _), (next, _)| one.topic == next.topic);
         let topics = topics.map(|positions| FetchTopic {
             topic: &self.topics[positions[0].0.topic as usize],
             partitions: positions.iter().map(partition).collect(),
             ..Default::default()
         });
-        // The defaults ask for uncommitted records too, without a session.
+        // The defaults ask for uncommitted records too.
         let fetch = FetchRequest {
             max_wait_ms: WAIT_MS_MAX,
             min_bytes: BYTES_MIN,
             max_bytes: BYTES_MAX,
+            session_id: self.session_id,
+            session_epoch: self.session_epoch,
             topics: topics.collect(),
             ..Default::default()
         };
         frames::encode(&fetch, self.requests, None, out);
+        self.named.clear();
     }
 
-    /// Returns a partition's index in `positions`. Tries `expected` first, because brokers respond in request order.
-    fn position_of(&self, topic: &str, index: i32, expected: usize) -> Option<usize> {
-        let is_there = |&slot: &usize| {
-            self.positions.get(slot).is_some_and(|(partition, _)| {
-                i64::from(partition.index) == i64::from(index)
-                    && self.topics[partition.topic as usize] == topic
-            })
-        };
-        Some(expected).filter(is_there).or_else(|| (0..self.positions.len()).find(is_there))
+    /// Returns a partition's index in `positions`.
+    fn position_of(&self, topic: &str, index: i32) -> Option<usize> {
+        let (_, topic) = self.topics.iter().zip(0..).find(|(name, _)| *name == topic)?;
+        let wanted = Partition { topic, index: index.try_into().ok()? };
+        self.positions.binary_search_by_key(&wanted, |&(partition, _)| partition).ok()
     }
 
-    /// Reads one partition of a response. `expected` is its likely index in `positions`.
+    /// Reads one partition of a response.
     fn take_partition(
         &mut self,
         topic: &str,
-        expected: usize,
         data: &PartitionData<'_>,
         take: &mut dyn FnMut(Partition, &[u8]),
     ) -> Result<(), ProtocolError> {
@@ -83,17 +96,22 @@ impl KafkaConsumer {
             return Err(ProtocolError::new(format!("{code} for partition {index} of topic {topic}")));
         }
         let Records::Within(records) = records else { unreachable!("decoded messages hold their records") };
-        let slot = self.position_of(topic, index, expected).ok_or_else(|| {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let slot = self.position_of(topic, index).ok_or_else(|| {
             ProtocolError::new(format!("partition {index} of topic {topic} was not asked for"))
         })?;
         let (partition, position) = &mut self.positions[slot];
         *position = take_batches(records, *position, |value| take(*partition, value))?;
+        self.named.push((*partition, *position));
         Ok(())
     }
 }
 
 impl Consumer for KafkaConsumer {
     fn start(&mut self, out: &mut Vec<u8>) {
+        self.session_id = 0;
         self.send_request(out);
     }
 
@@ -105,17 +123,16 @@ impl Consumer for KafkaConsumer {
     ) -> Result<usize, ProtocolError> {
         let Some((frame, length)) = frames::split(bytes)? else { return Ok(0) };
         let (_, response) = frames::decode::<FetchResponse<'_>>(frame)?;
-        if response.error_code != ErrorCode::None {
-            return Err(ProtocolError::new(format!("{} for a fetch", response.error_code)));
-        }
-        let mut slots = 0..;
+        self.session_id = match response.error_code {
+            ErrorCode::None => response.session_id,
+            ErrorCode::FetchSessionIdNotFound if self.session_id != 0 => 0,
+            code => return Err(ProtocolError::new(format!("{code} for a fetch"))),
+        };
         for topic in &response.responses {
-            for (data, slot) in topic.partitions.iter().zip(&mut slots) {
-                self.take_partition(&topic.topic, slot, data, take)?;
+            for data in &topic.partitions {
+                self.take_partition(&topic.topic, data, take)?;
             }
         }
-        // Rotate the partitions, so that none starves when responses are full.
-        self.positions.rotate_left(1);
         self.send_request(out);
         Ok(length)
     }

@@ -142,6 +142,30 @@ fn answers_recorded_from_kafka_are_understood() {
 }
 
 #[test]
+fn a_fetch_session_names_only_changed_positions_until_it_is_lost() {
+    use kafka_protocol::messages::{FetchRequest, RequestHeader};
+    use kafka_protocol::protocol::Decodable;
+    const CODE: usize = 13;
+    const SESSION: usize = 17;
+    let mut consumer = KafkaConsumer::new(topics(), &partitions(100));
+    consumer.start(&mut Vec::new());
+    let mut next_request = |code, session| {
+        let (mut response, mut out) = (FETCHED.to_vec(), Vec::new());
+        (response[CODE], response[SESSION]) = (code, session);
+        consumer.parse(&response, &mut out, &mut |_, _| {}).unwrap();
+        let mut out = bytes::Bytes::from(out).split_off(4);
+        RequestHeader::decode(&mut out, 1).unwrap();
+        let request = FetchRequest::decode(&mut out, 11).unwrap();
+        let named = &request.topics[0].partitions;
+        let offsets: i64 = named.iter().map(|partition| partition.fetch_offset).sum();
+        (request.session_id, request.session_epoch, named.len(), offsets)
+    };
+    assert_eq!(next_request(0, 0), (0, 0, 100, 8), "the broker has declined");
+    assert_eq!([next_request(0, 7), next_request(0, 7)], [(7, 1, 3, 8), (7, 2, 3, 8)]);
+    assert_eq!(next_request(70, 0), (0, 0, 100, 8), "FETCH_SESSION_ID_NOT_FOUND");
+}
+
+#[test]
 fn a_refusal_is_counted_by_its_name() {
     const CODE: usize = 29;
     let mut refused = PRODUCED.to_vec();

@@ -1,12 +1,15 @@
-//! Consumes with one fetch at a time, covering all partitions of a connection.
+//! Consumes with one fetch at a time, covering all partitions of a connection. In a fetch session, a request names only those whose
+//! position has changed.
 
 use ringmain_wire::batch::{self, Batches, RecordReader};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::fetch_session::{IncrementalFetchRequest, IncrementalFetchResponse};
 use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::native::messages::{FetchPart, FetchRequest, FetchResponse};
+use ringmain_wire::native::messages::{FetchPart, FetchRequest, FetchResponse, FetchedPart};
 
 use super::{damaged, error_name, has_moved, refusal, take_response};
-use crate::target::{Consumer, Partition, ProtocolError};
+use crate::target::{Consumer, FULL_FETCH_PARTITIONS_MAX, Partition, ProtocolError};
 
 /// How long the broker may wait for records.
 const WAIT_MS: u32 = 500;
@@ -16,9 +19,11 @@ const PARTITION_BYTES_MAX: u32 = 1 << 20;
 const _: () = assert!(RESPONSE_BYTES_MAX < FRAME_BYTES_MAX_DEFAULT);
 
 pub(super) struct FetchConsumer {
-    partitions: Vec<Partition>,
-    /// The next fetch, whose parts hold the positions in the order of `partitions`.
-    request: FetchRequest,
+    /// Each partition with its position, sorted by ID.
+    positions: Vec<(Partition, FetchPart)>,
+    /// The latest fetch. Without sessions, only its `fetch` is sent.
+    request: IncrementalFetchRequest,
+    api: Api,
     correlation: u32,
 }
 
@@ -31,23 +36,59 @@ impl FetchConsumer {
             bytes_max: PARTITION_BYTES_MAX,
             leader_epoch: LeaderEpoch(-1),
         };
-        let parts = partitions.iter().map(part).collect();
-        let request =
-            FetchRequest { wait_ms_max: WAIT_MS, bytes_min: 1, bytes_max: RESPONSE_BYTES_MAX, parts };
-        Self { partitions: partitions.to_vec(), request, correlation: 0 }
+        let mut positions: Vec<_> =
+            partitions.iter().map(|partition| (*partition, part(partition))).collect();
+        positions.sort_by_key(|(_, part)| id_of(part));
+        let fetch = FetchRequest {
+            wait_ms_max: WAIT_MS,
+            bytes_min: 1,
+            bytes_max: RESPONSE_BYTES_MAX,
+            parts: Vec::new(),
+        };
+        let request = IncrementalFetchRequest { fetch, ..IncrementalFetchRequest::default() };
+        let api =
+            if partitions.len() > FULL_FETCH_PARTITIONS_MAX { Api::IncrementalFetch } else { Api::Fetch };
+        Self { positions, request, api, correlation: 0 }
     }
 
-    fn fetch(&mut self, out: &mut Vec<u8>) {
+    fn fetch(&mut self, has_session: bool, out: &mut Vec<u8>) {
+        self.request.is_first = !has_session;
+        if !has_session {
+            let parts = &mut self.request.fetch.parts;
+            parts.clear();
+            parts.extend(self.positions.iter().map(|(_, part)| part.clone()));
+            // Rotate the partitions: the broker fills a response in request order, and not all may fit.
+            parts.rotate_left(self.correlation as usize % self.positions.len());
+        }
         self.correlation = self.correlation.wrapping_add(1);
-        out.extend_from_slice(&frame::encode(
-            Api::Fetch.number(),
-            false,
-            0,
-            self.correlation,
-            &self.request,
-            0,
-        ));
+        out.extend_from_slice(&match self.api {
+            Api::Fetch => {
+                frame::encode(self.api.number(), false, 0, self.correlation, &self.request.fetch, 0)
+            }
+            api => frame::encode(api.number(), false, 0, self.correlation, &self.request, 0),
+        });
     }
+
+    /// Decodes a response. That to a full fetch is like one that ends a session.
+    fn decode(&self, body: &[u8]) -> Result<IncrementalFetchResponse, ProtocolError> {
+        if self.api == Api::IncrementalFetch {
+            return frame::decode(body).map_err(damaged);
+        }
+        let FetchResponse { parts } = frame::decode(body).map_err(damaged)?;
+        if parts.len() != self.positions.len() {
+            return Err(unrequested());
+        }
+        let parts = self.request.fetch.parts.iter().map(id_of).zip(parts).collect();
+        Ok(IncrementalFetchResponse { has_session: false, parts })
+    }
+}
+
+fn id_of(part: &FetchPart) -> PartitionId {
+    PartitionId::new(part.topic, part.partition)
+}
+
+fn unrequested() -> ProtocolError {
+    ProtocolError::new("a fetch answer with parts that were not asked for")
 }
 
 fn refused_with(error: u16, message: String) -> ProtocolError {
@@ -56,7 +97,7 @@ fn refused_with(error: u16, message: String) -> ProtocolError {
 
 impl Consumer for FetchConsumer {
     fn start(&mut self, out: &mut Vec<u8>) {
-        self.fetch(out);
+        self.fetch(false, out);
     }
 
     fn parse(
@@ -65,24 +106,30 @@ impl Consumer for FetchConsumer {
         out: &mut Vec<u8>,
         take: &mut dyn FnMut(Partition, &[u8]),
     ) -> Result<usize, ProtocolError> {
-        let Some((response, length)) = take_response(bytes, Api::Fetch)? else { return Ok(0) };
+        let Some((response, length)) = take_response(bytes, self.api)? else { return Ok(0) };
+        // Earlier releases have no sessions.
+        if self.api != Api::Fetch && response.header.error == ErrorCode::UnsupportedVersion.number() {
+            self.api = Api::Fetch;
+            self.fetch(false, out);
+            return Ok(length);
+        }
         if let Some(refused) = refusal(&response) {
             return Err(refused_with(response.header.error, format!("a fetch was refused with {refused}")));
         }
-        let body = frame::access::<FetchResponse>(response.body).map_err(damaged)?;
-        if body.parts.len() != self.partitions.len() {
-            return Err(ProtocolError::new("a fetch answer with parts that were not asked for"));
-        }
+        let IncrementalFetchResponse { has_session, parts } = self.decode(response.body)?;
+        self.request.fetch.parts.clear();
         let mut payload = response.payload;
-        for ((part, &partition), wanted) in
-            body.parts.iter().zip(&self.partitions).zip(&mut self.request.parts)
-        {
-            if part.error != 0 {
-                let error = part.error.to_native();
+        for (id, FetchedPart { error, length, .. }) in parts {
+            if error == 0 && length == 0 {
+                continue;
+            }
+            let slot = self.positions.binary_search_by_key(&id, |(_, part)| id_of(part));
+            let (partition, wanted) = &mut self.positions[slot.map_err(|_| unrequested())?];
+            if error != 0 {
                 let message = format!("partition {} cannot be read: {}", partition.index, error_name(error));
                 return Err(refused_with(error, message));
             }
-            let split = payload.split_at_checked(part.length.to_native() as usize);
+            let split = payload.split_at_checked(length as usize);
             let (batches, rest) =
                 split.ok_or_else(|| ProtocolError::new("a fetch answer without its batches"))?;
             payload = rest;
@@ -96,16 +143,64 @@ impl Consumer for FetchConsumer {
                     let record = record.map_err(damaged)?;
                     // The broker returns the whole batch even if the requested offset is inside it.
                     if record.offset >= wanted.offset {
-                        take(partition, record.value.unwrap_or_default());
+                        take(*partition, record.value.unwrap_or_default());
                     }
                 }
                 wanted.offset = header.base_offset.plus(header.last_offset_delta.cast_unsigned() + 1);
             }
+            self.request.fetch.parts.push(wanted.clone());
         }
-        // Rotate the partitions: the broker fills a response in request order, and not all may fit.
-        self.partitions.rotate_left(1);
-        self.request.parts.rotate_left(1);
-        self.fetch(out);
+        self.fetch(has_session, out);
         Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::batch::{BatchBuilder, Codec};
+    use ringmain_wire::ids::TimestampMs;
+
+    use super::*;
+
+    const TOPIC: TopicId = TopicId([1; 16]);
+
+    /// Returns what a consumer of 100 partitions requests after its first response.
+    fn next_request(response: &[u8]) -> Vec<u8> {
+        let partitions: Vec<_> = (0..100).map(|index| Partition { topic: 0, index }).collect();
+        let (mut consumer, mut out) = (FetchConsumer::new(&[TOPIC], &partitions), Vec::new());
+        consumer.start(&mut Vec::new());
+        consumer.parse(response, &mut out, &mut |partition, _| assert_eq!(partition.index, 42)).unwrap();
+        out
+    }
+
+    #[test]
+    fn a_fetch_session_names_only_changed_positions_until_it_ends() {
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.append(TimestampMs(0), None, Some(b"v"), &[]);
+        let batch = batch.finish().unwrap();
+        let (id, length) = (PartitionId::new(TOPIC, PartitionIndex(42)), batch.len().try_into().unwrap());
+        for (has_session, named) in [(true, 1), (false, 100)] {
+            let parts = vec![(id, FetchedPart { length, ..FetchedPart::default() })];
+            let body = IncrementalFetchResponse { has_session, parts };
+            let head = frame::encode(Api::IncrementalFetch.number(), true, 0, 1, &body, length);
+            let next = next_request(&[&head[..], &batch].concat());
+            let (next, _) = frame::split(&next, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+            let IncrementalFetchRequest { is_first, fetch, .. } = frame::decode(next.body).unwrap();
+            assert_eq!((is_first, fetch.parts.len()), (!has_session, named));
+            assert!(fetch.parts.iter().any(|part| (id_of(part), part.offset) == (id, Offset(1))));
+        }
+    }
+
+    #[test]
+    fn a_broker_without_fetch_sessions_gets_full_fetches() {
+        let next = next_request(&frame::encode_error(
+            Api::IncrementalFetch.number(),
+            1,
+            ErrorCode::UnsupportedVersion,
+            "",
+        ));
+        let (next, _) = frame::split(&next, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        assert_eq!(next.header.api, Api::Fetch.number());
+        assert_eq!(frame::decode::<FetchRequest>(next.body).unwrap().parts.len(), 100);
     }
 }

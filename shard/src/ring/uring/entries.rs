@@ -18,6 +18,7 @@ const POLL_FIRST: u16 = 1 << 0;
 const CALL_BYTES_MAX: usize = 0x7fff_f000;
 
 /// Builds the entry for `operation`. Its pointers refer to the heap, so the operation may be moved.
+#[inline(always)]
 pub(super) fn entry(operation: &mut Operation) -> squeue::Entry {
     match operation {
         Operation::Accept { socket, .. } => {

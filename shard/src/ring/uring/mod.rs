@@ -75,13 +75,10 @@ impl Uring {
 
     /// Queues the started receives behind all other entries.
     fn queue_receives(&mut self) {
-        if self.receives.is_empty() {
-            return;
+        for index in 0..self.receives.len() {
+            self.push(self.receives[index].clone());
         }
-        let mut receives = mem::take(&mut self.receives);
-        receives.drain(..).for_each(|entry| self.push(entry));
-        // Reuse the allocation in the next iteration.
-        self.receives = receives;
+        self.receives.clear();
     }
 
     /// Queues `entry` behind any earlier entries that did not fit into the submission queue.
@@ -105,6 +102,7 @@ impl Uring {
         }
     }
 
+    #[inline]
     fn queue_waiting(&mut self) {
         while self.waiting.pop_front_if(|entry| enqueue(&mut self.ring, entry)).is_some() {}
     }
@@ -125,21 +123,25 @@ impl Engine for Uring {
         self.slots.operations()
     }
 
-    fn start(&mut self, operation: Operation) -> OperationId {
+    // Each caller knows the kind of operation, which leaves one arm of each match.
+    #[inline(always)]
+    fn start(&mut self, mut operation: Operation) -> OperationId {
         self.has_sends |= matches!(operation, Operation::Send { .. });
         self.has_urgent |= operation.is_write();
+        let (is_receive, bytes) =
+            (matches!(operation, Operation::ReceiveProvided { .. }), operation.piece_bytes());
         let id = self.slots.reserve(());
-        let operation = self.slots.put(id, operation);
-        let entry = entry(operation).user_data(Token::Operation(id).encode());
-        if let Operation::ReceiveProvided { .. } = operation {
+        let entry = entry(&mut operation).user_data(Token::Operation(id).encode());
+        self.slots.put(id, operation);
+        if is_receive {
             self.receives.push(entry);
-        } else if let Some(entry) = self.pacing.admit(id, operation.piece_bytes(), entry) {
+        } else if let Some(entry) = self.pacing.admit(id, bytes, entry) {
             self.push(entry);
         }
         id
     }
 
-    #[inline]
+    #[inline(always)]
     fn finish(&mut self, id: OperationId) -> Operation {
         self.slots.finish(id)
     }
@@ -170,7 +172,7 @@ impl Engine for Uring {
         self.buffers.give_back(buffer);
     }
 
-    #[inline]
+    #[inline(always)]
     fn completion(&mut self) -> Option<Completion> {
         let entry = self.ring.completion().next()?;
         self.counters.completions += 1;
@@ -209,7 +211,7 @@ impl Engine for Uring {
         outcome
     }
 
-    #[inline]
+    #[inline(always)]
     fn submit_awaited(&mut self) -> Result<bool, RingError> {
         if !self.has_sends && !self.has_urgent && !self.ring.submission().taskrun() {
             return Ok(false);

@@ -112,7 +112,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the tagged fields that end every structure in a flexible version. `read` returns whether it knows the field; unknown fields
-    /// are skipped. Compiled once for all structures, most of which have no tagged fields.
+    /// are skipped.
+    #[inline]
     pub(in crate::kafka) fn tagged_fields(
         &mut self,
         read: &mut dyn FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
@@ -120,6 +121,18 @@ impl<'a> Reader<'a> {
         if !self.flexible {
             return Ok(());
         }
+        if let [0, rest @ ..] = self.bytes {
+            self.bytes = rest;
+            return Ok(());
+        }
+        self.each_tagged_field(read)
+    }
+
+    /// Compiled once for all structures, most of which have no tagged fields.
+    fn each_tagged_field(
+        &mut self,
+        read: &mut dyn FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
+    ) -> Result<(), DecodeError> {
         for _ in 0..self.varint()? {
             let tag = self.varint()?;
             let size = self.varint()? as usize;

@@ -41,6 +41,23 @@ impl Writer {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// Appends the first `length` of `bytes`, and returns them for changes. A copy of a constant size needs no call.
+    #[inline]
+    pub(in crate::kafka) fn put_prefix<const N: usize>(
+        &mut self,
+        bytes: &[u8; N],
+        length: usize,
+    ) -> &mut [u8] {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(bytes);
+        self.bytes.truncate(start + length);
+        &mut self.bytes[start..]
+    }
+
+    pub(in crate::kafka) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
     pub(in crate::kafka) fn varint(&mut self, value: u32) {
         let mut rest = value;
         while rest >= 0x80 {
