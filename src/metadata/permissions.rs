@@ -58,7 +58,7 @@ pub(super) fn alter(
         let message = format!(
             "there are at most {ACLS_MAX} permissions; those for a prefix or for all take the place of many"
         );
-        return refuse(Reason::OverBudget, message);
+        return refuse(Reason::InvalidRequest, message);
     }
     let alter = AlterAcls { add: add.into_iter().collect(), remove: remove.into_iter().collect(), trial };
     Ok((Decided::Valid, Some(Record::AlterAcls(alter))))

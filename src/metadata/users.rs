@@ -68,7 +68,7 @@ pub(super) fn alter(
         return refuse(Reason::UserExists, format!("user {name:?} exists"));
     }
     if known.is_none() && users.count() >= USERS_MAX {
-        return refuse(Reason::OverBudget, format!("there are {USERS_MAX} users, which is the maximum"));
+        return refuse(Reason::InvalidRequest, format!("there are {USERS_MAX} users, which is the maximum"));
     }
     warn_of_side_effects(catalog, request, &user);
     let secret = users.secret_with(&request.chance);

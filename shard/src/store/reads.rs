@@ -98,27 +98,6 @@ impl Store {
         }
     }
 
-    /// Like `read`, but returns only batches with records at or above `offset`.
-    ///
-    /// # Errors
-    /// Returns an error if the partition is unknown or the offset is out of range.
-    pub fn read_records(
-        &self,
-        id: PartitionId,
-        offset: Offset,
-        bytes_max: usize,
-        one_at_least: bool,
-        batches: &mut Vec<Bytes>,
-    ) -> Result<Read, Reason> {
-        let partition = self.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
-        match partition.locate(offset)? {
-            Located::Tail => {
-                partition.read_records(offset, bytes_max, one_at_least, batches).map(Read::Given)
-            }
-            Located::Segment(_) => Ok(Read::InSegment),
-        }
-    }
-
     /// Reads whole batches from a segment, starting with the one that holds `offset`: up to `bytes_max`, but at least one batch. Completes
     /// with a [`ReadCompletion`].
     ///

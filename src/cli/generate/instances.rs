@@ -100,6 +100,7 @@ pub(super) fn run(arguments: &InstancesArguments, format: Format) -> Result<(), 
     let shared = config::resolve(&flags, arguments.config.as_deref())?;
     let cores = arguments.cores.as_ref().map_or_else(allowed_cores, |cores| cores.iter().copied().collect());
     let instances = plan(arguments, &shared, &cores, usize::from(shards_fitting_memory()) * SHARD_BYTES_MIN)?;
+    check_earlier(&arguments.out, &instances)?;
     if cores.len() < instances.len() {
         note(format, "shared_cores", "there are fewer cores than directories, so nodes share cores");
     }
@@ -116,6 +117,24 @@ pub(super) fn run(arguments: &InstancesArguments, format: Format) -> Result<(), 
         Format::Json => write_document(&InstancesDocument { instances }),
         Format::Text => write_text(&message(&instances)),
     }
+}
+
+/// Refuses to give a node the directory that an earlier run has given to another.
+fn check_earlier(out: &Path, instances: &[Instance]) -> Result<(), Failure> {
+    let variable = find("node.data_dir").expect("it is a setting").variable();
+    let files = fs::read_dir(out.join("ringmain")).into_iter().flatten().flatten().map(|entry| entry.path());
+    for path in files.filter(|path| path.extension().is_some_and(|it| it == "env")) {
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        for Instance { settings, .. } in instances {
+            let (node, directory) = (&settings["node.id"], &settings["node.data_dir"]);
+            let line = format!("{variable}={directory}");
+            if !path.ends_with(format!("{node}.env")) && text.lines().any(|it| it == line) {
+                return Err(Failure::usage(format!("node {node} would get {directory}, which {} names", path.display()))
+                    .hint("list the directories of earlier runs in their order, or delete that file if its node is gone"));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Divides `cores`, and `memory_bytes` for records, among the directories.
@@ -308,6 +327,17 @@ mod tests {
         let crowded = plan("/a /b /c /d /e /f", &[("storage.memory", "64MiB")]).unwrap();
         assert!(crowded.iter().map(|it| it.settings[CORES.name].as_str()).eq(["0", "0", "1", "2", "3", "4"]));
         assert!(!crowded[0].settings.contains_key("storage.memory"));
+    }
+
+    #[test]
+    fn a_later_run_gives_no_directory_to_another_node() {
+        let out = tempfile::tempdir().unwrap();
+        fs::create_dir(out.path().join("ringmain")).unwrap();
+        for [(path, text), _] in plan("/a /b", &[]).unwrap().iter().map(Instance::files) {
+            fs::write(out.path().join(path), text).unwrap();
+        }
+        let is_accepted = |line| check_earlier(out.path(), &plan(line, &[]).unwrap()).is_ok();
+        assert_eq!(["/a /b /c", "/b", "/b /a"].map(is_accepted), [true, false, false]);
     }
 
     #[test]

@@ -367,3 +367,14 @@ fn voters_and_automatic_moves_are_spread_over_hosts() {
     assert_eq!(send_request(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
     assert_eq!(catalog.layout.host(NodeId(1)), None);
 }
+
+#[test]
+fn replicas_share_a_host_until_their_move_has_ended() {
+    let mut catalog = cluster(4);
+    assert!(report_hosts(&mut catalog, "xxyz", Level::HOSTS, None));
+    assert_eq!(catalog.partitions_sharing_hosts(), 1);
+    assert_eq!(send(&mut catalog, Some(&[1, 3, 4])), Ok(true));
+    assert_eq!(catalog.partitions_sharing_hosts(), 1);
+    settle(&mut catalog);
+    assert_eq!(catalog.partitions_sharing_hosts(), 0);
+}
