@@ -157,7 +157,6 @@ impl ShardHost {
         if let Some(Waiting::LocalFetch(mut here)) = self.requests.remove(number) {
             self.end_wait(number, &here);
             here.call_off();
-            self.data.lending.call_off(number);
             self.serve_without_waiting(here, effects);
         }
     }
@@ -186,6 +185,7 @@ impl ShardHost {
 
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {
         self.requests.clear_deadline(here.deadline, number);
+        self.data.lending.call_off(number);
         self.state.tier_mut().into_iter().for_each(|tier| tier.port.cache.forget(number));
         for (partition, _) in here.positions() {
             self.state.store.unwatch(partition, ticket(number, 0));

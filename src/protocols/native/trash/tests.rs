@@ -176,6 +176,21 @@ fn a_waiting_fetch_ends_with_the_deletion() {
 }
 
 #[test]
+fn a_fetch_that_waits_for_memory_ends_with_the_deletion() {
+    let mut client = Client::new();
+    (0..2).for_each(|shard| client.node.shard_mut(shard).data.lending.acquire(1 << 40));
+    let reader = client.node.greet(0);
+    client.node.take_sent(reader);
+    client.node.send(reader, &request(Api::Fetch, &client.fetch_request(Offset(0)), &[]));
+    let is_waiting = |node: &TestNode| (0..2).any(|shard| node.shard(shard).data.lending.has_waiting());
+    assert!(is_waiting(&client.node));
+    client.delete();
+    assert!(!is_waiting(&client.node));
+    client.connection = reader;
+    assert_eq!(client.response::<FetchResponse>().unwrap().parts[0].error, UNKNOWN);
+}
+
+#[test]
 fn a_new_topic_takes_the_name_but_not_the_offsets() {
     let mut client = Client::new();
     client.delete();
