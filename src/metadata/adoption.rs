@@ -191,7 +191,7 @@ pub fn adopt_restrictions(own: &Log, later: &Log, at: TimestampMs) -> Adoption {
     let mut skipped = base.changes_upto(&catalog);
     let [own_acls, later_acls] =
         [&base, &catalog].map(|it| SortedSet::from_iter(it.permissions.iter().cloned()));
-    let both = SortedSet::from_iter(own_acls.union(&later_acls).cloned());
+    let both = SortedSet::from_iter(own_acls.iter().chain(&later_acls).cloned());
     let is_kept = |acl: &&Acl| !acl.is_allowed || own_acls.contains(*acl) && later_acls.contains(*acl);
     // A user who loses a role keeps its denials.
     let kept = without_memberships(&both.iter().filter(is_kept).cloned().collect());

@@ -3,7 +3,7 @@
 
 use core::cell::LazyCell;
 
-use ringmain_access::permissions::Acl;
+use ringmain_access::permissions::{Acl, Kind, Operation};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
@@ -295,10 +295,10 @@ impl Catalog {
     /// catalog derives, and leaves them out. So in a log that it may write, only an empty value removes them.
     pub(crate) fn settings_from_log(&self, id: TopicId, logged: &[ConfigEntry]) -> Vec<ConfigEntry> {
         let (mut configs, key) = (logged.to_vec(), ACL_INHERIT_FROM.to_owned());
+        configs.retain(|it| it.key != key || !it.value.is_empty());
         if self.level() < Level::COPIES {
             let current = self.by_id(id).and_then(|topic| topic.configs.get(&key));
             let omitted = current.filter(|_| logged.iter().all(|it| it.key != key)).cloned();
-            configs.retain(|it| it.key != key || !it.value.is_empty());
             configs.extend(omitted.map(|value| ConfigEntry { key, value }));
         }
         configs
@@ -318,7 +318,11 @@ impl Catalog {
     pub fn closed_topics(&self) -> usize {
         let copies = self.copies.iter().filter_map(|&id| self.visible(id)).filter(|_| self.inherits_acls());
         let granted = LazyCell::new(|| {
-            let grants = self.permissions().iter().filter(|acl| acl.is_allowed && !acl.is_prefix);
+            let grants = self.permissions().iter().filter(|acl| {
+                matches!((acl.kind, acl.operation), (Kind::Topic, Operation::Read | Operation::All))
+                    && acl.is_allowed
+                    && !acl.is_prefix
+            });
             SortedSet::from_iter(grants.map(|acl| &*acl.name).filter(|name| name.ends_with(PURGED_SUFFIX)))
         });
         let closes = |name: &str| name.ends_with(PURGED_SUFFIX) && !granted.contains(name);

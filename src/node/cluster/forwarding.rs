@@ -211,6 +211,11 @@ impl ShardHost {
         if matches!(command, Command::Settings(_)) && links.version(to.node) < Level::SETTINGS.protocol() {
             return self.send_decision(origin, Err(overrides::too_early()), effects);
         }
+        if matches!(&command, Command::Alter(alter) if alter.changes_originals())
+            && links.version(to.node) < Level::COPIES.protocol()
+        {
+            return self.send_decision(origin, Err(ringmain_metadata::restores::too_early()), effects);
+        }
         if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
             return self.send_decision(origin, Err(deciding::too_early(to.node)), effects);
         }
