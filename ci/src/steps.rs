@@ -110,7 +110,9 @@ pub(crate) const STEPS: &[Step] = &[
     check("deny", When::Full, 900, &["ci/deny"]),
     // Runs alone: disk writes by other steps could hide a missing sync.
     proof("synced", 300, &["synced"]),
-    tests("tests", When::Whole, 1800, TESTS).run_concurrently(),
+    // The longest step comes first. It mostly waits for timers, while the other tests compute.
+    tests("node-tests", When::Whole, 1800, NODE_TESTS).run_concurrently(),
+    tests("tests", When::Whole, 1800, TESTS).at_low_priority(),
     // Documenting everything rechecks every dependency and takes a sixth of a default run, so that run only builds the client's docs.
     check("docs", When::Quick, 600, ALL_DOCS),
     check("client-docs", When::Whole, 600, CLIENT_DOCS).run_concurrently(),
@@ -234,7 +236,17 @@ const BUILD: &[&str] =
     &[LINTING, DENYING, "cargo", "build", "--workspace", "--bins", "--tests", "--examples"];
 
 /// Uses the same compiler wrapper as the build, or everything would be rebuilt.
-const TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", "--workspace", "--no-fail-fast"];
+const TESTS: &[&str] = &[
+    LINTING,
+    DENYING,
+    "cargo",
+    "test",
+    "--workspace",
+    "--no-fail-fast",
+    "--config",
+    "target.'cfg(unix)'.runner='ci/other-tests'",
+];
+const NODE_TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", "--workspace", "--test", "node"];
 
 /// Runs under qemu-user, without the tests that need what it lacks: io_uring, `pwritev2` and a real `/proc/self/stat`.
 const AARCH64_TESTS: &[&str] = &[
