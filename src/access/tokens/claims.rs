@@ -89,6 +89,10 @@ impl TokenRules {
         let is_access = is_any(&["at+jwt", "bearer", "access_token", "access-token", "access"])
             || ["scope", "scp"].iter().any(|name| claims.get(name).is_some());
         let is_of_login = ["nonce", "at_hash", "c_hash"].iter().any(|name| claims.get(name).is_some());
+        let is_refresh = ["type", "token_type"]
+            .iter()
+            .filter_map(|name| claims[name].as_str())
+            .any(|it| it.to_ascii_lowercase().starts_with("refresh"));
         let is_id = is_any(&[
             "id_token+jwt",
             "id_token",
@@ -97,8 +101,10 @@ impl TokenRules {
             "refresh_token",
             "refresh-token",
             "refresh",
+            "rt+jwt",
             "offline",
-        ]) || is_of_login && !is_access;
+        ]) || is_refresh
+            || is_of_login && !is_access;
         if is_id && !self.exceptions.id_tokens { Err(TokenError::IdToken) } else { Ok(()) }
     }
 

@@ -180,10 +180,12 @@ fn check_recipient(
     let (from, authorizer) = (connection.ok_or(QueueError::NotLeader)?.client(), host.authorizer());
     let topic =
         host.state.catalog.visible_topic_of(partition).filter(|_| !authorizer.withholds_records(from));
-    let resources = [Resource::group(group), Resource::topic(&topic.ok_or(QueueError::NotLeader)?.name)];
-    let is_permitted =
-        resources.into_iter().all(|resource| authorizer.evaluator().grants(from, Operation::Read, resource));
-    if is_permitted { Ok(()) } else { Err(QueueError::TopicNotPermitted) }
+    let topic = Resource::topic(&topic.ok_or(QueueError::NotLeader)?.name);
+    let check = |resource, error| {
+        authorizer.evaluator().grants(from, Operation::Read, resource).then_some(()).ok_or(error)
+    };
+    check(topic, QueueError::TopicNotPermitted)?;
+    check(Resource::group(group), QueueError::GroupNotPermitted)
 }
 
 /// Ends the fetches and share sessions of a connection that is closing.

@@ -68,6 +68,7 @@ pub(super) fn fetch_status(error: QueueError, is_topic_known: bool) -> Status {
         QueueError::NotLeader | QueueError::UnknownPartition | QueueError::TopicNotPermitted => {
             (code, message)
         }
+        QueueError::GroupNotPermitted => (KafkaError::TopicAuthorizationFailed, message),
         QueueError::Loading | QueueError::Unavailable | QueueError::Unreadable => {
             (KafkaError::KafkaStorageError, message)
         }
