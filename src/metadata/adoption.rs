@@ -253,13 +253,15 @@ fn missing_settings(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> Opti
     let stop = is_plaintext_predecessor(own, later, topic).then(|| (READ_ONLY.to_owned(), "true".to_owned()));
     let Some(target) = later.catalog.by_id(topic.id) else {
         let was_in_use = own.catalog.visible(topic.id).is_some() || later.undeleted.contains(&topic.id);
-        if !was_in_use || !later.deleted.contains(&topic.id) {
-            return None;
-        }
         // Nothing has kept the ACLs of its later records since it was purged.
-        let purged = later.catalog.purged_name(&own.catalog, topic);
-        let names = later.catalog.later_names(topic).into_iter().chain(purged.as_deref());
-        return own.alter(topic, topic.configs.clone().into_iter().chain(stop).collect(), names);
+        let is_purged = was_in_use && later.deleted.contains(&topic.id);
+        let purged = is_purged.then(|| later.catalog.purged_name(&own.catalog, topic)).flatten();
+        let known = if is_purged { SortedSet::new() } else { own.catalog.later_names(topic) };
+        let gained = later.catalog.later_names(topic).into_iter().filter(|it| !known.contains(it));
+        let names =
+            gained.chain(own.catalog.indirect_originals(&later.catalog, topic)).chain(purged.as_deref());
+        let configs = topic.configs.clone().into_iter().chain(stop.filter(|_| is_purged)).collect();
+        return own.alter(topic, configs, names);
     };
     let is_later = |key: &String| {
         let setting = (topic.id, key.clone());
@@ -270,11 +272,25 @@ fn missing_settings(own: &Branch<'_>, later: &Branch<'_>, topic: &Topic) -> Opti
     let merged = merged.map(|(key, value)| (key.clone(), value.clone())).chain(stop).collect();
     let kept = topic.originals().filter(|&name| !later.released.contains(&(topic.id, name.to_owned())));
     // It may have been undeleted under another name.
-    let names = kept.chain(target.originals()).chain([&*target.name]);
+    let mut names = Vec::from_iter(kept.chain(target.originals()).chain([&*target.name]));
+    let crossed = crossed_names(&own.catalog, &later.catalog, target);
+    names.extend(crossed.iter().map(String::as_str));
     let is_unknown =
         later.unknown_denials.contains(&topic.id) && later.catalog.trashed_at(topic.id).is_some();
     let closed = (is_unknown && later.catalog.has_acls()).then(|| closing_name(topic));
-    own.alter(topic, merged, names.chain(closed.as_deref()))
+    own.alter(topic, merged, names.into_iter().chain(closed.as_deref()))
+}
+
+/// Returns the further names that a `copy` in the later history needs, because its originals have fared differently in this one: they are
+/// missing, or have been renamed or deleted.
+fn crossed_names(own: &Catalog, later: &Catalog, copy: &Topic) -> Vec<String> {
+    if copy.originals().next().is_none() {
+        return Vec::new();
+    }
+    let (indirect, mut copy) = (own.indirect_originals(later, copy), copy.clone());
+    indirect.iter().for_each(|name| originals::inherit(&mut copy.configs, name));
+    let (gained, known) = (own.later_names(&copy), later.later_names(&copy));
+    indirect.iter().chain(gained.difference(&known)).map(|&name| name.to_owned()).collect()
 }
 
 /// Returns the changes that switch on the inheritance of ACLs or the encryption of topics. Neither is switched off, because that would also

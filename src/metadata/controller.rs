@@ -300,9 +300,15 @@ impl Controller {
             return None;
         }
         let (origin, command) = self.queue.pop_front()?;
-        match self.decide(catalog, command) {
+        match self.decide(catalog, command.clone()) {
             Ok((decided, Some(change))) => {
-                let origin = Some(origin);
+                let (origin, change) = match catalog.rollback_guard(self.level, &change) {
+                    Some(guard) => {
+                        self.queue.push_front((origin, command));
+                        (None, guard)
+                    }
+                    None => (Some(origin), change),
+                };
                 self.current =
                     Some(InFlightChange { origin, decided, change: change.clone(), shards_pending: 0 });
                 Some(Step::Log(change))
@@ -348,7 +354,9 @@ impl Controller {
     pub fn handle_log_failed(&mut self, reason: Reason) -> Option<(Origin, Decision)> {
         let current = self.current.take()?;
         let message = format!("the metadata log refused the change: {reason}");
-        Some((current.origin?, Err(Refusal { reason, message })))
+        // A rollback guard stands for the next command, which would otherwise repeat it for ever.
+        let origin = current.origin.or_else(|| Some(self.queue.pop_front()?.0))?;
+        Some((origin, Err(Refusal { reason, message })))
     }
 
     /// Returns errors for all waiting requesters, after the disk has been too full for the metadata log for a long time. The current change

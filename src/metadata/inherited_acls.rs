@@ -16,6 +16,7 @@ use crate::controller::AlterTopic;
 use crate::level::Level;
 use crate::mirror::Mirror;
 use crate::mirror_updates::MirrorUpdate;
+use crate::restores::RestoreChange;
 use crate::runtime_settings::Setting;
 use crate::storage::StorageChange;
 
@@ -92,6 +93,36 @@ impl Catalog {
             }
         }
         found
+    }
+
+    /// Returns the names that a topic inherits in `other`, through originals that this catalog does not have under their names.
+    pub fn indirect_originals<'a>(&self, other: &'a Self, topic: &Topic) -> SortedSet<&'a str> {
+        let (mut seen, mut found) = (SortedSet::new(), SortedSet::new());
+        let mut next = Vec::from_iter(topic.originals().filter_map(|name| other.by_name(name)));
+        while let Some(original) = next.pop() {
+            if seen.insert(original.id) {
+                let is_missing = self.by_name(&original.name).is_none_or(|own| own.id != original.id);
+                found.extend(original.originals().filter(|_| is_missing));
+                next.extend(original.originals().filter_map(|name| other.by_name(name)));
+            }
+        }
+        found
+    }
+
+    /// Returns the record to log before `next`, if inherited ACLs come to matter with that and all members read `level`. It changes
+    /// nothing, but release 0.3.0 cannot read it, and so cannot serve the copies without those ACLs after a rollback.
+    pub(crate) fn rollback_guard(&self, level: Level, next: &Record) -> Option<Record> {
+        let (has_acls, is_due) =
+            (self.permissions().count() > 0, self.level() < Level::COPIES && level >= Level::COPIES);
+        let matters = || match next {
+            Record::AlterAcls(_) => self.stored_topics().any(|it| it.originals().next().is_some()),
+            Record::CreateTopic { configs, .. } | Record::AlterTopic { configs, .. } => {
+                has_acls && configs.iter().any(|it| it.key == ACL_INHERIT_FROM && !it.value.is_empty())
+            }
+            Record::Storage(change) => has_acls && change.creates_copy(self),
+            _ => false,
+        };
+        (is_due && matters()).then(|| Record::Restore(RestoreChange::SetLettersExamined(Vec::new())))
     }
 
     /// Returns the names whose ACLs protect records in the trash or in copies, and that those records' topic no longer has.
@@ -196,8 +227,11 @@ impl Catalog {
         let is_namesake = |copy: &Topic| {
             self.later_names.iter().any(|it| it.topic == copy.id && it.former.as_ref() == Some(&topic.name))
         };
-        // The originals of a mirrored topic are at its source.
-        let is_mirrored = |copy: &Topic| self.mirrors().unpromoted(copy.id).is_some();
+        // The originals of a mirrored topic are at its source, unless its mirror has promoted them.
+        let is_mirrored = |copy: &Topic| {
+            let mirror = self.mirrors().unpromoted(copy.id).map(|it| self.mirrors().by_name.get(&it.mirror));
+            mirror.is_some_and(|mirror| mirror.is_none_or(|it| !it.deleted.contains_key(&topic.id)))
+        };
         self.copies_of(topic)
             .filter(move |copy| topic.name != name && !is_namesake(copy) && !is_mirrored(copy))
     }

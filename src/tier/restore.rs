@@ -78,7 +78,12 @@ fn restored_topic(
     {
         originals::inherit(&mut configs, later);
     }
-    closing_name.into_iter().for_each(|name| originals::inherit(&mut configs, &name));
+    if let Some(closing_name) = closing_name {
+        let indirect = service.node.catalog().indirect_originals(backup, topic);
+        for original in indirect.into_iter().chain([&*closing_name]).filter(|&it| it != name) {
+            originals::inherit(&mut configs, original);
+        }
+    }
     StorageChange::CreateRestored(RestoredTopic {
         id,
         name: name.to_owned(),

@@ -276,3 +276,47 @@ fn closing_the_topics_ends_an_acl_trial() {
     catalog.apply(&alter(&[acl(&format!("orders.{ORDERS}.1.__purged"), true)], &[]));
     assert_eq!(catalog.closed_topics(), 0);
 }
+
+#[test]
+fn later_letters_inherit_the_names_of_their_original_in_both_histories() {
+    let id = TopicId([2; 16]);
+    let (name, assignment) = ("pay".to_owned(), None);
+    let pay = Record::CreateTopic {
+        id,
+        name,
+        partitions: 1,
+        replication_factor: 1,
+        configs: Vec::new(),
+        assignment,
+    };
+    let inherit = |id, name| Record::AlterTopic { id, configs: configs(&format!("acl.inherit.from={name}")) };
+    let (letter, secret) = (inherit(ORDERS, "pay"), inherit(id, "secret"));
+    let trash = Record::Storage(StorageChange::Trash { id, at: TimestampMs(1) });
+    let rename = Record::Storage(StorageChange::Reveal { id, name: "secret".to_owned() });
+    let purge = Record::DeleteTopic { id };
+    for (own, later) in [
+        (vec![&pay, &trash, &rename], vec![&pay, &letter]),
+        (vec![&pay, &secret, &trash], vec![&pay, &letter]),
+        (vec![&pay, &secret, &purge], vec![&pay, &letter]),
+        (vec![], vec![&pay, &letter, &secret]),
+        (vec![&pay, &purge], vec![&pay, &letter, &secret]),
+    ] {
+        let [mut own, later] =
+            [own, later].map(|it| Vec::from_iter([created()].into_iter().chain(it.into_iter().cloned())));
+        own.extend(missing_changes(&own, &later));
+        assert!(log(&own).catalog().inherited_names("orders").contains("secret"), "{own:?}");
+        assert_eq!(missing_changes(&own, &later), []);
+    }
+}
+
+#[test]
+fn no_older_release_reads_a_log_once_a_copy_is_protected() {
+    let mut catalog =
+        log(&[created(), Record::Storage(StorageChange::Trash { id: ORDERS, at: TimestampMs(1) })]).catalog();
+    let reveal = |name: &str| Record::Storage(StorageChange::Reveal { id: ORDERS, name: name.to_owned() });
+    assert_eq!(catalog.rollback_guard(Level::NEWEST, &reveal("copy")), None);
+    catalog.apply(&alter(&[acl("orders", false)], &[]));
+    assert_eq!(catalog.rollback_guard(Level::NEWEST, &reveal("orders")), None);
+    assert_eq!(catalog.rollback_guard(Level::SETTINGS, &reveal("copy")), None);
+    assert_eq!(catalog.rollback_guard(Level::NEWEST, &reveal("copy")).unwrap().level(), Level::COPIES);
+}

@@ -32,10 +32,12 @@ impl StorageChange {
     }
 
     /// Returns whether the change puts records under a name whose ACLs do not suffice to protect them.
-    fn creates_copy(&self, catalog: &Catalog) -> bool {
+    pub(crate) fn creates_copy(&self, catalog: &Catalog) -> bool {
         let inherits = |configs: &[ConfigEntry]| configs.iter().any(|entry| entry.key == ACL_INHERIT_FROM);
         match self {
-            Self::Undelete { id, name } => catalog.by_id(*id).is_some_and(|topic| topic.name != *name),
+            Self::Undelete { id, name } | Self::Reveal { id, name } => {
+                catalog.by_id(*id).is_some_and(|topic| topic.name != *name)
+            }
             Self::CreateRestored(topic) => inherits(&topic.configs),
             Self::Mirror(change) => {
                 matches!(&**change, MirrorChange::Follow { new: Some(new), .. } if inherits(&new.configs))

@@ -212,7 +212,7 @@ impl ShardHost {
             return self.send_decision(origin, Err(overrides::too_early()), effects);
         }
         if matches!(&command, Command::Alter(alter) if alter.changes_originals())
-            && links.version(to.node) < Level::COPIES.protocol()
+            && links.version(to.node) < Level::RESTORES.protocol()
         {
             return self.send_decision(origin, Err(ringmain_metadata::restores::too_early()), effects);
         }

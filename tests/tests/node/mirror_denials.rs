@@ -124,3 +124,19 @@ fn the_denials_of_an_original_close_its_letters_and_not_an_unrelated_topic_of_it
     source.run("acl remove --user ann --operation read --topic payroll");
     wait(|| readers(&node, "dead"), |readers| *readers == ["ann", "cy"]);
 }
+
+#[test]
+fn mirrored_letters_follow_their_promoted_topic_to_another_name() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(&format!("{DEAD_LETTER}\ntopic consume dead -n 1"));
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run(
+        "mirror promote m --topics payroll
+         topic delete payroll
+         topic undelete payroll --as held
+         acl deny --user cy --operation read --topic held",
+    );
+    assert_eq!(readers(&node, "dead"), [""; 0]);
+}
