@@ -15,11 +15,11 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack
-from statistics import median
+from statistics import mean
 
 from brokers import KAFKA, NATIVE, RPC, argument_parser, bench, proc_value, result
 
-TOPICS, ROUNDS = 200, 5
+TOPICS, ROUNDS = 200, 15
 CREATE_TOPICS, DELETE_TOPICS, ALTER_CONFIGS = (19, 2), (20, 1), (33, 0)
 
 
@@ -146,7 +146,7 @@ def main() -> None:
                 for name, value in step(cluster, node):
                     values[name][cluster].append(value)
     for name, samples in values.items():
-        of_aged, of_new = median(samples[aged]), median(samples[new])
+        of_aged, of_new = mean(samples[aged]), mean(samples[new])
         print(f"{name:34} aged {of_aged:7.1f}  new {of_new:7.1f}  {of_aged / of_new:5.2f} x")
 
 

@@ -16,6 +16,10 @@ const PART_BYTES_MAX: u64 = 64 << 10;
 const PART_BYTES_MIN: u64 = 1 << 10;
 /// The shortest time between snapshots that only remove a replaced password or key.
 const SECRETS_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// This long after a snapshot, a fraction of the changes suffices for the next. A node that starts or joins takes much longer for a change
+/// than for as many bytes of a snapshot.
+const EARLY_AFTER: Duration = Duration::from_secs(10);
+const EARLY_DIVISOR: u64 = 16;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a replica keeps the records before a snapshot, for others that are a little behind.
 const TRUNCATION_DELAY: Duration = Duration::from_secs(5);
@@ -53,8 +57,10 @@ impl Schedule {
     fn is_due(&mut self, now: Mono, catalog: &Catalog) -> bool {
         let (history, age) = (&catalog.history, now.since(*self.began.get_or_insert(now)));
         let (covered, size) = history.latest.map_or((0, 0), |it| (it.covered_bytes, it.bytes));
-        // So large snapshots at most double what is written.
-        let is_long = history.logged_bytes - covered >= self.bytes.max(size.saturating_sub(PART_BYTES_MAX));
+        // So large snapshots at most double what a burst of changes writes. The first is never early, because it prevents a rollback.
+        let divisor = if history.latest.is_some() && age >= EARLY_AFTER { EARLY_DIVISOR } else { 1 };
+        let is_long =
+            (history.logged_bytes - covered) * divisor >= self.bytes.max(size.saturating_sub(PART_BYTES_MAX));
         let has_secret = history.secret_replaced_at > covered && age >= SECRETS_INTERVAL;
         (is_long || has_secret) && (!self.has_failed || age >= RETRY_DELAY)
     }

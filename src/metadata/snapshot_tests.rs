@@ -159,9 +159,13 @@ fn a_snapshot_is_due_after_enough_changes_or_a_replaced_password() {
     assert!(!write(&mut schedule, &mut catalog, 2) && !write(&mut schedule, &mut catalog, 10_000));
     schedule.bytes = 1;
     assert!(write(&mut schedule, &mut catalog, 10_001) && !write(&mut schedule, &mut catalog, 10_002));
+    let change = Record::Unavailable(Vec::new());
+    schedule.bytes = 16 * change.encode().len() as u64;
+    catalog.apply(&change);
+    assert!(!write(&mut schedule, &mut catalog, 10_010) && write(&mut schedule, &mut catalog, 10_011));
     schedule.bytes = 1 << 20;
     catalog.apply(&set_user(&[]));
-    assert!(!write(&mut schedule, &mut catalog, 10_003) && write(&mut schedule, &mut catalog, 20_000));
+    assert!(!write(&mut schedule, &mut catalog, 10_030) && write(&mut schedule, &mut catalog, 20_000));
     assert!(!write(&mut schedule, &mut catalog, 30_000));
 
     let mut truncation =
