@@ -1,5 +1,6 @@
 //! Configures queues (share groups), and sends their dead letters back.
 
+mod readers;
 mod redrive;
 mod settings;
 

@@ -155,6 +155,8 @@ fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() 
     let node = start(&format!("--master-key-file {}", keys.path().join("key").display()));
     node.run("topic create cards --config encryption=on\ntopic create dead --config encryption=on");
     node.produce("cards", SECRET);
+    // Otherwise the new `cards` would have a reader that the other letters' topic lacks.
+    node.run("acl deny --user ann --operation read --topic cards");
     node.run("topic delete payroll\ntopic undelete payroll --as copy\ngroup configure jobs --dead-letter-topic dead");
     for (topic, setting) in [("copy", "acl.inherit.from=payroll"), ("cards", "encryption=on")] {
         node.run(&format!("topic consume {topic} --queue jobs -n 1 --ack reject"));

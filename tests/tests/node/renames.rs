@@ -228,3 +228,33 @@ fn deleting_a_stopped_topic_spares_the_readers_of_its_mirrored_new_name() {
     node.wait_for_line(&["audit", r#"topic "payroll" deleted"#]);
     assert!(!node.log().contains(r#"topic "copy" inherits"#), "{}", node.log());
 }
+
+#[test]
+fn letters_do_not_return_to_a_namesake_once_nothing_shows_the_rename() {
+    let node = start("");
+    node.run(DEAD_LETTER);
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("topic delete payroll\ntopic undelete payroll --as hr\ntopic create payroll\ntopic delete hr\ntopic create hr");
+    let redrive = || node.run("group redrive billing --topic payroll --dry-run");
+    for (verb, topic, sent) in
+        [("allow", "payroll", 0), ("allow", "hr", 1), ("deny", "hr", 0), ("deny", "payroll", 1)]
+    {
+        node.run(&format!("acl {verb} --user bob --operation read --topic {topic}"));
+        assert!(redrive().contains(&format!("would send {sent}")), "{verb} {topic}: {}", redrive());
+    }
+}
+
+#[test]
+fn letters_reach_their_renamed_or_prefixed_topic_after_a_promotion() {
+    let rename = "topic delete payroll\ntopic undelete payroll --as hr";
+    for (change, prefix, topic) in [(rename, "", "hr"), ("topic list", "east.", "east.payroll")] {
+        let (source, node) = (start(""), Served::start(""));
+        source.run(&format!("{DEAD_LETTER}\ntopic consume dead -n 1\n{change}"));
+        let flag = if prefix.is_empty() { "" } else { " --prefix " };
+        node.run(&format!("{}{flag}{prefix}\nmirror promote m", mirror_of(&source)));
+        node.run(&format!("topic delete {prefix}dead\ntopic undelete {prefix}dead --as old"));
+        let report =
+            node.run(&format!("group redrive billing --dead-letter-topic old --unprotected --topic {topic}"));
+        assert!(report.contains("sent 1"), "{report}");
+    }
+}
