@@ -65,7 +65,7 @@ pub(super) struct MembershipState {
     pub(super) is_dismissed: bool,
     /// New peers must present a node certificate.
     pub(super) needs_certificate: bool,
-    /// The claim of a cluster that regards this node, which has no peers, as its member: see [`Links::poll_claim`].
+    /// The claim of a cluster that regards this node, which is not in it, as its member: see [`Links::poll_claim`].
     claimed_from: Option<String>,
     /// The entry of this node in `--peers`; its host is empty if that is not known.
     own_address: Option<PeerAddress>,
@@ -200,7 +200,8 @@ impl Links {
     }
 
     /// Refuses a cluster that expects its member here and finds a node without peers: the member has lost its disk, and with it its ID and
-    /// its seeds. Claims from nodes that could not become peers are ignored.
+    /// its seeds. So may all nodes in `--peers` have, and then they found another cluster.
+    /// Claims from nodes that could not become peers are ignored.
     pub(super) fn check_claim(
         &mut self,
         hello: &Hello,
@@ -211,13 +212,20 @@ impl Links {
         let is_alone = self.nodes.is_empty() && self.this.cluster.is_none();
         // The ports of the other shards may be ephemeral, and be reused by unrelated nodes.
         let is_claim = from.cluster.is_some() && hello.shard == ShardId(0);
-        if !is_alone || !is_claim || proof == Proof::Plain && self.roster.needs_certificate {
+        let is_refounded = self.roster.own_address.is_some()
+            && hello.node == here
+            && from.node != here
+            && !self.nodes.contains_key(&from.node)
+            && self.this.cluster.is_some_and(|own| Some(own) != from.cluster);
+        if !(is_alone || is_refounded) || !is_claim || proof == Proof::Plain && self.roster.needs_certificate
+        {
             return Ok(());
         }
         let address = host.zip(from.ports.first()).map(|(host, port)| format!("{host}:{port}"));
         self.roster.claimed_from =
             Some(format!("{}@{}", hello.node, address.as_deref().unwrap_or("ADDRESS")));
-        let message = format!("node {here} runs alone, and a cluster looks for its member at that address");
+        let state = if is_alone { "runs alone" } else { "is in another cluster" };
+        let message = format!("node {here} {state}, and a cluster looks for its member at that address");
         Err(Refusal { reason: Reason::Cluster.number(), message })
     }
 

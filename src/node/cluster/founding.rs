@@ -181,7 +181,7 @@ impl ShardHost {
         } else {
             format!(
                 "the node has not joined the cluster of its peers yet: each of them has to connect once; still missing: \
-                 {unheard}"
+                 {unheard}; if those have left the cluster, replace --peers with --join and the address of a member"
             )
         })
     }

@@ -72,7 +72,7 @@ use ringmain_wire::native::messages::ShardEndpoint;
 pub use crate::cluster::disk_rollback::StartHistory;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
-pub use crate::cluster::growth::{DISK_LOST, claim_parts};
+pub use crate::cluster::growth::{DISK_LOST, REFOUNDED, claim_parts};
 
 use crate::data::PartError;
 use crate::data::chunks::ChunkedProduces;

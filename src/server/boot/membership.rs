@@ -1,6 +1,6 @@
 //! Small files in the data directory that keep what a node knows about its cluster outside the metadata log.
 
-use ringmain_node::host::{DISK_LOST, claim_parts};
+use ringmain_node::host::{DISK_LOST, REFOUNDED, claim_parts};
 use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wire::ids::{Offset, PartitionId};
 
@@ -10,7 +10,7 @@ use super::directory::{Directory, DirectoryError, ReadDirectory};
 /// The addresses of the latest `--join`, one `host:port` a line.
 pub(super) const SEEDS: &str = "seeds";
 /// Exists once a cluster has claimed this directory's node as its member while it ran alone. Holds the claim: the id of that member, `@`,
-/// and the address of another member.
+/// and the address of another member. [`REFOUNDED`] follows if the node was in a new cluster instead.
 pub(super) const CLAIMED: &str = "claimed";
 /// Exists once an operator has decided that this directory's node runs alone despite a claim.
 pub(super) const DETACHED: &str = "detached";
@@ -98,11 +98,12 @@ impl Claim {
 
     /// Returns the error message for a claimed node whose data directory is `path`.
     pub fn refusal(claim: &str, path: &str) -> String {
-        let (node, address) = claim_parts(claim);
+        let (node, address) = claim_parts(claim.trim_end_matches(REFOUNDED));
+        let kept = if claim.ends_with(REFOUNDED) { "in its new cluster" } else { "as a single node" };
         format!(
             "the data directory was empty, but this is node {node} of a cluster, which never sees records that were taken here since; \
-             to keep it as a single node, run `ringmain cluster detach --data-dir {path}`; to rejoin, move away or remove the new \
-             directory and start with --join {address} --node-id {node}"
+             to keep it {kept}, run `ringmain cluster detach --data-dir {path}`; to rejoin, drop any --peers, move away or \
+             remove the new directory and start with --join {address} --node-id {node}"
         )
     }
 }

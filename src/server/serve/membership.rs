@@ -217,7 +217,9 @@ impl Membership {
         }
         let is_standalone = addresses.is_empty() && !is_replica;
         let claim = Claim::of(directory, booted).map_err(failed)?;
-        if is_standalone && let Claim::Recorded(claim) = &claim {
+        if let Claim::Recorded(claim) = &claim
+            && (is_standalone || claim.ends_with(ringmain_node::host::REFOUNDED))
+        {
             return Err(refuse_claimed(directory, claim));
         }
         if is_standalone && cluster.is_some_and(|cluster| cluster.accepts_loss) {

@@ -309,3 +309,29 @@ fn a_cluster_does_not_stop_a_single_node_that_has_been_in_use() {
     let mut counters = hosts.client(0).stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
     assert!(counters.any(|counter| counter.name == "rollout_waits_for_node_1"));
 }
+
+#[test]
+fn nodes_that_have_founded_another_cluster_on_new_disks_stop_when_a_member_finds_them() {
+    let mut hosts = Hosts::with_cluster();
+    (0..3).for_each(|host| hosts.stop(host));
+    let founding = |hosts: &Hosts, host: usize| {
+        let (node, other) = (hosts.options(1 - host).node, hosts.rpc(1 - host));
+        let peer = PeerAddress { node, host: other.ip().to_string(), port: other.port() };
+        Setup::new(hosts.options(host)).with_peers(hosts.rpc(host), vec![peer])
+    };
+    for host in 0..2 {
+        hosts.directories[host] = directory();
+        hosts.start(host, founding(&hosts, host));
+    }
+    for client in [0, 1].map(|host| hosts.client(host)) {
+        wait(|| client.describe_cluster().unwrap(), |it| it.problems.is_empty() && it.controller != NO_NODE);
+    }
+    hosts.start(2, hosts.setup(2));
+    for host in 0..2 {
+        let node = hosts.running[host].take().unwrap();
+        wait(|| node.has_ended(), |has_ended| *has_ended);
+        let text = node.stop().unwrap_err().to_string();
+        assert!(text.ends_with(&format!("--join {} --node-id {}", hosts.rpc(2), host + 1)), "{text}");
+        assert_eq!(founding(&hosts, host).start().map(drop).unwrap_err().to_string(), text);
+    }
+}

@@ -26,6 +26,8 @@ const DECOMMISSIONED_MESSAGE: &str =
 
 /// Prefix of the message with which a shard stops when a cluster claims its node. The claim follows.
 pub const DISK_LOST: &str = "claimed as ";
+/// Ends the claim on a node that has founded another cluster with its peers.
+pub const REFOUNDED: &str = " refounded";
 
 /// A single node that has had topics for this long is in use, and a claim no longer stops it.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(3_600);
@@ -48,26 +50,29 @@ enum JoinOutcome {
 type Refused = (Reason, String);
 
 impl ShardHost {
-    /// Acts on a cluster that claims this node while it runs alone, and so takes records which that cluster never sees. See
-    /// `boot::Claim` for when that stops the node.
+    /// Acts on a cluster that claims this node while it runs alone or in another cluster, and so takes records which the first
+    /// never sees. See `boot::Claim` for when that stops the node.
     pub(super) fn poll_claim(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if self.state.growth.is_directory_new && self.state.catalog.stored_topics().next().is_some() {
             let since = *self.state.growth.in_use_since.get_or_insert(now);
             self.state.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
         }
         let Some(claim) = self.state.links.as_mut().and_then(Links::poll_claim) else { return };
-        if self.state.growth.dormant.is_none()
-            || core::mem::replace(&mut self.state.growth.is_claim_reported, true)
-        {
+        if core::mem::replace(&mut self.state.growth.is_claim_reported, true) {
             return;
         }
+        let (state, suffix) = if self.state.growth.dormant.is_some() {
+            ("runs alone", "")
+        } else {
+            ("is in another", REFOUNDED)
+        };
         if self.state.growth.is_directory_new {
-            let message = format!("{DISK_LOST}{claim}");
+            let message = format!("{DISK_LOST}{claim}{suffix}");
             effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
         } else {
             let (node, address) = claim_parts(&claim);
             error!(
-                "a cluster takes this node for its node {node}, but it runs alone, and that cluster never sees its records; if it is that \
+                "a cluster takes this node for its node {node}, but it {state}, and that cluster never sees its records; if it is that \
                  node and has lost its disk, stop it, move the data directory away and start with --join {address} --node-id {node}"
             );
         }

@@ -38,7 +38,7 @@ use crate::metadata::messages::MetadataMessage;
 
 use hosts::Hosts;
 pub(crate) use joining::PendingJoin;
-pub use joining::{DISK_LOST, claim_parts};
+pub use joining::{DISK_LOST, REFOUNDED, claim_parts};
 use progress::MoveProgress;
 use read_replicas::Lagging;
 use reconciler::Steward;
