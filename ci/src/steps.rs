@@ -31,7 +31,7 @@ pub(crate) enum StepConcurrency {
     /// Runs concurrently with adjacent steps that also allow it: one computes while another waits for a disk, a stalled client or the
     /// linker.
     Welcome,
-    /// Like `Welcome`, but CPU-bound, so it runs at low priority and yields to latency-sensitive steps.
+    /// Like `Welcome`, but CPU-bound, so it has a lane of its own. A test program also runs at low priority.
     Polite,
 }
 
