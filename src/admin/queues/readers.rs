@@ -2,49 +2,61 @@
 
 use std::collections::BTreeSet;
 
-use ringmain_access::permissions::{ANY, Acl, USER};
+use ringmain_access::permissions::{ANY, Acl, Operation, USER, without_memberships};
 use ringmain_client::{Client, ClientError, ErrorCode};
 use ringmain_metadata::config::{ACL_INHERIT_FROM, originals};
 
-/// Returns those of `targets` that may have a reader who lacks the right on one of the names that `letters` inherits. If the ACLs cannot
-/// be listed, that is each which does not inherit them all.
-pub(super) async fn with_further_readers(
+/// The targets of a redrive that may have further readers. If the ACLs cannot be listed, any difference in names counts.
+#[derive(Default)]
+pub(super) struct WiderTargets {
+    /// Those with a reader who lacks the right on one of the names that the dead-letter topic inherits.
+    pub(super) than_originals: BTreeSet<String>,
+    /// Those with a reader whom the dead-letter topic's own ACLs keep out. Its grants count only if it does not inherit from the target,
+    /// because workers seldom read their letters.
+    pub(super) than_letters: BTreeSet<String>,
+}
+
+/// Compares the readers of `targets` with those of the topic `letters`.
+pub(super) async fn compare(
     client: &Client,
     letters: &str,
     targets: &[String],
-) -> Result<BTreeSet<String>, ClientError> {
-    let mut required = acl_names(client, letters).await?;
-    required.remove(letters);
-    let mut doubtful = Vec::new();
+) -> Result<WiderTargets, ClientError> {
+    let acls = match client.list_acls().await {
+        Err(error) if error.is_not_permitted() => None,
+        response => Some(without_memberships(
+            &response?.acls.into_iter().filter_map(|it| Acl::parse(it).ok()).collect(),
+        )),
+    };
+    let decides = |acl: &Acl| acl.is_for_reading() || !acl.is_allowed && acl.operation == Operation::Describe;
+    let acls = acls.map(|acls| Vec::from_iter(acls.into_iter().filter(decides)));
+    let (required, mut wider) = (acl_names(client, letters).await?, WiderTargets::default());
     for target in targets {
-        let names = acl_names(client, target).await?;
-        doubtful.extend(required.difference(&names).map(|name| (target, name.clone())));
-    }
-    if doubtful.is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    match client.list_acls().await {
-        Err(error) if error.is_not_permitted() => {}
-        response => {
-            let acls = response?.acls.into_iter().filter_map(|entry| Acl::parse(entry).ok());
-            let acls = Vec::from_iter(acls.filter(Acl::is_for_reading));
-            doubtful.retain(|(target, name)| {
-                !covers(&acls, true, name, target) || !covers(&acls, false, target, name)
+        for name in required.difference(&acl_names(client, target).await?) {
+            let needs_grants = name != letters || !required.contains(target);
+            let is_covered = acls.as_ref().is_some_and(|acls| {
+                covers(acls, false, target, name) && (!needs_grants || covers(acls, true, name, target))
             });
+            let found = if name == letters { &mut wider.than_letters } else { &mut wider.than_originals };
+            found.extend((!is_covered).then(|| target.clone()));
         }
     }
-    Ok(doubtful.into_iter().map(|(target, _)| target.clone()).collect())
+    Ok(wider)
 }
 
 /// Returns whether everybody with a grant, or else a denial, on the topic `other` has one on `topic` too.
 fn covers(acls: &[Acl], is_allowed: bool, topic: &str, other: &str) -> bool {
-    let [own, others] = [topic, other].map(|name| {
-        let matching = acls.iter().filter(|acl| acl.is_allowed == is_allowed && acl.is_for_topic(name));
-        BTreeSet::from_iter(matching.map(|acl| (&*acl.principal, &*acl.host)))
-    });
+    let matching =
+        |name| acls.iter().filter(move |acl| acl.is_allowed == is_allowed && acl.is_for_topic(name));
+    let own =
+        BTreeSet::from_iter(matching(topic).map(|acl| (&*acl.principal, &*acl.host, acl.is_for_reading())));
     let everybody = format!("{USER}{ANY}");
-    others.iter().all(|&(principal, host)| {
-        [principal, &everybody].iter().any(|&it| own.contains(&(it, host)) || own.contains(&(it, ANY)))
+    matching(other).all(|acl| {
+        // A denial of `describe` only hides a topic, so it covers none of `read`.
+        let has = |principal, host| {
+            [true, acl.is_for_reading()].iter().any(|&it| own.contains(&(principal, host, it)))
+        };
+        [&*acl.principal, &*everybody].into_iter().any(|it| has(it, &*acl.host) || has(it, ANY))
     })
 }
 

@@ -14,7 +14,7 @@ use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_metadata::share_settings::journal_of;
 use ringmain_wire::native::queues::dead_letter;
 
-use super::readers::with_further_readers;
+use super::readers::{self, WiderTargets};
 use super::settings::{create_topic, entry, topics_of_queue};
 use crate::documents::{RedriveDocument, SkippedLetterDocument};
 
@@ -85,6 +85,8 @@ pub struct Redrive<'a> {
     pub from: Start,
     /// Only letters from this topic, which the queue need not read any more.
     pub topic: Option<&'a str>,
+    /// Another name that letters may have for that topic.
+    pub former_name: Option<&'a str>,
     /// Only letters whose key contains this.
     pub key: Option<&'a str>,
     /// Only letters whose value contains this.
@@ -114,7 +116,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         Some(topic) => vec![client.topic(topic).await?.name.to_string()],
         None => topics_of_queue(client, request.group).await?,
     };
-    let wider = with_further_readers(client, request.dead_letter_topic, &names).await?;
+    let wider = readers::compare(client, request.dead_letter_topic, &names).await?;
     let mut targets = Targets::new();
     for name in names {
         targets.insert(name.clone(), Topic::describe(client, &name).await?);
@@ -181,8 +183,9 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         let mut prefixes = Vec::new();
         if let Some((name, _)) = targets.iter().find(|(_, topic)| Some(&topic.id) == topic_id.as_ref()) {
             origin.topic.clone_from(name);
-        } else if let (Some(holder), Some(name)) = (former_names.get(&origin.topic), request.topic)
-            && holder.as_ref().is_none_or(|it| request.unprotected && Some(&it.id) != topic_id.as_ref())
+        } else if let Some(name) = request.topic
+            && (request.former_name == Some(&*origin.topic)
+                || matches!((&topic_id, former_names.get(&origin.topic)), (None, Some(None))))
         {
             name.clone_into(&mut origin.topic);
         } else if sources
@@ -267,13 +270,7 @@ impl Redrive<'_> {
     /// Returns the prefixes that a mirror may have given to a letter's `topic` and to the dead-letter topic. One may be empty.
     fn mirror_prefixes<'a>(&self, topic: &str, sources: &'a Sources) -> Vec<&'a str> {
         let prefixes = sources.keys().filter_map(|name| name.strip_suffix(topic));
-        // The dead-letter topic may have had the prefix only under a former name.
-        let is_named = |prefix: &str| {
-            self.topic.and_then(|it| it.strip_suffix(topic)) == Some(prefix)
-                && sources.keys().filter(|name| name.starts_with(prefix)).count() > 1
-        };
-        let mut prefixes =
-            Vec::from_iter(prefixes.filter(|it| self.dead_letter_topic.starts_with(it) || is_named(it)));
+        let mut prefixes = Vec::from_iter(prefixes.filter(|it| self.dead_letter_topic.starts_with(it)));
         if let Some(wanted) = self.topic.filter(|wanted| prefixes.len() > 1 || *wanted == topic) {
             // The letter may as well be from the topic without a prefix, which has other readers.
             prefixes
@@ -367,12 +364,12 @@ fn header(letter: &Record, name: &str) -> Option<String> {
     Some(String::from_utf8_lossy(value.as_deref().unwrap_or_default()).into_owned())
 }
 
-/// Returns why a letter cannot be sent. The `wider` targets may have readers that one of the letters' topics lacks.
+/// Returns why a letter cannot be sent.
 fn obstacle(
     letter: &Record,
     (origin, prefixes): (&Provenance, &[&str]),
     (letters_topic, sources, targets): (&Topic, &Sources, &Targets),
-    wider: &BTreeSet<String>,
+    wider: &WiderTargets,
     request: &Redrive<'_>,
 ) -> Option<String> {
     let header = |name| header(letter, name);
@@ -390,7 +387,7 @@ fn obstacle(
     }
     let prefix = *prefixes.first().unwrap_or(&"");
     let Some(target @ Topic { settings, .. }) = targets.get(&origin.topic) else {
-        return Some("the queue does not read that topic; name it with --topic".to_owned());
+        return Some("the queue does not read that topic; name it with --topic, and with --former-name if it was renamed".to_owned());
     };
     let (inherited, id) = (header(dead_letter::INHERITED), header(dead_letter::TOPIC_ID));
     let inherited = inherited.map(|names| prefix.to_owned() + &names.replace(',', &format!(",{prefix}")));
@@ -405,7 +402,7 @@ fn obstacle(
         sources.keys().find(|it| it.ends_with(&origin.topic) && !sources.contains_key(&origin.topic))
     {
         Some(format!(
-            "its topic may have been renamed to {source}; name that with --topic, or --unprotected sends it to this cluster's {}",
+            "its topic may have been renamed to {source}; give --topic and --former-name, or --unprotected sends it to this cluster's {}",
             origin.topic
         ))
     } else if header(dead_letter::ENCRYPTED).is_some() && !target.is_encrypted() {
@@ -415,7 +412,8 @@ fn obstacle(
     } else if let Some(setting) = possibly_lost(letters_topic, target, targets).filter(|_| id.is_none()) {
         Some(format!("it may have had {setting}, {NOT_SHOWN}"))
     } else if id.as_ref() != Some(&target.id)
-        && (wider.contains(&origin.topic)
+        && (wider.than_originals.contains(&origin.topic)
+            || id.is_some() && wider.than_letters.contains(&origin.topic)
             || may_lack_later_acls(&origin.topic, id.as_ref(), inherited.as_ref(), sources))
     {
         Some(format!(

@@ -29,6 +29,9 @@ pub struct RedriveArguments {
     /// Only letters from this topic [default: all that the queue reads].
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
+    /// Also send it all letters that name this topic, as after a rename and a promotion.
+    #[arg(long, value_name = "TOPIC", requires = "topic")]
+    former_name: Option<String>,
     /// Only letters whose key contains this.
     #[arg(long, value_name = "TEXT")]
     key: Option<String>,
@@ -83,6 +86,7 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
             value: arguments.value.as_deref(),
             reason: arguments.reason.as_deref(),
             count: arguments.count.unwrap_or(u64::MAX),
+            former_name: arguments.former_name.as_deref(),
             unprotected: arguments.unprotected,
             only_this_queue: arguments.only_this_queue,
             dry_run: arguments.dry_run,

@@ -153,6 +153,7 @@ async fn redrive(
         value: value.as_deref(),
         reason: reason.as_deref(),
         count,
+        former_name: None,
         unprotected: false,
         only_this_queue: only_this_queue.unwrap_or(false),
         dry_run: dry_run.unwrap_or(false),

@@ -242,6 +242,13 @@ fn letters_do_not_return_to_a_namesake_once_nothing_shows_the_rename() {
         node.run(&format!("acl {verb} --user bob --operation read --topic {topic}"));
         assert!(redrive().contains(&format!("would send {sent}")), "{verb} {topic}: {}", redrive());
     }
+    for denial in ["--operation read --topic dead", "--operation describe --topic hr"] {
+        node.run(&format!("acl deny --user cy {denial}"));
+        assert!(redrive().contains("would send 0"), "{denial}");
+        node.run(&format!("acl remove --user cy {denial}"));
+    }
+    node.run("topic alter dead --unset acl.inherit.from");
+    assert!(redrive().contains("would send 0"), "bob has no grant on the letters");
 }
 
 #[test]
@@ -254,7 +261,7 @@ fn letters_reach_their_renamed_or_prefixed_topic_after_a_promotion() {
         node.run(&format!("{}{flag}{prefix}\nmirror promote m", mirror_of(&source)));
         node.run(&format!("topic delete {prefix}dead\ntopic undelete {prefix}dead --as old"));
         let report =
-            node.run(&format!("group redrive billing --dead-letter-topic old --unprotected --topic {topic}"));
+            node.run(&format!("group redrive billing --dead-letter-topic old --unprotected --former-name payroll --topic {topic}"));
         assert!(report.contains("sent 1"), "{report}");
     }
 }
