@@ -61,7 +61,9 @@ fn detach(arguments: &DetachArguments, format: Format) -> Result<(), Failure> {
     let detached = Claim::mark_detached(&mut directory).map_err(|error| failed(error.to_string()))?;
     match format {
         Format::Json => write_document(&Detached { node: node.get(), detached }),
-        Format::Text if detached => write_text(&format!("node {node} runs alone from its next start\n")),
+        Format::Text if detached => write_text(&format!(
+            "node {node} runs apart from the cluster that claimed it, from its next start\n"
+        )),
         Format::Text => write_text(&format!("nothing to do: node {node} is not refused\n")),
     }
 }

@@ -225,6 +225,8 @@ impl Membership {
         if is_standalone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
             tracing::warn!("--accept-loss changes nothing: this node has no others to lose");
         }
+        // Such nodes found another cluster on purpose, and a node of the lost one may still come back.
+        let restores = setup.tier.as_ref().is_some_and(|tier| tier.restore.is_some());
         let native = ports.addresses.native.ip();
         let own = (!native.is_unspecified()).then(|| native.to_string());
         let native_host = cluster.and_then(|cluster| cluster.native_host.clone()).or(own).unwrap_or_default();
@@ -244,7 +246,7 @@ impl Membership {
                 host: setup.host.clone(),
                 native_host,
                 is_standalone,
-                is_new: claim == Claim::Fatal,
+                is_new: claim == Claim::Fatal && (is_standalone || !restores),
             },
             peers: addresses.len().max(others.len()),
             this,

@@ -13,7 +13,9 @@ use ringmain_server::serve::{Beside, LoopbackPorts, ServeError, ServeOptions, Se
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
 
+use super::backups::{quiet, three_backups};
 use super::cluster::{create, read, wait};
+use super::restores::restoring;
 use super::{client_of, directory};
 
 /// Hosts 0 to 2 have a cluster that has grown from the first by joining. Hosts 3 to 5 are for copies of their directories.
@@ -310,29 +312,52 @@ fn a_cluster_does_not_stop_a_single_node_that_has_been_in_use() {
     assert!(counters.any(|counter| counter.name == "rollout_waits_for_node_1"));
 }
 
-#[test]
-fn nodes_that_have_founded_another_cluster_on_new_disks_stop_when_a_member_finds_them() {
+/// Returns the setup of one of the first two hosts, with both in `--peers`.
+fn founding(hosts: &Hosts, host: usize) -> Setup {
+    let (node, other) = (hosts.options(1 - host).node, hosts.rpc(1 - host));
+    let peer = PeerAddress { node, host: other.ip().to_string(), port: other.port() };
+    // One shard, so that none keeps the directory locked in this process.
+    let small = ServeOptions::small(hosts.directories[host].path().to_owned(), 1);
+    Setup::new(ServeOptions { node: hosts.options(host).node, ..small })
+        .with_peers(hosts.rpc(host), vec![peer])
+}
+
+/// Has the first two hosts found another cluster on new disks, and then starts the third on its old one.
+fn found_again(adjust: impl Fn(Setup) -> Setup) -> Hosts {
     let mut hosts = Hosts::with_cluster();
     (0..3).for_each(|host| hosts.stop(host));
-    let founding = |hosts: &Hosts, host: usize| {
-        let (node, other) = (hosts.options(1 - host).node, hosts.rpc(1 - host));
-        let peer = PeerAddress { node, host: other.ip().to_string(), port: other.port() };
-        Setup::new(hosts.options(host)).with_peers(hosts.rpc(host), vec![peer])
-    };
-    for host in 0..2 {
-        hosts.directories[host] = directory();
-        hosts.start(host, founding(&hosts, host));
+    (0..2).for_each(|host| hosts.directories[host] = directory());
+    // A start ends only with its restore, which needs both.
+    let starts = [0, 1]
+        .map(|host| adjust(founding(&hosts, host)))
+        .map(|it| std::thread::spawn(|| it.start().unwrap()));
+    for (running, start) in hosts.running.iter_mut().zip(starts) {
+        *running = Some(start.join().unwrap());
     }
     for client in [0, 1].map(|host| hosts.client(host)) {
         wait(|| client.describe_cluster().unwrap(), |it| it.problems.is_empty() && it.controller != NO_NODE);
     }
     hosts.start(2, hosts.setup(2));
+    hosts
+}
+
+#[test]
+fn nodes_that_have_founded_another_cluster_on_new_disks_stop_when_a_member_finds_them() {
+    let mut hosts = found_again(|setup| setup);
     for host in 0..2 {
         let node = hosts.running[host].take().unwrap();
         wait(|| node.has_ended(), |has_ended| *has_ended);
         let text = node.stop().unwrap_err().to_string();
         assert!(text.ends_with(&format!("--join {} --node-id {}", hosts.rpc(2), host + 1)), "{text}");
-        // The directory's lock may outlast the node for a moment. No start succeeds.
-        wait(|| founding(&hosts, host).start().map(drop).unwrap_err().to_string(), |it| *it == text);
+        assert_eq!(founding(&hosts, host).start().map(drop).unwrap_err().to_string(), text);
     }
+}
+
+#[test]
+fn a_member_of_the_lost_cluster_does_not_stop_a_restored_one() {
+    let (data, tier) = (directory(), directory());
+    three_backups(data.path().to_owned(), quiet(tier.path())).0.stop().unwrap();
+    let mut hosts = found_again(|setup| setup.with_tier(restoring(tier.path())));
+    (0..2).for_each(|host| hosts.wait_for_problems(host, "is in another cluster", 1));
+    (0..2).for_each(|host| hosts.stop(host));
 }
