@@ -129,7 +129,13 @@ impl Catalog {
     pub fn former_acl_names(&self) -> SortedSet<&str> {
         let is_former = |name: &&str| self.by_name(name).is_none_or(|topic| topic.has_reused_name);
         let names = self.stored_topics().flat_map(Topic::originals).filter(is_former);
-        names.chain(self.trashed().map(|(_, topic)| &*topic.name)).collect()
+        // Letters that have not been examined may be from any topic.
+        let is_unknown =
+            self.stored_topics().any(|it| it.partition_ids().any(|id| self.has_unexamined_letters(it, id)));
+        let denials =
+            self.permissions().iter().filter(|it| is_unknown && !it.is_allowed && it.kind == Kind::Topic);
+        let denied = denials.map(|acl| &*acl.name).filter(is_former);
+        names.chain(denied).chain(self.trashed().map(|(_, topic)| &*topic.name)).collect()
     }
 
     /// Returns whether a topic inherits the ACLs of a name.

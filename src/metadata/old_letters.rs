@@ -92,6 +92,7 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_access::permissions::{Acl, AlterAcls, Kind, Operation};
     use ringmain_wire::ids::TimestampMs;
     use ringmain_wire::native::messages::ConfigEntry;
 
@@ -150,6 +151,19 @@ mod tests {
         assert_eq!(originals(&catalog, &["first.dead"], true), "first.dead,closed");
         let many = Vec::from_iter((0..=ORIGINALS_MAX).map(|number| number.to_string()));
         assert_eq!(originals(&catalog, &Vec::from_iter(many.iter().map(String::as_str)), true), "closed");
+    }
+
+    #[test]
+    fn a_denial_may_protect_letters_until_they_have_been_examined() {
+        let mut catalog = Catalog::default();
+        create(&mut catalog, 1, "dead", &[(DEAD_LETTERS, "true")]);
+        let (principal, name, host) = ("User:ann".to_owned(), "purged".to_owned(), "*".to_owned());
+        let (kind, operation) = (Kind::Topic, Operation::Read);
+        let add = vec![Acl { principal, kind, name, is_prefix: false, operation, is_allowed: false, host }];
+        catalog.apply(&Record::AlterAcls(AlterAcls { add, ..AlterAcls::default() }));
+        assert!(catalog.former_acl_names().contains("purged"));
+        catalog.apply(&Record::Restore(RestoreChange::SetLettersExamined(catalog.unexamined_letters())));
+        assert!(catalog.former_acl_names().is_empty());
     }
 
     #[test]

@@ -104,13 +104,19 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
                 );
                 note(format, "acl_kept", &message);
             }
-            // The broker names them, because the caller may not see all topics. Release 0.3.0 does not, and has no copies that inherit.
+            // The broker names them, because the caller may not see all topics. Release 0.3.0 does not, but after its upgrade a copy may
+            // inherit any name.
             let former = match client.list_former_names().await {
                 Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
-                    match client.list_deleted_topics().await {
+                    let mut names = match client.list_deleted_topics().await {
                         Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
                         trash => trash?.into_iter().map(|it| it.topic.name).collect(),
-                    }
+                    };
+                    let topics = client.list_topics(false).await?;
+                    let denials = acls.iter().filter(|acl| !acl.is_allowed && acl.is_for_topic(&acl.name));
+                    let denied = denials.map(|acl| acl.name.clone());
+                    names.extend(denied.filter(|name| topics.iter().all(|it| it.name != *name)));
+                    names
                 }
                 former => former?,
             };

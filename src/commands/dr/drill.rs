@@ -25,7 +25,7 @@ use crate::mirror::reverse::{Reversal, group_filter};
 use crate::session::Interrupts;
 
 const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
-const FAILBACK_REMEDY: &str = "finish with `ringmain mirror status`, `reverse` and `promote`";
+const FAILBACK_REMEDY: &str = "finish with `ringmain mirror status`, `reverse` and `promote`; a reversal gives the primary the standby's users and ACLs, so first repeat there what was changed on the primary";
 
 /// Runs steps, and records their times and results.
 struct Recorder {
