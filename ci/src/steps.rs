@@ -113,13 +113,14 @@ pub(crate) const STEPS: &[Step] = &[
     // The longest step comes first. It mostly waits for timers, while the other tests compute.
     tests("node-tests", When::Whole, 1800, NODE_TESTS).run_concurrently(),
     tests("tests", When::Whole, 1800, TESTS).at_low_priority(),
-    // Documenting everything rechecks every dependency and takes a sixth of a default run, so that run only builds the client's docs.
+    // Documenting everything rechecks every dependency and takes a sixth of a default run, so its build only documents the client.
     check("docs", When::Quick, 600, ALL_DOCS),
-    check("client-docs", When::Whole, 600, CLIENT_DOCS).run_concurrently(),
     check("all-docs", When::Full, 600, ALL_DOCS).run_concurrently(),
     proof("siege", 300, SIEGE).run_concurrently(),
     // Its first run installs the clients.
     proof("interop", 900, INTEROP).run_concurrently(),
+    proof("commands", 300, &["commands", "--busy"]).run_concurrently(),
+    proof("fulldisk", 300, FULLDISK).run_concurrently(),
     proof("sim", 900, SIM).at_low_priority(),
     proof("sim-cluster", 900, SIM_CLUSTER).at_low_priority(),
     proof("sim-tier", 900, SIM_TIER).at_low_priority(),
@@ -136,8 +137,6 @@ pub(crate) const STEPS: &[Step] = &[
     proof("tier-backup", 300, &["tier", "backup"]).run_concurrently(),
     proof("mirror-regions", 300, &["mirror", "regions"]).run_concurrently(),
     proof("fuzz", 900, &["fuzz"]).at_low_priority(),
-    proof("commands", 300, &["commands", "--busy"]).run_concurrently(),
-    proof("fulldisk", 300, FULLDISK).run_concurrently(),
     proof("sim-replays", 300, SIM_REPLAYS).at_low_priority(),
     proof("rot", 300, ROT).run_concurrently(),
     proof("fixture", 300, &["fixture"]).run_concurrently(),
@@ -266,8 +265,6 @@ const AARCH64_TESTS: &[&str] = &[
 ];
 
 const ALL_DOCS: &[&str] = &[DOCS_DENYING, "cargo", "doc", "--workspace", "--no-deps"];
-const CLIENT_DOCS: &[&str] =
-    &[DOCS_DENYING, "cargo", "doc", "--package", "ringmain-client", "--all-features", "--no-deps"];
 const DOCS_DENYING: &str = "RUSTDOCFLAGS=-D warnings";
 
 const LINTING: &str = "RUSTC_WORKSPACE_WRAPPER=ci/compile";
