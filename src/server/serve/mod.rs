@@ -12,6 +12,7 @@ mod filesystem;
 mod group_limits;
 mod host_memory;
 mod joining;
+mod log_sizes;
 mod logins;
 mod loopback;
 mod membership;
@@ -43,10 +44,8 @@ use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
 use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
-use ringmain_shard::store::settle::SegmentFlushConfig;
-use ringmain_shard::store::{SharingConfig, StoreConfig, UpkeepConfig};
+use ringmain_shard::store::{StoreConfig, UpkeepConfig};
 use ringmain_tls::Tls;
-use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::{LogId, LogSalt};
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
@@ -64,6 +63,7 @@ pub use embedded::Beside;
 pub use error::ServeError;
 pub use group_limits::GroupLimits;
 pub use host_memory::{SHARD_BYTES_MIN, shards_fitting_memory};
+use log_sizes::{flush_config, log_file_bytes};
 pub use loopback::LoopbackPorts;
 use membership::{InitialIdentity, Membership, record_claim};
 use ports::Addresses;
@@ -557,27 +557,12 @@ impl Node {
                 _ = keeping.tick(), if self.reserves.is_some() => self.reserves.iter_mut().for_each(Reserves::keep),
             }
         }
+        self.directory.handle_descriptors_closed();
         self.reserves.into_iter().for_each(Reserves::leave);
         drop(self.exporter);
         info!("stopped");
         Ok(())
     }
-}
-
-/// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while
-/// the next file is filled.
-fn flush_config(options: &ServeOptions, tail_bytes_max: usize, disk: &DiskSpaceGauge) -> SegmentFlushConfig {
-    let config = SegmentFlushConfig::within(tail_bytes_max, options.log_bytes_max);
-    let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
-    let sharing = SharingConfig { disk: disk.clone(), ..SharingConfig::within(config.start_bytes) };
-    SegmentFlushConfig { sharing: can_share.then_some(sharing), ..config }
-}
-
-/// Returns the log file size: a fifth of the log, so that a file can always be released. It is bounded so that the largest commit group
-/// fits and creating a file is quick.
-fn log_file_bytes(log_bytes_max: u64) -> u64 {
-    let fifth = log_bytes_max / 5;
-    (fifth - fifth % BLOCK_BYTES as u64).clamp(17 << 20, 64 << 20)
 }
 
 /// Returns random bytes for a new directory, and a seed for this run.

@@ -1,0 +1,28 @@
+//! Derives the size of WAL files, and when they are flushed, from a shard's limits.
+
+use ringmain_shard::disk_space::DiskSpaceGauge;
+use ringmain_shard::store::SharingConfig;
+use ringmain_shard::store::settle::SegmentFlushConfig;
+use ringmain_wal::block::BLOCK_BYTES;
+
+use super::ServeOptions;
+
+/// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while
+/// the next file is filled.
+pub(super) fn flush_config(
+    options: &ServeOptions,
+    tail_bytes_max: usize,
+    disk: &DiskSpaceGauge,
+) -> SegmentFlushConfig {
+    let config = SegmentFlushConfig::within(tail_bytes_max, options.log_bytes_max);
+    let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
+    let sharing = SharingConfig { disk: disk.clone(), ..SharingConfig::within(config.start_bytes) };
+    SegmentFlushConfig { sharing: can_share.then_some(sharing), ..config }
+}
+
+/// Returns the log file size: a fifth of the log, so that a file can always be released. It is bounded so that the largest commit group
+/// fits and creating a file is quick.
+pub(super) fn log_file_bytes(log_bytes_max: u64) -> u64 {
+    let fifth = log_bytes_max / 5;
+    (fifth - fifth % BLOCK_BYTES as u64).clamp(17 << 20, 64 << 20)
+}
