@@ -203,7 +203,10 @@ fn no_broker(endpoint: &Endpoint, reason: &str) -> Failure {
             "see whether the process there hangs or is stopped, and whether this is its --native address"
                 .to_owned(),
         ),
-        "closed by the other side" | "connection reset" => (summary, OTHER_PORT.to_owned()),
+        "closed by the other side" | "connection reset" => (
+            summary,
+            format!("see in its log whether it is being restored or refuses connections, and {OTHER_PORT}"),
+        ),
         _ if is_other_protocol => {
             (format!("no broker at {endpoint} speaks the native protocol"), OTHER_PORT.to_owned())
         }
@@ -315,7 +318,13 @@ mod tests {
                 " has answered in time",
                 "see whether the process there hangs or is stopped, and whether this is its --native address",
             ),
-            ("connection reset", ": connection reset", other_port),
+            (
+                "connection reset",
+                ": connection reset",
+                &*format!(
+                    "see in its log whether it is being restored or refuses connections, and {other_port}"
+                ),
+            ),
             (of_nodes.as_str(), " speaks the native protocol", other_port),
             (
                 "No route to host (os error 113)",

@@ -124,16 +124,20 @@ impl<'a> Branch<'a> {
     }
 }
 
+/// Returns the name that closes a topic whose ACLs the backup of `at` does not show, if ACLs decide who reads it.
+pub fn name_for_unknown_acls(catalog: &Catalog, topic: &Topic, at: TimestampMs) -> Option<String> {
+    (catalog.has_acls() && !topic.is_internal() && topic.name != KEYS_TOPIC)
+        .then(|| format!("{}.{}.{}{PURGED_SUFFIX}", topic.name, topic.id, at.get()))
+}
+
 /// Returns the records that close all topics in the log `own`, because the backup of `at` does not show their later ACLs. One that an
 /// operator has opened since stays open. An ACL trial ends, because it would let everybody read them.
 pub fn close_topics(own: &Log, at: TimestampMs) -> Vec<Record> {
     let own = Branch::new(own.snapshot.clone(), &own.records);
     let close = |topic: &Topic| {
-        let name = format!("{}.{}.{}{PURGED_SUFFIX}", topic.name, topic.id, at.get());
-        own.alter(topic, topic.configs.clone(), [&*name])
+        own.alter(topic, topic.configs.clone(), [&*name_for_unknown_acls(&own.catalog, topic, at)?])
     };
-    let topics = own.catalog.stored_topics().filter(|it| !it.is_internal() && it.name != KEYS_TOPIC);
-    let mut records = Vec::from_iter(topics.filter(|_| own.catalog.has_acls()).filter_map(close));
+    let mut records = Vec::from_iter(own.catalog.stored_topics().filter_map(close));
     if !records.is_empty() && own.catalog.permissions().trial() == Some(true) {
         records.insert(0, Record::AlterAcls(AlterAcls { trial: Some(false), ..AlterAcls::default() }));
     }

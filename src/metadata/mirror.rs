@@ -86,7 +86,7 @@ pub struct Mirrors {
     pub copied_acls: SortedSet<Acl>,
     /// The topics in the trash whose names a mirror has taken, and whose ACLs it may so have changed.
     pub(crate) displaced: SortedSet<TopicId>,
-    /// The denials that promoted mirrors had added for copies of records, and for this cluster's own topics.
+    /// The denials that promoted mirrors had added for copies of records, and for records that their sources do not have.
     pub(crate) promoted_denials: SortedSet<Acl>,
     /// The topics that have records of a source's topic without following it, each with its mirror and that topic's id. They went to the
     /// trash while they were being copied, or a reversal has not continued them.
@@ -160,6 +160,8 @@ pub struct Mirror {
     pub deleted: SortedMap<TopicId, TopicId>,
     /// A drill has cut it off from its source.
     pub is_disconnected: bool,
+    /// Set if it is a drill that promotes it. From the promotion on, it says who could read this cluster's records at that time.
+    pub drill: Option<SourceAccess>,
 }
 
 fields!(Mirror {
@@ -180,7 +182,8 @@ fields!(Mirror {
     left_out,
     returning,
     deleted,
-    is_disconnected
+    is_disconnected,
+    drill
 });
 
 impl Mirror {
@@ -220,6 +223,8 @@ pub struct MirroredTopic {
     pub starts: Vec<Offset>,
     /// Since when a promotion may have made it read-only at the source.
     pub fenced_at: Option<TimestampMs>,
+    /// The source has deleted it, and so may no longer have the denials that protect it here.
+    pub is_deleted_at_source: bool,
 }
 
 fields!(MirroredTopic {
@@ -231,7 +236,8 @@ fields!(MirroredTopic {
     stopped,
     promoted,
     starts,
-    fenced_at
+    fenced_at,
+    is_deleted_at_source
 });
 
 impl Mirrors {
@@ -368,6 +374,7 @@ impl Catalog {
                         promoted,
                         starts,
                         fenced_at,
+                        is_deleted_at_source: false,
                     },
                 );
                 if let Some(NewTopic { name, partitions, replication_factor, configs }) = new {
@@ -415,12 +422,17 @@ impl Catalog {
                     if !promoted.is_promoted && promoted.scratch.is_none() {
                         before_promotion.insert(mirror.clone(), CopiedAccess::of(promoted));
                     }
+                    let begins_drill = !promoted.is_promoted && promoted.drill.is_some();
                     promoted.is_promoted = true;
                     // Those that differ from now on have changed while this cluster was the primary.
                     promoted.users.retain(|user, known| {
                         self.users.get(user).is_some_and(|user| known.contains(&fingerprint(Some(user))))
                     });
                     self.release_acls(&mirror);
+                    if begins_drill {
+                        let access = Some(self.current_access(&self.mirrors().by_name[&mirror]));
+                        self.storage.mirrors.by_name.entry(mirror).and_modify(|it| it.drill = access);
+                    }
                 }
             }
             MirrorChange::Promote(id, partitions) => {

@@ -5,7 +5,7 @@ use ringmain_access::permissions::{Acl, AlterAcls, Kind, Permissions};
 use ringmain_access::quotas::Quotas;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
-use ringmain_wire::native::mirror::{MirrorOptions, TopicState};
+use ringmain_wire::native::mirror::{MirrorOptions, PromotedAccess, TopicState};
 use ringmain_wire::native::permissions::AclEntry;
 
 use crate::catalog::{Catalog, Topic};
@@ -213,17 +213,46 @@ impl Catalog {
         self.mirrors().copied_acls.iter().filter(denies).chain(&self.mirrors().promoted_denials).collect()
     }
 
+    /// Returns who can read the topics of a mirror here.
+    pub(crate) fn current_access(&self, mirror: &Mirror) -> SourceAccess {
+        let changed = SortedSet::from_iter(self.changed_users(mirror));
+        let users = self.users().iter().filter(|(_, user)| !user.logins.is_empty());
+        SourceAccess {
+            acls: self.permissions().iter().filter(|acl| acl.affects_readers()).cloned().collect(),
+            topics: self.topics_of_mirror(&mirror.spec.name).map(|(topic, _)| topic.name.clone()).collect(),
+            users: users.map(|(name, _)| name.to_owned()).collect(),
+            copied_users: mirror.users.keys().filter(|&user| !changed.contains(user)).cloned().collect(),
+            copied: SortedSet::new(),
+        }
+    }
+
+    /// Returns who could read the topics of a mirror here when a drill promoted it, or else who can now.
+    pub fn promoted_access(&self, mirror: &Mirror) -> PromotedAccess {
+        let stored = mirror.drill.clone().filter(|_| mirror.is_promoted);
+        let access = stored.unwrap_or_else(|| self.current_access(mirror));
+        PromotedAccess {
+            acls: access.acls.iter().map(Acl::entry).collect(),
+            topics: access.topics.into_iter().collect(),
+            users: access.users.into_iter().collect(),
+            copied_users: access.copied_users.into_iter().collect(),
+        }
+    }
+
     /// Makes the ACLs of a promoted mirror the cluster's own.
     pub(crate) fn release_acls(&mut self, name: &str) {
         let tracked = self.storage.mirrors.by_name.get_mut(name).map(|it| core::mem::take(&mut it.acls));
         for acl in tracked.unwrap_or_default().into_keys() {
-            let is_own_or_copy = |topic: &Topic| {
-                topic.originals().next().is_some() || !self.mirrors().topics.contains_key(&topic.id)
+            // The source's administrators may not know that these records need the ACL.
+            let needs_it = |topic: &Topic| match self.mirrors().topics.get(&topic.id) {
+                Some(it) if it.is_deleted_at_source || !it.stopped.is_empty() => {
+                    acl.is_for_topic(&topic.name)
+                }
+                mirrored => {
+                    topic.name == acl.name && (mirrored.is_none() || topic.originals().next().is_some())
+                }
             };
             // A restore repeats the promotion while the topics are hidden.
-            let protects = !acl.is_allowed
-                && acl.kind == Kind::Topic
-                && self.stored_topics().filter(|it| it.name == acl.name).any(is_own_or_copy);
+            let protects = !acl.is_allowed && acl.kind == Kind::Topic && self.stored_topics().any(needs_it);
             let mirrors = &mut self.storage.mirrors;
             if !mirrors.is_shared(name, &acl) && mirrors.copied_acls.remove(&acl) && protects {
                 mirrors.promoted_denials.insert(acl);

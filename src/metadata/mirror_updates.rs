@@ -10,6 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, LaterName, PartitionChanges};
 use crate::config::originals::inherit;
 use crate::mirror::{Mirror, MirrorChange};
+use crate::mirror_acls::SourceAccess;
 use crate::snapshot_format::Field;
 
 /// A change to a mirror, or a request for one. This is version 1 of its record: the type must not change once it is released.
@@ -31,15 +32,19 @@ pub enum MirrorUpdate {
     LeaveOut { mirror: String, topics: Vec<StartKey> },
     /// Has a hidden or purged topic and its copies inherit the ACLs of a further name, such as the one that the source has given to their original.
     Inherit { topic: TopicId, name: String },
-    /// Changes a mirror's [`SourceAccess`](crate::mirror_acls::SourceAccess), also before the mirror is created.
+    /// Changes a mirror's [`SourceAccess`], also before the mirror is created.
     TrackSource { mirror: String, change: SourceAccessChange },
     /// Adds to the [`detached`](crate::mirror::Mirrors::detached) topics: each with the id of its copy at the mirror's source.
     Detach { mirror: String, topics: Vec<(TopicId, TopicId)> },
     /// Takes a restored topic out of a mirror's [`later_topics`](Mirror::later_topics).
     RemoveLaterTopic { mirror: String, topic: TopicId },
+    /// Records whether it is a [drill](Mirror::drill) that promotes a mirror. It has no effect after the promotion.
+    SetDrill { mirror: String, is_drill: bool },
+    /// Sets a topic's [`is_deleted_at_source`](crate::mirror::MirroredTopic::is_deleted_at_source).
+    SetDeletedAtSource(TopicId, bool),
 }
 
-/// A change to a [`SourceAccess`](crate::mirror_acls::SourceAccess).
+/// A change to a [`SourceAccess`].
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum SourceAccessChange {
     Clear,
@@ -158,6 +163,14 @@ impl Catalog {
                         mirrors.detached.insert(id, (mirror.clone(), source));
                     }
                 }
+            }
+            MirrorUpdate::SetDrill { mirror, is_drill } => {
+                if let Some(mirror) = mirrors.by_name.get_mut(&mirror).filter(|it| !it.is_promoted) {
+                    mirror.drill = is_drill.then(SourceAccess::default);
+                }
+            }
+            MirrorUpdate::SetDeletedAtSource(id, is_deleted) => {
+                mirrors.topics.entry(id).and_modify(|topic| topic.is_deleted_at_source = is_deleted);
             }
             MirrorUpdate::Pause(name) => {
                 mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);

@@ -10,9 +10,11 @@ use ringmain_shard::reason::Reason;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, TopicId};
+use ringmain_wire::native::messages::ConfigEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Record, Topic};
+use crate::config::originals;
 use crate::decision::{Decided, Refusal};
 use crate::level::Level;
 use crate::snapshot_format::fields;
@@ -56,6 +58,10 @@ pub enum RestoreChange {
     SetAdopted(TimestampMs),
     /// The metadata in the backup of this time begins before that in the previous one, which is of an abandoned history.
     SetRewound(TimestampMs),
+    /// Has a topic inherit the ACLs of a further name. Only a request: it is logged as [`Record::AlterTopic`].
+    Inherit(TopicId, String),
+    /// Records the ids of the cluster whose backup is about to be restored as this one.
+    SetSourceClusters(Vec<[u8; 16]>),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -115,6 +121,8 @@ pub struct Restores {
     pub adopted_at: Option<TimestampMs>,
     /// See [`RestoreChange::SetRewound`].
     pub rewound_at: Option<TimestampMs>,
+    /// See [`RestoreChange::SetSourceClusters`].
+    pub source_clusters: Vec<[u8; 16]>,
 }
 
 fields!(Restores {
@@ -131,7 +139,8 @@ fields!(Restores {
     disks,
     empty_disks,
     adopted_at,
-    rewound_at
+    rewound_at,
+    source_clusters
 });
 
 impl Restores {
@@ -230,7 +239,9 @@ impl Restores {
             }
             RestoreChange::RememberEncrypted(_)
             | RestoreChange::RememberReusedNames(_)
+            | RestoreChange::Inherit(..)
             | RestoreChange::Adopt(_) => {}
+            RestoreChange::SetSourceClusters(ref ids) => self.source_clusters.clone_from(ids),
             RestoreChange::SetRewound(at) => self.rewound_at = Some(at),
             RestoreChange::SetAdopted(at) => self.adopted_at = Some(at),
             RestoreChange::RememberOldLetters(topic) => drop(self.old_letters.insert(topic)),
@@ -331,6 +342,15 @@ pub(crate) fn decide(
     level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let is_needed = match &mut change {
+        RestoreChange::Inherit(id, name) => {
+            let alter = |topic: &Topic| {
+                let mut configs = topic.configs.clone();
+                originals::inherit(&mut configs, name);
+                let configs = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
+                Record::AlterTopic { id: topic.id, configs }
+            };
+            return Ok((Decided::Valid, catalog.by_id(*id).map(alter)));
+        }
         RestoreChange::Adopt(encoded) => {
             return match Record::decode(encoded) {
                 Ok(
@@ -353,6 +373,7 @@ pub(crate) fn decide(
         | RestoreChange::RememberReusedNames(_)
         | RestoreChange::RememberOldLetters(_)
         | RestoreChange::SetAdopted(_)
+        | RestoreChange::SetSourceClusters(_)
         | RestoreChange::SetRewound(_)
         | RestoreChange::ReplaceDisk { .. }
         | RestoreChange::SetUncompared(_) => true,

@@ -30,6 +30,8 @@ use crate::{Result, Service, revocations, users};
 
 const REVERSED_BY_DRILL: &str = "a drill has reversed this mirror, so it copies no users, and only the ACLs that close topics; promote and reverse it to finish the drill";
 
+const PROMOTED_BY_DRILL: &str = "a drill has promoted this mirror, so keep changing users and ACLs on the primary; reverse it to continue the drill";
+
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;
 /// The limit on a mirror's options, most of which are certificates.
@@ -424,6 +426,8 @@ impl Service<'_> {
             format!("these groups have not reached the mirror's --start at the source, and skip the records before it here ({groups})")
         }));
         status.notes.extend(mirror.options.suspended.as_ref().map(|_| REVERSED_BY_DRILL.to_owned()));
+        let is_in_drill = catalog.mirrors().by_name.get(name).is_some_and(|it| it.drill.is_some());
+        status.notes.extend((is_in_drill && mirror.is_promoted).then(|| PROMOTED_BY_DRILL.to_owned()));
         status.notes.extend(revocations::describe(&catalog, &mirror));
         status.groups = report.groups_with(&Committed::Done);
         if !mirror.is_promoted {

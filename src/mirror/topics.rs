@@ -11,9 +11,10 @@ use ringmain_metadata::config::{
     self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
 };
 use ringmain_metadata::controller::{AlterTopic, Command, check_name, default_replication_factor};
+use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::{Mirror, MirrorChange, MirroredTopic, NewTopic, SOURCE_CLUSTER};
 use ringmain_metadata::mirror_pattern::Filter;
-use ringmain_metadata::mirror_updates::StartKey;
+use ringmain_metadata::mirror_updates::{MirrorUpdate, StartKey};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::kafka::ErrorCode;
@@ -370,7 +371,23 @@ impl Service<'_> {
             }
         }
         self.plan_renames(client, mirror, metadata, &mut plan).await?;
+        if mirror.spec.copies_access && self.host.node.role().await.level >= Level::COPIES {
+            self.plan_deletions(mirror, &mut plan);
+        }
         Ok(plan)
+    }
+
+    /// Records which topics the source has deleted or undeleted, so that a promotion knows whose denials only this cluster may have.
+    fn plan_deletions(&self, mirror: &Mirror, plan: &mut Plan) {
+        let catalog = self.host.catalog();
+        for (topic, mirrored) in catalog.topics_of_mirror(&mirror.spec.name) {
+            let name: Rc<str> = source_name(mirror, &topic.name).into();
+            let is_deleted = plan.deleted.contains(&name) && catalog.permissions().count() > 0;
+            if mirrored.state == TopicState::Mirroring && mirrored.is_deleted_at_source != is_deleted {
+                let update = MirrorUpdate::SetDeletedAtSource(topic.id, is_deleted);
+                plan.commands.push((name, update.into_command()));
+            }
+        }
     }
 
     fn plan_topic(

@@ -67,6 +67,8 @@ pub(super) struct MembershipState {
     pub(super) needs_certificate: bool,
     /// The claim of a cluster that regards this node, which is not in it, as its member: see [`Links::poll_claim`].
     claimed_from: Option<String>,
+    /// The id of that cluster.
+    claimant: Option<[u8; 16]>,
     /// The entry of this node in `--peers`; its host is empty if that is not known.
     own_address: Option<PeerAddress>,
     /// The metadata has a different address for this node than `--peers`. This may be a restored copy whose metadata describes the original
@@ -199,6 +201,11 @@ impl Links {
         self.roster.claimed_from.take()
     }
 
+    /// Returns the id of the cluster that has made the latest claim.
+    pub const fn claimant(&self) -> Option<[u8; 16]> {
+        self.roster.claimant
+    }
+
     /// Refuses a cluster that expects its member here and finds a node without peers: the member has lost its disk, and with it its ID and
     /// its seeds. So may all nodes in `--peers` have, and then they found another cluster.
     /// Claims from nodes that could not become peers are ignored.
@@ -224,6 +231,7 @@ impl Links {
         let address = host.zip(from.ports.first()).map(|(host, port)| format!("{host}:{port}"));
         self.roster.claimed_from =
             Some(format!("{}@{}", hello.node, address.as_deref().unwrap_or("ADDRESS")));
+        self.roster.claimant = from.cluster;
         let state = if is_alone { "runs alone" } else { "is in another cluster" };
         let message = format!("node {here} {state}, and a cluster looks for its member at that address");
         Err(Refusal { reason: Reason::Cluster.number(), message })

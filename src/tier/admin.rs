@@ -124,7 +124,18 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
             // A reverse mirror would delete one that has become a super user.
             details.users = catalog.users_to_follow_back(mirror);
             details.changed_users = catalog.changed_users(mirror);
+            details.is_in_drill = mirror.drill.is_some();
             BackupResponse::Mirror(details)
+        }
+        BackupRequest::DescribeAccess(name) => {
+            let catalog = service.node.catalog();
+            let mirror =
+                catalog.mirrors().by_name.get(&name).ok_or_else(|| Error::Invalid(unknown_mirror(&name)))?;
+            BackupResponse::Access(Box::new(catalog.promoted_access(mirror)))
+        }
+        BackupRequest::SetDrill { mirror, is_drill } => {
+            service.submit_command(MirrorUpdate::SetDrill { mirror, is_drill }.into_command()).await?;
+            BackupResponse::Done
         }
         BackupRequest::DisconnectMirror { of, name } => {
             service.submit_command(MirrorUpdate::Disconnect { of, name }.into_command()).await?;

@@ -1,7 +1,7 @@
 //! Repeats the [changes of a later history](ringmain_metadata::adoption) before any of its records can be read.
 
 use futures_util::lock::Mutex;
-use ringmain_metadata::adoption::{Adoption, adopt, adopt_restrictions, close_topics};
+use ringmain_metadata::adoption::{Adoption, adopt, adopt_restrictions, close_topics, name_for_unknown_acls};
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, Record, Topic};
 use ringmain_metadata::config::originals::PURGED_SUFFIX;
@@ -13,7 +13,7 @@ use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::snapshot::Log;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::batch::Batches;
-use ringmain_wire::ids::{PartitionId, TimestampMs};
+use ringmain_wire::ids::{PartitionId, TimestampMs, TopicId};
 
 use crate::cut::{self, Selected};
 use crate::lineage::Backups;
@@ -109,6 +109,25 @@ pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Re
             "{closed} topics are closed to readers, because their ACLs may be outdated; check those, and take the name that ends with {PURGED_SUFFIX} out of each topic's {ACL_INHERIT_FROM}"
         );
     }
+    Ok(())
+}
+
+/// Closes a topic before it gets records back that are newer than the latest backup. Nothing shows who could read those.
+pub(crate) async fn close_topic(service: &Service, bucket: &Bucket, id: TopicId) -> Result<()> {
+    let names = {
+        let catalog = service.node.catalog();
+        catalog.by_id(id).and_then(|topic| {
+            let name = name_for_unknown_acls(&catalog, topic, bucket.latest_at.unwrap_or_default())?;
+            topic.originals().all(|it| it != name).then(|| (topic.name.clone(), name.clone()))
+        })
+    };
+    let Some((topic, name)) = names else { return Ok(()) };
+    service.submit_restore(RestoreChange::Inherit(id, name.clone())).await?;
+    Description::new(format!("topic {topic:?} inherits the ACLs of {name:?}"))
+        .log_as("(adoption)", "changed");
+    tracing::warn!(
+        "topic {topic:?} is closed to readers, because it gets records back that are newer than the ACLs of any backup; repeat later revocations, and take {name} out of its {ACL_INHERIT_FROM}"
+    );
     Ok(())
 }
 

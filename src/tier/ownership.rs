@@ -89,6 +89,15 @@ pub(crate) fn token_of(key: &str) -> Option<u64> {
     key.rsplit('-').next()?.parse().ok()
 }
 
+/// Returns the ids of the clusters that have claimed a prefix.
+pub(crate) async fn owning_clusters(tier: &Remote) -> Result<Vec<[u8; 16]>> {
+    let id = |key: String| {
+        let digits = key.strip_prefix(OWNERS)?.rsplit_once('-')?.0.replace('-', "");
+        Some(u128::from_str_radix(&digits, 16).ok()?.to_be_bytes())
+    };
+    Ok(tier.list(OWNERS).await?.into_iter().filter_map(id).collect())
+}
+
 async fn owners(tier: &Remote, cluster: [u8; 16]) -> Result<Vec<Owner>> {
     let owner =
         |key: String| Owner { is_ours: key.starts_with(&key_prefix(cluster)), token: token_of(&key), key };
@@ -233,7 +242,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
         }
     };
     let problem = if is_foreign {
-        "the prefix belongs to another cluster; give this one a prefix of its own".to_owned()
+        "the prefix belongs to another cluster; give this one a prefix of its own, or if this is a node of that cluster on a new disk, empty its data directory and start it with --join and its --node-id".to_owned()
     } else if is_elsewhere && is_same_url {
         "it has been emptied, and had records that are on no disk; put its objects back, or accept the loss with `ringmain tier claim`".to_owned()
     } else if is_elsewhere {

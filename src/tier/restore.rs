@@ -29,7 +29,7 @@ use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::{adoption, cut, cut_reader, dead_letters};
+use crate::{adoption, cut, cut_reader, dead_letters, ownership};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A restored cluster allocates producer ids from this far above those in the backup, because survivors have later ones.
@@ -193,6 +193,9 @@ async fn drive_cluster_restore(
         if service.settings.restore.as_ref().is_some_and(|settings| !settings.accepts_gaps) {
             check_present(&backup.cut, &catalog, catalog.topics().flat_map(Topic::partition_ids))?;
         }
+        let mut clusters = ownership::owning_clusters(source).await?;
+        clusters.extend(catalog.cluster());
+        service.submit_restore(RestoreChange::SetSourceClusters(clusters)).await?;
         service.submit(StorageChange::BeginRestore(backup.key.clone())).await?;
     }
     let ClusterRestore::Running(key) = service.node.catalog().storage().restore.clone() else {

@@ -284,6 +284,12 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         if bucket.is_ahead() {
             outdated::protect_records(service, vec![id.topic]).await?;
         }
+        // The metadata is on a single node's disk too, and so as old as its records.
+        let is_outdated = bucket.is_ahead() || service.node.catalog().members().len() <= 1;
+        let backed_up = bucket.latest.as_ref().and_then(|cut| cut.entry(id)).map(|entry| entry.end);
+        if is_outdated && entry.end > rewound.unwrap_or(status.end).max(backed_up.unwrap_or_default()) {
+            adoption::close_topic(service, bucket, id.topic).await?;
+        }
         service.submit_restore(RestoreChange::BeginResume { partition: id, plan, at: now }).await?;
     }
     if reuses_epoch && is_replicated {

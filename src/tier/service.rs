@@ -223,8 +223,10 @@ impl Service {
                 }
                 AdminRequest::Backup(request) => {
                     let mut forwarded = None;
-                    if matches!(request, BackupRequest::DisconnectMirror { .. })
-                        && self.node.role().await.level < Level::COPIES
+                    if matches!(
+                        request,
+                        BackupRequest::DisconnectMirror { .. } | BackupRequest::SetDrill { .. }
+                    ) && self.node.role().await.level < Level::COPIES
                     {
                         return Err(restores::too_early());
                     }

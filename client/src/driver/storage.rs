@@ -287,6 +287,31 @@ impl Client {
         self.send_admin::<BackupResponse>(AdminRequest::backup(request)).await.map(drop)
     }
 
+    /// Records whether the next promotion of a mirror is a drill's. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn set_drill(&self, mirror: &str, is_drill: bool) -> Result<(), ClientError> {
+        let request = BackupRequest::SetDrill { mirror: mirror.to_owned(), is_drill };
+        self.send_admin::<BackupResponse>(AdminRequest::backup(request)).await.map(drop)
+    }
+
+    /// Returns who could read a mirror's topics when a drill promoted it, or else who can now. May change with any release.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn promoted_access(
+        &self,
+        mirror: &str,
+    ) -> Result<ringmain_wire::native::mirror::PromotedAccess, ClientError> {
+        match self.send_admin(AdminRequest::backup(BackupRequest::DescribeAccess(mirror.to_owned()))).await? {
+            BackupResponse::Access(access) => Ok(*access),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
     /// Finds out what the bucket has of partitions that have lost their replicas, for the command line. May change with any release.
     ///
     /// # Errors

@@ -122,7 +122,7 @@ impl TokenError {
             Self::OtherUser => "the token is for another user than the client claims to be, or was before",
             Self::Nonce => "the token belongs to another login",
             Self::IdToken => {
-                "the token is an ID token; send an access token, or see the broker's --oidc-accept"
+                "the token is an ID token or a refresh token; send an access token, or see the broker's --oidc-accept"
             }
             Self::EventToken => "the token reports a logout or another event; send an access token",
             Self::Bound => {

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ringmain_access::permissions::{Acl, Force};
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::Client;
-use ringmain_wire::collections::SortedSet;
-use ringmain_wire::native::mirror::{COPIED_REVOCATIONS, MirrorStatus, PromotedAccess};
+use ringmain_wire::native::mirror::{COPIED_REVOCATIONS, MirrorStatus};
 
 use super::checks::failed;
 use crate::failure::Failure;
@@ -34,50 +32,27 @@ pub(super) async fn changed_users(client: &Client, mirror: &str) -> Result<BTree
 }
 
 /// Describes each ACL and user of a cluster.
-async fn entries(client: &Client, acls: &SortedSet<Acl>) -> Result<BTreeSet<String>, Failure> {
+async fn entries(client: &Client) -> Result<BTreeSet<String>, Failure> {
     let users = client.list_users().await?.into_iter();
     let users =
         users.map(|user| format!("{}user {:?}", if user.is_super { "super " } else { "" }, user.name));
-    Ok(acls.iter().map(|acl| format!("ACL {acl}")).chain(users).collect())
+    Ok(acls(client).await?.iter().map(|acl| format!("ACL {acl}")).chain(users).collect())
 }
 
 /// The changes of the standby's users and ACLs since its promotion.
 pub(super) struct AccessChanges {
-    /// `None` if the standby ignores its ACLs.
-    pub(super) first: Option<PromotedAccess>,
     first_entries: BTreeSet<String>,
     changes: Vec<String>,
 }
 
 impl AccessChanges {
-    pub(super) async fn since_now(standby: &Client, mirror: &MirrorStatus) -> Result<Self, Failure> {
-        let listed = standby.list_acls().await?;
-        let acls: SortedSet<Acl> = listed.acls.into_iter().flat_map(Acl::parse).collect();
-        let of_readers = acls.iter().filter(|acl| acl.affects_readers()).map(Acl::entry).collect();
-        let topics = mirror.topics.iter().map(|topic| topic.name.clone()).collect();
-        let users = standby
-            .list_users()
-            .await?
-            .into_iter()
-            .filter(|it| !it.logins.is_empty())
-            .map(|it| it.name)
-            .collect();
-        let details = standby.mirror_details(&mirror.name).await?;
-        let mut copied_users = details.users;
-        // A promotion forgets those that were changed before.
-        copied_users.retain(|user| mirror.is_promoted || !details.changed_users.contains(user));
-        let first = (listed.force != Force::Open.number()).then_some(PromotedAccess {
-            acls: of_readers,
-            topics,
-            users,
-            copied_users,
-        });
-        Ok(Self { first, first_entries: entries(standby, &acls).await?, changes: Vec::new() })
+    pub(super) async fn since_now(standby: &Client) -> Result<Self, Failure> {
+        Ok(Self { first_entries: entries(standby).await?, changes: Vec::new() })
     }
 
     /// Looks for changes before the standby follows the primary again, whose promoted mirror is `returned`.
     pub(super) async fn finish(&mut self, standby: &Client, returned: &MirrorStatus) -> Result<(), Failure> {
-        let current = entries(standby, &acls(standby).await?).await?;
+        let current = entries(standby).await?;
         self.changes.extend(self.first_entries.difference(&current).map(|entry| format!("removed {entry}")));
         self.changes.extend(current.difference(&self.first_entries).map(|entry| format!("added {entry}")));
         self.changes

@@ -25,7 +25,7 @@ use crate::mirror::reverse::{Reversal, group_filter};
 use crate::session::Interrupts;
 
 const READ_ONLY_REMEDY: &str = "if the source still refuses producers after 20 s, repeat `ringmain mirror promote`, or unset read.only there";
-const FAILBACK_REMEDY: &str = "finish with `ringmain mirror status`, `reverse` and `promote`; a reversal gives the primary the standby's users and ACLs, so first repeat there what was changed on the primary";
+const FAILBACK_REMEDY: &str = "finish with `ringmain mirror status`, `reverse` and `promote`";
 
 /// Runs steps, and records their times and results.
 struct Recorder {
@@ -163,8 +163,7 @@ impl<'a> Drill<'a> {
                 }
                 access::check_supported(reversal).await?;
                 // The standby's ACLs must fit into one request.
-                let promoted = AccessChanges::since_now(standby, mirror).await?.first;
-                reversal.without_access(promoted).dry_run(mirror).await?;
+                reversal.without_access(&mirror.name).await?.dry_run(mirror).await?;
                 *changed_users = access::changed_users(standby, &mirror.name).await?;
                 Ok("the primary can reach this cluster".to_owned())
             };
@@ -300,11 +299,14 @@ impl<'a> Drill<'a> {
         self.detect().await;
         let promotion = async {
             if is_real {
-                self.access_changes = Some(AccessChanges::since_now(&standby, &self.mirror).await?);
+                self.access_changes = Some(AccessChanges::since_now(&standby).await?);
+                if self.mirror.copies_access || standby.mirror_details(&name).await?.options.users.is_some() {
+                    standby.set_drill(&name, true).await?;
+                }
             }
             let status = promoted.insert(promote(&standby, &name, None, !is_real, None, format).await?);
             // The mirror may have copied changes meanwhile. Without this look they count as the standby's.
-            if is_real && let Ok(changes) = AccessChanges::since_now(&standby, status).await {
+            if is_real && let Ok(changes) = AccessChanges::since_now(&standby).await {
                 self.access_changes = Some(changes);
             }
             Ok(format!(
@@ -381,7 +383,7 @@ impl<'a> Drill<'a> {
         let (mut lost, mut returned) = (0, MirrorStatus::default());
         let mut access = self.access_changes.take()?;
         let reverse = async {
-            let reversal = reversal.without_access(access.first.clone());
+            let reversal = reversal.without_access(name).await?;
             // A topic may have been deleted since the promotion.
             let promoted = &checks::status(&reversal.new, name).await?;
             lost = reversal.reverse(promoted, false, None, format).await?.saved_records();

@@ -205,6 +205,10 @@ pub(super) fn run(arguments: &PromoteArguments, format: Format) -> Result<(), Fa
     let PromoteArguments { name, topics, force, remove_write_deny, broker } = arguments;
     let (before, after) = with_client(broker, async |client| {
         let before = request(&client, MirrorRequest::Status(Some(name.clone()))).await?;
+        if !before.is_promoted && client.mirror_details(name).await?.is_in_drill {
+            // A drill has stopped before its promotion, so this one is a failover.
+            client.set_drill(name, false).await?;
+        }
         let timeout = broker.timeout.or(Some(TIMEOUT_DEFAULT));
         let promote = async || promote(&client, name, topics.as_deref(), *force, timeout, format).await;
         let mut after = promote().await?;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ringmain_access::permissions::Force;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
@@ -31,6 +32,7 @@ use crate::session::{TIMEOUT_DEFAULT, connect_to, with_connected};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
+const CONTINUES_DRILL: &str = "a drill has promoted this mirror, so the primary keeps its users and ACLs, and gets only revocations of reading; repeat there what else was changed here";
 
 /// The arguments of `ringmain mirror reverse`.
 #[derive(Debug, Args)]
@@ -50,6 +52,9 @@ pub struct ReverseArguments {
     /// Also replace topics that cannot be shown to be what the mirror had copied. Such partitions are saved whole.
     #[arg(long)]
     replace_diverged: bool,
+    /// Give the old primary this cluster's users and ACLs even if it was a drill that promoted the mirror.
+    #[arg(long)]
+    replace_access: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
@@ -100,14 +105,18 @@ pub(crate) struct Reversal {
 }
 
 pub(super) fn run(arguments: &ReverseArguments, format: Format) -> Result<(), Failure> {
-    let ReverseArguments { name, route, replace_diverged, broker } = arguments;
+    let ReverseArguments { name, route, replace_diverged, replace_access, broker } = arguments;
     // The password may come from stdin, which can be read only once.
     let security = broker.security()?;
     let connecting = connect_to(&broker.broker, security.clone(), broker.timeout.unwrap_or(TIMEOUT_DEFAULT));
     let reversed = with_connected(connecting, async |client| {
         let status = request(&client, MirrorRequest::Status(Some(name.clone()))).await?;
         check_promoted(&status)?;
-        let reversal = Reversal::connect(client, &status, route, security).await?;
+        let mut reversal = Reversal::connect(client, &status, route, security).await?;
+        if !replace_access && reversal.new.mirror_details(name).await?.is_in_drill {
+            note(format, "drill_continued", CONTINUES_DRILL);
+            reversal = reversal.without_access(name).await?;
+        }
         reversal.reverse(&status, *replace_diverged, broker.timeout, format).await
     })?;
     match format {
@@ -219,13 +228,17 @@ impl Reversal {
     }
 
     /// Returns this reversal for a drill, which leaves the users and ACLs of `old` as they are, but for revocations since the promotion.
-    pub(crate) fn without_access(&self, promoted_access: Option<PromotedAccess>) -> Self {
-        let promoted_access = promoted_access.filter(|_| self.copies_access);
-        let copies_revocations = promoted_access.is_some();
+    pub(crate) async fn without_access(&self, name: &str) -> Result<Self, Failure> {
+        let copies_revocations =
+            self.copies_access && self.new.list_acls().await?.force != Force::Open.number();
         let suspended = self.suspended_access().map(|it| SuspendedAccess { copies_revocations, ..it });
-        let promoted_access = promoted_access.unwrap_or_default();
+        let promoted_access = if copies_revocations {
+            self.new.promoted_access(name).await?
+        } else {
+            PromotedAccess::default()
+        };
         let options = MirrorOptions { suspended, users: None, adopts_acls: false, ..self.options.clone() };
-        Self { options, copies_access: false, resumes_access: false, promoted_access, ..self.clone() }
+        Ok(Self { options, copies_access: false, resumes_access: false, promoted_access, ..self.clone() })
     }
 
     /// Returns the reversal that undoes that one, with the same credentials. The arguments are the addresses of `new` and the listeners of `old`.

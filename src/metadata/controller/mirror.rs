@@ -45,7 +45,9 @@ pub(super) fn decide_update(
                 return refuse(format!("the mirror's prefix is {prefix:?}, and cannot change"));
             }
         }
-        MirrorUpdate::TrackUser { mirror, .. } | MirrorUpdate::Disconnect { of: mirror, .. }
+        MirrorUpdate::TrackUser { mirror, .. }
+        | MirrorUpdate::SetDrill { mirror, .. }
+        | MirrorUpdate::Disconnect { of: mirror, .. }
             if !mirrors.contains_key(mirror) =>
         {
             return refuse(unknown_mirror(mirror));
@@ -64,6 +66,8 @@ pub(super) fn decide_update(
         | MirrorUpdate::Inherit { .. }
         | MirrorUpdate::TrackSource { .. }
         | MirrorUpdate::Detach { .. }
+        | MirrorUpdate::SetDrill { .. }
+        | MirrorUpdate::SetDeletedAtSource(..)
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

@@ -64,7 +64,8 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
         return host
             .state
             .growth
-            .is_claim_reported
+            .reported_claimant
+            .is_some()
             .then(|| counter(host.state.identity.node))
             .into_iter()
             .collect();

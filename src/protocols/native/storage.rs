@@ -75,6 +75,9 @@ fn describe(request: &AdminRequest) -> Option<String> {
         Backup(BackupRequest::DisconnectMirror { name, .. }) => {
             format!("mirror {name:?} disconnected for a drill")
         }
+        Backup(BackupRequest::SetDrill { mirror, is_drill }) => {
+            format!("drill of mirror {mirror:?} {}", if *is_drill { "begun" } else { "abandoned" })
+        }
         _ => return None,
     })
 }

@@ -71,7 +71,10 @@ fn join_cluster(
         rack: setup.rack.clone(),
     };
     let application = Application { version_max: VERSION, node, disk, site };
-    joining::apply_to_join(seeds, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
+    let restores = setup.tier.as_ref().is_some_and(|tier| tier.restore.is_some());
+    let remedy = if restores { "; to restore a whole cluster, list its first nodes in --peers" } else { "" };
+    let admission = joining::apply_to_join(seeds, rpc, &application, tls.and_then(Tls::nodes));
+    admission.map(Some).map_err(|problem| refuse(problem + remedy))
 }
 
 fn refuse(problem: String) -> ServeError {
@@ -225,8 +228,6 @@ impl Membership {
         if is_standalone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
             tracing::warn!("--accept-loss changes nothing: this node has no others to lose");
         }
-        // Such nodes found another cluster on purpose, and a node of the lost one may still come back.
-        let restores = setup.tier.as_ref().is_some_and(|tier| tier.restore.is_some());
         let native = ports.addresses.native.ip();
         let own = (!native.is_unspecified()).then(|| native.to_string());
         let native_host = cluster.and_then(|cluster| cluster.native_host.clone()).or(own).unwrap_or_default();
@@ -246,7 +247,7 @@ impl Membership {
                 host: setup.host.clone(),
                 native_host,
                 is_standalone,
-                is_new: claim == Claim::Fatal && (is_standalone || !restores),
+                is_new: claim == Claim::Fatal,
             },
             peers: addresses.len().max(others.len()),
             this,

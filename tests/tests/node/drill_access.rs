@@ -127,6 +127,31 @@ fn the_standby_follows_revocations_after_a_drill_that_was_finished_by_hand() {
 }
 
 #[test]
+fn the_revocations_of_both_clusters_outlast_a_drill_that_stopped_on_the_standby() {
+    let (east, west) = start();
+    create_users(&east);
+    west.run(&format!("{} --users *", mirror_as("root", &east)));
+    drill_command(&east, &west, "kill -9 $PPID").output().unwrap();
+    east.run("user delete ann\nacl deny --user eve --operation read --topic orders");
+    west.run("acl deny --user bob --operation read --topic orders");
+    west.run(&format!("mirror reverse dr {}", route(&east, &west)));
+    east.run(&format!("mirror promote dr\nmirror reverse dr {}", route(&west, &east)));
+    assert_eq!(readers(&east), [false; 3]);
+    wait(|| readers(&west), |readers| *readers == [false; 3]);
+}
+
+#[test]
+fn a_stopped_drill_ends_with_a_real_failback_on_request() {
+    let (east, west) = start();
+    west.run(&mirror_as("root", &east));
+    drill_command(&east, &west, "kill -9 $PPID").output().unwrap();
+    assert!(west.run("mirror status").contains("a drill has promoted this mirror"));
+    west.run("acl allow --user later --operation read --topic orders");
+    west.run(&format!("mirror reverse dr {} --replace-access", route(&east, &west)));
+    assert!(east.run("acl list").contains("later"));
+}
+
+#[test]
 fn a_topic_from_the_time_of_a_drill_is_no_more_readable_on_the_primary() {
     let (east, west) = start();
     create_users(&east);

@@ -323,8 +323,7 @@ fn founding(hosts: &Hosts, host: usize) -> Setup {
 }
 
 /// Has the first two hosts found another cluster on new disks, and then starts the third on its old one.
-fn found_again(adjust: impl Fn(Setup) -> Setup) -> Hosts {
-    let mut hosts = Hosts::with_cluster();
+fn found_again(mut hosts: Hosts, adjust: impl Fn(Setup) -> Setup) -> Hosts {
     (0..3).for_each(|host| hosts.stop(host));
     (0..2).for_each(|host| hosts.directories[host] = directory());
     // A start ends only with its restore, which needs both.
@@ -343,7 +342,7 @@ fn found_again(adjust: impl Fn(Setup) -> Setup) -> Hosts {
 
 #[test]
 fn nodes_that_have_founded_another_cluster_on_new_disks_stop_when_a_member_finds_them() {
-    let mut hosts = found_again(|setup| setup);
+    let mut hosts = found_again(Hosts::with_cluster(), |setup| setup);
     for host in 0..2 {
         let node = hosts.running[host].take().unwrap();
         wait(|| node.has_ended(), |has_ended| *has_ended);
@@ -353,11 +352,38 @@ fn nodes_that_have_founded_another_cluster_on_new_disks_stop_when_a_member_finds
     }
 }
 
+/// Returns a cluster whose first node has made a backup in `tier` while it ran alone.
+fn backed_up(tier: &Path) -> Hosts {
+    let mut hosts = Hosts::new();
+    hosts.start(0, hosts.setup(0).with_tier(quiet(tier)));
+    create(&hosts.client(0), "orders", 1, 1);
+    wait(|| hosts.client(0).back_up(), Result::is_ok).unwrap();
+    (1..3).for_each(|host| hosts.start(host, hosts.joining(host, 0).with_tier(quiet(tier))));
+    hosts.wait_until_healthy(0..3);
+    hosts
+}
+
 #[test]
 fn a_member_of_the_lost_cluster_does_not_stop_a_restored_one() {
-    let (data, tier) = (directory(), directory());
-    three_backups(data.path().to_owned(), quiet(tier.path())).0.stop().unwrap();
-    let mut hosts = found_again(|setup| setup.with_tier(restoring(tier.path())));
+    let tier = directory();
+    let mut hosts = found_again(backed_up(tier.path()), |setup| setup.with_tier(restoring(tier.path())));
     (0..2).for_each(|host| hosts.wait_for_problems(host, "is in another cluster", 1));
     (0..2).for_each(|host| hosts.stop(host));
+
+    hosts.directories[0] = directory();
+    hosts.start(0, hosts.setup(0).with_tier(restoring(tier.path())));
+    hosts.wait_for_problems(0, "runs alone", 1);
+    hosts.write(0, "later");
+    hosts.stop(0);
+}
+
+#[test]
+fn nodes_on_new_disks_stop_if_they_have_restored_the_backup_of_an_earlier_cluster() {
+    let (data, tier) = (directory(), directory());
+    three_backups(data.path().to_owned(), quiet(tier.path())).0.stop().unwrap();
+    let mut hosts = found_again(Hosts::with_cluster(), |setup| setup.with_tier(restoring(tier.path())));
+    for node in hosts.running.iter_mut().take(2).filter_map(Option::take) {
+        wait(|| node.has_ended(), |has_ended| *has_ended);
+        assert!(node.stop().unwrap_err().to_string().contains("--join"));
+    }
 }

@@ -4,7 +4,7 @@ use ringmain_client::blocking::Client;
 use rustix::process::Signal;
 
 use super::cluster::{self, Cluster, wait};
-use super::copies::{mirror_of, readers, start};
+use super::copies::{SECRET, mirror_of, readers, start};
 use super::directory;
 use super::restores::run;
 use super::resumes::{copy_disk, empty_disk, recover};
@@ -120,6 +120,37 @@ fn a_later_denial_is_adopted_from_a_snapshot() {
     )
     .unwrap();
     assert_eq!(readers(&node, "payroll"), ["bob"]);
+}
+
+#[test]
+fn adopted_records_that_are_newer_than_every_backup_stay_closed() {
+    let bucket = directory();
+    let flags = format!("--tier file://{}", bucket.path().display());
+    let mut node = start(&flags);
+    node.run("topic create idle");
+    node.produce("idle", SECRET);
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.signal(Signal::STOP);
+    let [data, earlier] = ["data", "earlier"].map(|name| node.files.path().join(name));
+    copy_disk(&data, &earlier);
+    let [cuts, earlier_cuts] = [bucket.path(), node.files.path()].map(|path| path.join("cuts"));
+    copy_disk(&cuts, &earlier_cuts);
+    node.restart(&flags);
+    node.run("acl deny --user cy --operation read --topic payroll");
+    node.produce("payroll", "later");
+    node.run("backup now");
+    node.signal(Signal::STOP);
+    // As if the node had been lost between its uploads and their cut.
+    for (earlier, later) in [(earlier, data), (earlier_cuts, cuts)] {
+        std::fs::remove_dir_all(&later).unwrap();
+        std::fs::rename(earlier, later).unwrap();
+    }
+    node.restart(&format!("{flags} --adopt-later-records"));
+    node.run("topic consume payroll -n 2");
+    assert_eq!([readers(&node, "payroll"), readers(&node, "idle")], [vec![], vec!["ann", "cy"]]);
+    node.wait_for_line(&["\"payroll\" inherits the ACLs", "(adoption)"]);
+    node.run("topic alter payroll --unset acl.inherit.from");
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
 }
 
 #[test]

@@ -34,6 +34,17 @@ fn apply_keeps_a_copied_membership_in_a_role_that_denies() {
 }
 
 #[test]
+fn apply_after_a_promotion_keeps_the_denial_of_a_topic_that_the_source_has_purged() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    node.run(&format!("{}\ntopic consume payroll -n 1", mirror_of(&source)));
+    source.run("topic delete payroll --now\nacl remove --user ann --operation read --topic payroll");
+    std::fs::write(node.files.path().join("file.toml"), source.run("export")).unwrap();
+    node.run("mirror promote m\napply file.toml --delete acls");
+    assert_eq!(readers(&node, "payroll"), ["cy"]);
+}
+
+#[test]
 fn the_status_names_all_rights_that_the_readers_of_dead_letters_need() {
     let (source, node) = (start(""), Served::start(""));
     source.run(&format!("{DEAD_LETTER}\ntopic consume dead -n 1"));

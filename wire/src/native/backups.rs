@@ -6,7 +6,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
-use super::mirror::MirrorOptions;
+use super::mirror::{MirrorOptions, PromotedAccess};
 use super::permissions::AclEntry;
 use super::storage::BackupReport;
 use crate::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
@@ -38,6 +38,10 @@ pub enum BackupRequest {
     ListFormerNames,
     /// Returns [`BackupResponse::Acls`] with the denials that mirrors have added, and on which their grants rely.
     ListMirrorDenials,
+    /// Records whether the next promotion of a whole mirror is a drill's. Returns [`BackupResponse::Done`].
+    SetDrill { mirror: String, is_drill: bool },
+    /// Returns [`BackupResponse::Access`] for the mirror with this name: as of its promotion by a drill, or else as of now.
+    DescribeAccess(String),
 }
 
 impl BackupRequest {
@@ -51,6 +55,7 @@ impl BackupRequest {
                 | Self::DescribeMirror(_)
                 | Self::ListFormerNames
                 | Self::ListMirrorDenials
+                | Self::DescribeAccess(_)
         )
     }
 }
@@ -66,6 +71,7 @@ pub enum BackupResponse {
     Mirror(Box<MirrorDetails>),
     Names(Vec<String>),
     Acls(Vec<AclEntry>),
+    Access(Box<PromotedAccess>),
 }
 
 bodies! {
@@ -80,6 +86,8 @@ bodies! {
         pub users: Vec<String>,
         /// The users that it has copied, and that have been changed or deleted here since.
         pub changed_users: Vec<String>,
+        /// A drill has promoted it, or is about to.
+        pub is_in_drill: bool,
     }
     /// The times of the backups in a prefix, oldest first.
     #[non_exhaustive]

@@ -6,10 +6,12 @@ use core::time::Duration;
 use ringmain_metadata::controller::{Command, Controller, Decision};
 use ringmain_metadata::layout::LayoutChange;
 use ringmain_metadata::layout::deciding::check_site;
+use ringmain_metadata::storage::ClusterRestore;
 use ringmain_peer::{Applicant, Links, ip_of, replica_id_of};
 use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_tier::shard::is_restoring;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::peer::{Admission, Reason, Site};
 use tracing::{error, info, warn};
@@ -57,8 +59,23 @@ impl ShardHost {
             let since = *self.state.growth.in_use_since.get_or_insert(now);
             self.state.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
         }
-        let Some(claim) = self.state.links.as_mut().and_then(Links::poll_claim) else { return };
-        if core::mem::replace(&mut self.state.growth.is_claim_reported, true) {
+        let catalog = &self.state.catalog;
+        // Until a restore begins, the node takes no records, and does not know which cluster it replaces.
+        if catalog.storage().restore == ClusterRestore::None && is_restoring(self.state.tier_port(), catalog)
+        {
+            return;
+        }
+        let Some(links) = &mut self.state.links else { return };
+        let Some((claim, claimant)) = links.poll_claim().zip(links.claimant()) else { return };
+        if self.state.growth.reported_claimant.replace(claimant) == Some(claimant) {
+            return;
+        }
+        let (node, address) = claim_parts(&claim);
+        if catalog.restores().source_clusters.contains(&claimant) {
+            error!(
+                "the node at {address} belongs to the cluster from whose backup this one was restored; keep clients away from it, and \
+                 stop it or let it join this cluster with an empty data directory"
+            );
             return;
         }
         let (state, suffix) = if self.state.growth.dormant.is_some() {
@@ -70,7 +87,6 @@ impl ShardHost {
             let message = format!("{DISK_LOST}{claim}{suffix}");
             effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
         } else {
-            let (node, address) = claim_parts(&claim);
             error!(
                 "a cluster takes this node for its node {node}, but it {state}, and that cluster never sees its records; if it is that \
                  node and has lost its disk, stop it, move the data directory away and start with --join {address} --node-id {node}"

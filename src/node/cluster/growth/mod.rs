@@ -62,8 +62,8 @@ pub struct Growth {
     pub(crate) is_directory_new: bool,
     /// When that directory got its first topic.
     in_use_since: Option<Mono>,
-    /// This standalone node has reported that a cluster claims it as a member.
-    pub(super) is_claim_reported: bool,
+    /// The other cluster whose claim on this node has been reported.
+    pub(super) reported_claimant: Option<[u8; 16]>,
     /// The cluster has decommissioned this node.
     is_dismissed: bool,
     relocation: Relocation,
