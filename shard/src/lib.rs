@@ -8,7 +8,8 @@ pub mod compaction;
 pub mod computation;
 pub mod disk_space;
 pub mod effect;
-pub mod encryption;
+#[cfg(test)]
+mod encryption_tests;
 pub mod event;
 mod gathering;
 pub mod host;
@@ -23,4 +24,5 @@ pub mod store;
 pub mod time;
 pub mod tls;
 
+pub use ringmain_encryption as encryption;
 pub use ringmain_mailbox as mailbox;

@@ -3,6 +3,8 @@
 
 use core::fmt;
 
+use crate::encryption::KeyError;
+
 /// The reason why a request was rejected or failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
@@ -101,6 +103,16 @@ impl Reason {
                 | Self::StoredOnTooFewReplicas
                 | Self::NotEnrolled
         )
+    }
+}
+
+impl From<KeyError> for Reason {
+    fn from(error: KeyError) -> Self {
+        match error {
+            // Clients retry, and succeed once the node has the key or another one leads.
+            KeyError::Missing => Self::NotLeader,
+            KeyError::NotAuthentic => Self::PartitionDamaged,
+        }
     }
 }
 

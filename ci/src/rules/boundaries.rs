@@ -14,6 +14,7 @@ const LOGIC: &[&str] = &[
     "wire/src/",
     "wal/src/",
     "shard/src/",
+    "shard/encryption/src/",
     "shard/mailbox/src/",
     "client/src/core",
     "src/access/",

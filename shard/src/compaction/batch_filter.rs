@@ -1,5 +1,6 @@
 //! Decides which records of a batch are retained, and rewrites the batch.
 
+pub use ringmain_wire::batch::DECOMPRESSED_BYTES_MAX;
 use ringmain_wire::batch::{BatchHeader, RecordReader, retain};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, ProducerId, TimestampMs};
@@ -7,10 +8,6 @@ use ringmain_wire::ids::{Offset, ProducerId, TimestampMs};
 use super::CompactionRequest;
 use super::keys::KeyTable;
 use crate::partition::transactions::AbortedSet;
-
-/// The maximum decompressed size of a batch. Compaction cannot read the keys of a larger or malformed batch and keeps it whole. Compacted
-/// topics reject such batches.
-pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// Records the last offset of every key, and then filters records against those offsets.
 #[derive(Debug)]

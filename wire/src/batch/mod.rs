@@ -55,5 +55,9 @@ pub use stamp::{
 };
 pub use validate::{ProduceLimits, check, check_produced};
 
+/// The maximum decompressed size of a batch. Compaction cannot read the keys of a larger or malformed batch and keeps it whole. Compacted
+/// topics reject such batches.
+pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+
 #[cfg(test)]
 mod tests;

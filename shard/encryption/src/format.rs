@@ -23,7 +23,7 @@ pub const fn is_encrypted(header: &BatchHeader) -> bool {
 }
 
 /// Returns the offset of the last record of an encrypted batch. After compaction, it may be below the batch's last offset.
-pub(crate) fn last_record_offset(header: &BatchHeader, batch: &[u8]) -> Option<Offset> {
+pub fn last_record_offset(header: &BatchHeader, batch: &[u8]) -> Option<Offset> {
     let (_, trailer) = Trailer::split(batch).filter(|_| is_encrypted(header))?;
     Some(header.base_offset.plus(trailer.last_record_delta))
 }

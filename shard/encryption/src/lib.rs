@@ -4,8 +4,6 @@
 //! nonce therefore repeats under a key. A batch names its master key and its salt, so it can be decrypted wherever it is copied to.
 
 mod format;
-#[cfg(test)]
-mod tests;
 
 use core::fmt;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,13 +13,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Prk};
-use ringmain_wire::batch::{BatchHeader, Batches, HEADER_BYTES, RecordReader, rewrite_header};
+use ringmain_wire::batch::{
+    BatchHeader, Batches, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, RecordReader, rewrite_header,
+};
 
-pub use self::format::is_encrypted;
-pub(crate) use self::format::last_record_offset;
 use self::format::{KeyId, Salt, TAG_BYTES, Trailer};
-use crate::compaction::DECOMPRESSED_BYTES_MAX;
-use crate::reason::Reason;
+pub use self::format::{is_encrypted, last_record_offset};
 
 /// Why a batch cannot be encrypted or decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,16 +35,6 @@ impl fmt::Display for KeyError {
             Self::Missing => "this node lacks a key of an encrypted topic; restart it with a --master-key-file that has all keys",
             Self::NotAuthentic => "an encrypted batch fails authentication, so it was altered",
         })
-    }
-}
-
-impl From<KeyError> for Reason {
-    fn from(error: KeyError) -> Self {
-        match error {
-            // Clients retry, and succeed once the node has the key or another one leads.
-            KeyError::Missing => Self::NotLeader,
-            KeyError::NotAuthentic => Self::PartitionDamaged,
-        }
     }
 }
 
@@ -180,7 +167,7 @@ impl Keyring {
     /// Records whether this node could decrypt a batch that it replicates, restores or replays, so that a missing key is reported before
     /// the batch is read.
     #[inline]
-    pub(crate) fn note_stored(&self, header: &BatchHeader, batch: &[u8]) {
+    pub fn note_stored(&self, header: &BatchHeader, batch: &[u8]) {
         if is_encrypted(header)
             && Trailer::split(batch)
                 .is_some_and(|(_, trailer)| self.0.masters.0.iter().all(|(id, _)| *id != trailer.key))

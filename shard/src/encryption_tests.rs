@@ -1,10 +1,14 @@
+//! Tests the encryption of batches, and how partitions treat encrypted ones.
+
+use bytes::Bytes;
 use ringmain_wire::batch::{
-    BatchBuilder, Codec, ProduceLimits, check, check_produced, retain, stamp, stamp_append_time,
+    BatchBuilder, Codec, HEADER_BYTES, ProduceLimits, RecordReader, check, check_produced, retain, stamp,
+    stamp_append_time,
 };
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 
-use super::*;
+use crate::encryption::*;
 use crate::partition::with_records;
 
 const SECRET: &[u8] = b"4111 1111 1111 1111";
