@@ -18,8 +18,8 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use crate::admin::some_of;
 use crate::moved::Moved;
-use crate::namesakes;
 use crate::scope::{Scope, for_each_of, implies};
+use crate::{namesakes, wide_grants};
 
 pub(crate) const ACLS_PER_COMMAND: usize = 200;
 /// The number of ACLs that a dry run lists.
@@ -203,6 +203,10 @@ impl AclMemory {
             changes.add.retain(|acl| !acl.is_allowed);
             changes.remove.retain(|acl| acl.is_allowed);
         }
+        let limiting = mirrors.by_name.get(name).map_or_else(Vec::new, |mirror| {
+            let is_reversed = matches!(scope, Scope::Limited(limits) if limits.is_reversed);
+            wide_grants::keep_denials((catalog, mirror, is_reversed), (source, &wanted), &mut changes.remove)
+        });
         let login = mirrors.by_name.get(name).and_then(namesakes::login);
         // Whoever leaves a role loses its denials.
         let of_roles =
@@ -278,6 +282,10 @@ impl AclMemory {
             (
                 of_unknown,
                 "the source does not have these users, so their denials stay until you delete the users here, or remove the ACLs",
+            ),
+            (
+                limiting.iter().collect(),
+                "the source no longer has these denials, but they stay while a prefix or wildcard here grants their topics to further readers",
             ),
             (revoked, "the source no longer has these ACLs, but the mirror has not added them, so they stay"),
             (

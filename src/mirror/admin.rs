@@ -156,6 +156,7 @@ impl Service<'_> {
             promoted_access,
         } = request;
         let (before, start) = (self.mirror(&spec.name).unwrap_or_default().options, options.start);
+        let is_reversal = options.adopts_acls || options.suspended.is_some();
         let options = MirrorOptions {
             adopts_acls: options.adopts_acls || before.adopts_acls,
             is_on_origin: options.is_on_origin || before.is_on_origin,
@@ -163,6 +164,11 @@ impl Service<'_> {
             ..options
         };
         let mut mirror = Mirror { spec, options, ..Mirror::default() };
+        if before.suspended.is_some() && !is_reversal {
+            // New credentials or limits do not end a drill.
+            (mirror.spec.copies_access, mirror.options.users) = (false, None);
+            mirror.options.suspended = before.suspended;
+        }
         let (mut client, metadata) = self.connect(&mut mirror).await?;
         // A node that starts while the given brokers are down has to find the others.
         let given = &mut mirror.spec.source.brokers;

@@ -47,12 +47,48 @@ fn is_wide(acl: &Acl) -> bool {
     acl.is_prefix || acl.name == ANY
 }
 
+/// Returns all wide grants for reading that this cluster has.
+fn own_grants(catalog: &Catalog) -> Vec<Acl> {
+    let grants = catalog.permissions().iter().filter(|acl| acl.is_allowed && acl.is_for_reading());
+    grants.filter(|acl| is_wide(acl)).cloned().collect()
+}
+
 /// Returns the wide grants for reading that mirrors of other sources have copied.
 fn foreign_grants(catalog: &Catalog, mirror: &Mirror) -> Vec<Acl> {
     let mirrors = catalog.mirrors();
     let others = mirrors.by_name.values().filter(|it| !share_names(it, mirror) && !it.is_promoted);
     let grants = others.flat_map(|it| it.acls.keys()).filter(|acl| acl.is_allowed && acl.is_for_reading());
     grants.filter(|acl| is_wide(acl) && mirrors.copied_acls.contains(*acl)).cloned().collect()
+}
+
+/// Takes those denials out of `removals` without which such a grant would open records that were copied under them, and returns them.
+pub(crate) fn keep_denials(
+    (catalog, mirror, is_reversed): (&Catalog, &Mirror, bool),
+    (source, wanted): (&SortedSet<Acl>, &SortedSet<Acl>),
+    removals: &mut Vec<Acl>,
+) -> Vec<Acl> {
+    let is_denial = |acl: &Acl| !acl.is_allowed && acl.is_for_reading();
+    if !removals.iter().any(is_denial) || mirror.options.copies_all_acls {
+        return Vec::new();
+    }
+    let mut grants = if is_reversed { own_grants(catalog) } else { foreign_grants(catalog, mirror) };
+    grants.retain(|acl| !removals.contains(acl) && Some(&acl.principal) != login(mirror).as_ref());
+    let [source, wanted] = [source, wanted].map(|acls| Readers::of(acls.iter().cloned()));
+    let topics = catalog.topics_of_mirror(&mirror.spec.name);
+    let names = SortedSet::from_iter(topics.flat_map(|(it, _)| it.originals().chain([&*it.name])));
+    let is_of_user = |acl: &Acl| acl.principal.strip_prefix(USER).is_some_and(|user| user != ANY);
+    // Its holder may not read the topic at the source, and no other denial says so here.
+    let is_further = |acl: &Acl, name: &str| {
+        acl.is_for_topic(name)
+            && !source.allows(acl, name)
+            && wanted.applying(acl, name).all(|it| it.is_allowed)
+    };
+    let is_needed = |denial: &Acl, name: &str| {
+        let overlaps =
+            |grant: &&Acl| grant.principal == denial.principal || !is_of_user(grant) || !is_of_user(denial);
+        is_further(denial, name) && grants.iter().filter(overlaps).any(|grant| is_further(grant, name))
+    };
+    removals.extract_if(.., |acl| is_denial(acl) && names.iter().any(|name| is_needed(acl, name))).collect()
 }
 
 impl Service<'_> {
@@ -69,9 +105,7 @@ impl Service<'_> {
             && (is_drill
                 || spec.copies_access && options.limits_acls(&spec.topics) && self.is_reversed(mirror));
         let mut grants = if is_old_primary {
-            let catalog = self.host.catalog();
-            let own = catalog.permissions().iter().filter(|acl| acl.is_allowed && acl.is_for_reading());
-            own.filter(|acl| is_wide(acl)).cloned().collect()
+            own_grants(&self.host.catalog())
         } else if spec.copies_access && !options.copies_all_acls {
             foreign_grants(&self.host.catalog(), mirror)
         } else {

@@ -110,10 +110,11 @@ impl TokenRules {
 
     /// Returns the first of the user's claims that the token has, and its value.
     pub(super) fn find_user<'a>(&self, claims: &'a Value) -> Option<(&str, &'a str)> {
-        alternatives(&self.user_claim).find_map(|name| match select(claims, name)[..] {
-            [Value::String(user)] if !user.is_empty() => Some((name, user.as_str())),
-            _ => None,
-        })
+        let (name, values) = alternatives(&self.user_claim)
+            .map(|name| (name, select(claims, name)))
+            .find(|(_, values)| values.iter().any(|&it| !it.is_null() && it != ""))?;
+        // Under the next claim, the user would pass the deny ACLs for this one.
+        if let [Value::String(user)] = values[..] { Some((name, user)) } else { None }
     }
 
     pub(super) fn user<'a>(&self, claims: &'a Value) -> Result<&'a str, TokenError> {

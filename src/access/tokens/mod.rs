@@ -108,16 +108,20 @@ impl TokenError {
     /// Describes the error.
     pub const fn message(self) -> &'static str {
         match self {
-            Self::Malformed => "the token is not a signed JSON Web Token of at most 16 KiB",
+            Self::Malformed => {
+                "the token is not a signed JSON Web Token of at most 16 KiB and without critical extensions (crit)"
+            }
             Self::Algorithm => "the token is not signed with RS256, PS256 or ES256",
             Self::NoKeyId => "the token does not name its key (kid)",
             Self::UnknownKey => "the token's key (kid) is not among the provider's keys that this node has",
             Self::Signature => "the token's signature is wrong",
             Self::Issuer => "the token's issuer (iss) is not the broker's --oidc-issuer",
             Self::Audience => "the token's audience (aud) lacks the broker's --oidc-audience",
-            Self::NoExpiry => "the token has no expiry time (exp)",
+            Self::NoExpiry => "the token has no expiry time (exp) that is a number",
             Self::Expired => "the token has expired",
-            Self::NotYetValid => "the token is not valid yet (nbf); check the clocks",
+            Self::NotYetValid => {
+                "the token is not valid yet (nbf); check the clocks, and that the time is a number"
+            }
             Self::NoUser => "the token has no valid user name in the broker's --oidc-user-claim",
             Self::OtherUser => "the token is for another user than the client claims to be, or was before",
             Self::Nonce => "the token belongs to another login",

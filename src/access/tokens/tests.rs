@@ -233,6 +233,14 @@ fn an_address_names_a_user_if_it_is_verified_or_another_claim_has_it() {
 }
 
 #[test]
+fn only_a_missing_user_claim_is_replaced_by_the_next() {
+    let user =
+        |name| verify(json!({ "name": name }), |rules| "name,sub".clone_into(&mut rules.user_claim)).err();
+    let refused = Some(TokenError::NoUser);
+    assert_eq!([json!(null), json!(""), json!(["bob"]), json!(7)].map(user), [None, None, refused, refused]);
+}
+
+#[test]
 fn an_unverified_address_is_refused_as_the_subject_too() {
     let changes = json!({ "sub": "a@b", "email": "a@b", "email_verified": false });
     assert_eq!(verify(changes, |_| {}), Err(TokenError::UnverifiedEmail));

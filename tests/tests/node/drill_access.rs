@@ -135,6 +135,7 @@ fn the_revocations_of_both_clusters_outlast_a_drill_that_stopped_on_the_standby(
     east.run("user delete ann\nacl deny --user eve --operation read --topic orders");
     west.run("acl deny --user bob --operation read --topic orders");
     west.run(&format!("mirror reverse dr {}", route(&east, &west)));
+    east.run(&format!("{} --users * --throttle 50MB/s", mirror_as("root", &west)));
     east.run(&format!("mirror promote dr\nmirror reverse dr {}", route(&west, &east)));
     assert_eq!(readers(&east), [false; 3]);
     wait(|| readers(&west), |readers| *readers == [false; 3]);

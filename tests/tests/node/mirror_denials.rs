@@ -74,6 +74,22 @@ fn letters_from_a_topic_of_the_promoted_cluster_wait_while_a_wildcard_would_open
 }
 
 #[test]
+fn an_old_primary_keeps_a_lifted_denial_while_its_wildcard_would_open_the_topic() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run("acl allow --user * --operation read --topic *");
+    new.run(&format!("{} --topics payroll\nmirror promote m", mirror_of(&old)));
+    new.run("acl deny --user * --operation read --topic payroll");
+    let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
+    new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    new.run("acl remove --user * --operation read --topic payroll");
+    let copy_now = format!("{} --topics payroll", mirror_of(&new));
+    old.run(&copy_now);
+    assert_eq!(readers(&old, "payroll"), [""; 0]);
+    old.run(&format!("acl remove --user * --operation read --topic *\n{copy_now}"));
+    assert_eq!(readers(&old, "payroll"), ["cy"]);
+}
+
+#[test]
 fn the_wildcard_of_one_source_opens_no_letters_of_another() {
     let (first, second, node) = (Served::start(""), start(""), Served::start(""));
     first.run("acl allow --user bob --operation read --topic *");
