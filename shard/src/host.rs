@@ -1,8 +1,30 @@
 //! The only interface between a shard's logic and the executor of its effects.
 
 use crate::effect::Effects;
-use crate::event::Event;
+use crate::event::{ConnectionId, Event};
 use crate::time::{Mono, Now};
+
+/// Takes a few bytes at once, which saves the effect, the operation and the event of a send.
+pub trait Transport {
+    /// Sends what a connection takes without waiting, and returns how many bytes that is. The rest needs an
+    /// [`Effect::Send`](crate::effect::Effect::Send), which also reports errors. The connection must have no such send pending.
+    fn try_send(&mut self, connection: ConnectionId, bytes: &[u8]) -> usize;
+
+    /// Returns the time after those sends, if they take any.
+    fn now(&mut self) -> Option<Mono> {
+        None
+    }
+}
+
+/// A [`Transport`] that leaves every send to an effect.
+#[derive(Debug)]
+pub struct NoTransport;
+
+impl Transport for NoTransport {
+    fn try_send(&mut self, _: ConnectionId, _: &[u8]) -> usize {
+        0
+    }
+}
 
 /// The logic of one shard. The event loop drives it in production and the simulator in tests, and neither knows its internals.
 ///
@@ -21,6 +43,11 @@ pub trait Host {
     /// Emits latency-critical work, such as log writes and responses, before the rest of the iteration is processed. Calling this is
     /// optional, because [`finish_turn`](Self::finish_turn) emits everything that is left.
     fn poll_awaited(&mut self, _: Now, _: &mut Effects<Self::Mail>) {}
+
+    /// Like [`poll_awaited`](Self::poll_awaited), for an executor that can send at once.
+    fn poll_with_transport(&mut self, now: Now, _: &mut dyn Transport, effects: &mut Effects<Self::Mail>) {
+        self.poll_awaited(now, effects);
+    }
 
     /// Called after all pending events are handled. Emits batched work and acts on expired deadlines.
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Self::Mail>);

@@ -134,6 +134,7 @@ impl Incoming {
     }
 
     /// Returns the next receive: into a buffer of the event loop, or directly into the buffer of a large frame.
+    #[inline]
     pub(super) fn receive<M>(&mut self, connection: ConnectionId) -> Effect<M> {
         let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
         let into = rest.map(|frame_bytes| {

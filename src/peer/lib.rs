@@ -228,8 +228,8 @@ impl Links {
     /// Whether a connection belongs to these links.
     #[inline]
     pub fn has(&self, connection: ConnectionId) -> bool {
-        self.outgoing.contains_key(&connection)
-            || self.incoming.contains_key(&connection)
+        self.incoming.contains_key(&connection)
+            || self.outgoing.contains_key(&connection)
             || self.probes.has(connection)
     }
 
@@ -385,6 +385,7 @@ impl Links {
 
     /// Handles bytes received on one of these connections. The result holds the peer's frames, and must be passed to
     /// [`give_back`](Self::give_back) afterwards.
+    #[inline(always)]
     pub fn handle_received<'a, M>(
         &mut self,
         now: Mono,
@@ -392,12 +393,11 @@ impl Links {
         data: Received<'a>,
         effects: &mut Effects<M>,
     ) -> Option<Arrived<'a>> {
-        if let Some(&to) = self.outgoing.get(&connection) {
-            self.handle_response(now, to, connection, &data, effects);
-            return None;
-        }
         let Some(incoming) = self.incoming.get_mut(&connection) else {
-            self.handle_probe_received(now, connection, &data, effects);
+            match self.outgoing.get(&connection) {
+                Some(&to) => self.handle_response(now, to, connection, &data, effects),
+                None => self.handle_probe_received(now, connection, &data, effects),
+            }
             return None;
         };
         let Some(mut arrived) = incoming.handle_received(now, connection, data) else {

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::host::Transport;
 use ringmain_shard::time::Mono;
 
 use super::addresses::Source;
@@ -244,6 +245,15 @@ impl Link {
         let (segments, bytes) = self.queue.pop_send()?;
         self.sending = Some(Sending { bytes, until: now + SEND_TIMEOUT });
         Some((connection, segments))
+    }
+
+    /// Sends what the connection takes at once. Returns whether that was everything.
+    #[inline]
+    pub(super) fn try_send(&mut self, transport: &mut dyn Transport) -> bool {
+        if let (&State::Up { connection, .. }, None) = (&self.state, &self.sending) {
+            self.queue.try_send(|bytes| transport.try_send(connection, bytes));
+        }
+        self.queue.bytes() == 0
     }
 
     /// Completes the send in flight.

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 /// Pieces up to this size are copied.
 const COPIED_BYTES_MAX: usize = 2 << 10;
@@ -51,6 +51,16 @@ impl SendQueue {
     fn close_buffer(&mut self) {
         if !self.open.is_empty() {
             self.segments.push_back(self.open.split().freeze());
+        }
+    }
+
+    /// Offers `send` the bytes if they are all in the buffer, and drops as many as it returns.
+    #[inline]
+    pub(super) fn try_send(&mut self, send: impl FnOnce(&[u8]) -> usize) {
+        if self.bytes > 0 && self.segments.is_empty() {
+            let sent = send(&self.open);
+            self.bytes -= sent;
+            if self.bytes == 0 { self.open.clear() } else { self.open.advance(sent) }
         }
     }
 

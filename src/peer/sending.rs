@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::host::Transport;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::frame::Body;
 use ringmain_wire::peer::encode_head;
@@ -56,6 +57,12 @@ impl Links {
         link.queue.push_copy(head);
         payload.for_each(|piece| link.queue.push_copy(piece));
         true
+    }
+
+    /// Sends the small frames that their connections take at once. [`poll`](Self::poll) starts the other sends.
+    #[inline]
+    pub fn try_send(&mut self, transport: &mut dyn Transport) {
+        self.ready_links.retain(|to| self.links.get_mut(to).is_some_and(|link| !link.try_send(transport)));
     }
 
     /// Handles a completed send.

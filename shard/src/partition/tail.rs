@@ -63,7 +63,8 @@ impl Tail {
     }
 
     /// Returns the batches starting with the one that contains `offset`.
-    pub fn from(&self, offset: Offset) -> impl Iterator<Item = &TailBatch> {
+    #[inline]
+    pub fn from(&self, offset: Offset) -> impl Iterator<Item = &TailBatch> + Clone {
         self.batches.range(self.below(offset)..)
     }
 

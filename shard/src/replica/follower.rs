@@ -243,20 +243,45 @@ impl Follower {
         if entries.is_empty() && !self.is_new && !has_watermark && self.sent_log_start >= log_start {
             return None;
         }
+        let previous = self.next;
+        self.handle_update_sent(now, partition, (end, bytes), had_all);
+        Some(self.append(partition, previous, entries))
+    }
+
+    /// Returns whether it follows this leader, has been sent everything earlier, and may be sent more.
+    #[inline]
+    pub(super) fn needs_only_new_records(&self, id: PartitionId) -> bool {
+        self.has_been_sent_all()
+            && self.matched.is_some()
+            && !self.replaces
+            && self.requested != ProbeState::Soon
+            && !self.is_window_full(id, UNACKED_BYTES_MAX)
+    }
+
+    /// Records that it was sent the leader's offsets, and the entries up to `end`.
+    #[inline]
+    pub(super) fn handle_update_sent(
+        &mut self,
+        now: Mono,
+        partition: &Partition,
+        (end, bytes): (Position, usize),
+        had_all: bool,
+    ) {
         if self.pending.is_empty() {
             self.responded = now;
             if had_all && self.matched == Some(self.next.offset) {
                 self.pace.handle_caught_up(now);
             }
         }
-        (self.sent_high_watermark, self.sent_log_start) = (high_watermark, log_start);
+        (self.sent_high_watermark, self.sent_log_start) = (partition.high_watermark(), partition.log_start());
         self.is_new = false;
         let previous = core::mem::replace(&mut self.next, end);
-        if !entries.is_empty() {
+        if previous != end {
             self.pending.push_back(Sent { previous, end, bytes });
             self.unacked_bytes += bytes;
         }
-        Some(self.append(partition, previous, entries))
+        // Later records wait for an acknowledgement.
+        self.was_sent_all &= !self.is_window_full(partition.id(), UNACKED_BYTES_MAX);
     }
 
     /// Builds an append with the entries after `previous` and the leader's current offsets.

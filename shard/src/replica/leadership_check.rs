@@ -161,7 +161,7 @@ mod tests {
         /// Returns the round of the last append that the leader sends at `now`.
         fn requests(&mut self, now: Mono) -> Option<u32> {
             let Self(store, replicas) = self;
-            replicas.send_to_followers::<()>(now, store, &mut Vec::new());
+            replicas.send_to_followers::<()>(now, store, &mut (), &mut Vec::new());
             let sent = core::iter::from_fn(|| replicas.poll_message(store));
             let round = |body| if let Body::Append(append) = body { Some(append.round) } else { None };
             sent.filter_map(|(_, message)| round(message.body)).last()

@@ -21,6 +21,7 @@ use super::loss::has_undurable_recovery_epoch;
 use super::message::{AppendResult, Message};
 use super::position::Position;
 use super::replica_state::Role;
+use super::stream::AppendStream;
 
 /// A leader's view of the other replicas.
 #[derive(Debug)]
@@ -246,7 +247,38 @@ impl Replicas {
         }
     }
 
+    /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
+    /// log. Returns whether there may be messages to send, or congestion to end.
+    pub fn send_to_followers<M>(
+        &mut self,
+        now: Mono,
+        store: &mut Store,
+        stream: &mut impl AppendStream,
+        effects: &mut Effects<M>,
+    ) -> bool {
+        while let Some(id) = store.poll_frozen() {
+            let leader = self.local_replicas.get_mut(&id).filter(|it| matches!(it.role, Role::Leader(_)));
+            let Some(leader) = leader else { continue };
+            let is_reachable = |node| self.liveness.keys().any(|peer| peer.node == node);
+            // The stream must not overtake a message.
+            let partition = store.partition(id).filter(|_| !self.outbox.has_messages());
+            let is_sent = partition.is_some_and(|it| leader.stream(now, it, is_reachable, stream));
+            if is_sent { &mut self.open } else { &mut self.due }.insert(id);
+        }
+        self.handle_store(now, store, effects);
+        while let Some(id) = self.due.pop_first() {
+            self.send_appends(now, id, store, effects);
+        }
+        // Catch-up reads come after all new records.
+        while let Some(id) = self.catching_up.next_turn(now) {
+            self.send_appends(now, id, store, effects);
+        }
+        self.catching_up.finish_turn(store);
+        self.outbox.has_messages() || !self.congested.is_empty()
+    }
+
     /// Sends followers what they lack.
+    #[inline(never)]
     pub(super) fn send_appends<M>(
         &mut self,
         now: Mono,

@@ -25,7 +25,7 @@
 //! | If most voters are permanently lost, a replica continues only if all survivors vote for it. | `inherit`, `is_election_quorum` |
 //! | It does so in a new range of a million epochs, in which no replica stands that has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
-//! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `election`, `leading`, `follower`,
+//! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `election`, `leading`, `follower`, `stream`,
 //! `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
 //! `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`, `leadership_check`.
 
@@ -35,6 +35,7 @@ pub mod message;
 pub mod moves;
 pub mod position;
 pub mod status;
+pub mod stream;
 
 mod backpressure;
 mod balance;
@@ -370,7 +371,7 @@ impl Replicas {
         }
     }
 
-    /// Reacts to progress in the store, such as a higher durable position or submitted batches. Call this after every change to the store.
+    /// Reacts to progress in the store, such as a higher durable position. Call this after every change to the store.
     #[inline(always)]
     pub fn handle_store<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
         while let Some(id) = store.poll_advanced() {
@@ -388,12 +389,6 @@ impl Replicas {
         }
         while let Some(id) = store.poll_damaged() {
             self.handle_damage(id);
-        }
-        while let Some(id) = store.poll_frozen() {
-            // Only a leader has followers to send to.
-            if self.is_leader(id) {
-                self.due.insert(id);
-            }
         }
         while let Some(message) = self.outbox.poll_own(store.durable_upto()) {
             let Message { partition: id, epoch, from, body } = message;
@@ -460,21 +455,6 @@ impl Replicas {
         self.check_membership_changes(now, store);
         self.check_pending_deletions(now, store);
         self.sample_follower_progress(now, store);
-    }
-
-    /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
-    /// log. Returns whether there may be messages to send, or congestion to end.
-    pub fn send_to_followers<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) -> bool {
-        self.handle_store(now, store, effects);
-        while let Some(id) = self.due.pop_first() {
-            self.send_appends(now, id, store, effects);
-        }
-        // Catch-up reads come after all new records.
-        while let Some(id) = self.catching_up.next_turn(now) {
-            self.send_appends(now, id, store, effects);
-        }
-        self.catching_up.finish_turn(store);
-        self.outbox.has_messages() || !self.congested.is_empty()
     }
 
     /// Returns when [`poll_timers`](Self::poll_timers) must be called next if no event arrives first.

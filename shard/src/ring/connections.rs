@@ -33,7 +33,7 @@ pub(super) enum ConnectionClass {
 /// A connection and its in-flight operations.
 #[derive(Debug)]
 pub(super) struct Connection {
-    socket: OwnedFd,
+    pub(super) socket: OwnedFd,
     class: ConnectionClass,
     pub(super) phase: Phase,
     pub(super) receive: Receive,
@@ -211,7 +211,7 @@ impl Connections {
     }
 
     /// Shuts down the lingering connections whose peers have not read in time.
-    #[inline]
+    #[inline(always)]
     pub(super) fn close_lingering(&mut self, now: Mono) {
         while self.deadline().is_some_and(|time| time <= now) {
             let (_, id) = self.lingering.pop_front().expect("it has a deadline");

@@ -9,6 +9,7 @@ use ringmain_wire::ids::ShardId;
 use super::computations::Computations;
 use super::connections::Connections;
 use super::dials::Dials;
+use super::direct_sends::{DIRECT_SENDS_MAX, DirectSends};
 use super::doorbell::Doorbell;
 use super::engine::Engine;
 use super::error::RingError;
@@ -18,7 +19,7 @@ use super::resolver::Resolver;
 use super::sockets::Listeners;
 use super::{Ended, RingConfig, clock};
 use crate::background::Background;
-use crate::effect::{Effects, StopReason};
+use crate::effect::{Effect, Effects, StopReason};
 use crate::event::Event;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
@@ -158,7 +159,12 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     fn submit_urgent_work(&mut self) -> Result<(), RingError> {
         self.update_clock();
         for _ in 0..URGENT_SUBMITS_MAX {
-            self.host.poll_awaited(self.now, &mut self.effects);
+            // Nothing is sent after a stop.
+            let stops =
+                self.stopping.is_some() || self.effects.iter().any(|it| matches!(it, Effect::Stop { .. }));
+            let left = if stops { 0 } else { DIRECT_SENDS_MAX };
+            let transport = &mut DirectSends { connections: &mut self.connections, left };
+            self.host.poll_with_transport(self.now, transport, &mut self.effects);
             self.start_effects();
             self.send_wakes();
             let was_submitted = self.stopping.is_none() && self.engine.submit_awaited()?;
@@ -275,6 +281,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     }
 
     /// Returns whether the next iteration has anything to handle.
+    #[inline(always)]
     fn has_work(&mut self) -> bool {
         self.connections.any_closed() || self.mailbox.has_mail() || self.engine.has_completions()
     }

@@ -16,6 +16,7 @@ mod connections;
 mod dialling;
 mod dials;
 mod direct_io;
+mod direct_sends;
 mod doorbell;
 mod draining;
 mod driver;

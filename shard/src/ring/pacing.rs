@@ -13,7 +13,7 @@ pub(super) const CHUNK_BYTES: usize = 128 * 1024;
 /// Bytes that large chunks may transfer before the event loop checks for other work.
 pub(super) const ITERATION_BYTES: usize = 512 * 1024;
 /// Chunks up to this size are not counted.
-const SMALL_BYTES: usize = 16 * 1024;
+pub(super) const SMALL_BYTES: usize = 16 * 1024;
 
 const _: () = assert!(CHUNK_BYTES < ITERATION_BYTES, "several connections get on in a turn");
 

@@ -38,6 +38,7 @@ impl<S: Copy> Slots<S> {
     }
 
     /// Reserves a slot for an in-flight operation that is held elsewhere until [`put`](Self::put).
+    #[inline(always)]
     pub(super) fn reserve(&mut self, engine_state: S) -> OperationId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot { generation: 0, operation: None, engine_state });

@@ -118,6 +118,9 @@ impl Pending {
     /// Sets `now` as the queueing time of the entries added since the last call.
     #[inline]
     pub(super) fn handle_time(&mut self, now: Mono) {
+        if self.untimed == 0 {
+            return;
+        }
         let entries = self.groups.iter_mut().rev().flat_map(|group| group.entries.iter_mut().rev());
         for entry in entries.take(core::mem::take(&mut self.untimed)) {
             entry.since = now;

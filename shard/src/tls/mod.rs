@@ -37,7 +37,7 @@ use rustls::{ClientConfig, Error, ServerConfig};
 use crate::computation::ComputationToken;
 use crate::effect::{DialToken, Effect, Effects};
 use crate::event::{ConnectionId, DialError, Event, Listener, Received};
-use crate::host::Host;
+use crate::host::{Host, NoTransport, Transport};
 use crate::time::{Mono, Now};
 use failures::{Failures, Problem};
 pub use memory::TlsMemory;
@@ -322,6 +322,22 @@ impl<H: Host> TlsHost<H> {
     }
 }
 
+/// Sends only on the connections that have no TLS.
+struct PlainTransport<'a> {
+    table: &'a Table<Entry>,
+    inner: &'a mut dyn Transport,
+}
+
+impl Transport for PlainTransport<'_> {
+    fn try_send(&mut self, connection: ConnectionId, bytes: &[u8]) -> usize {
+        if self.table.has(connection) { 0 } else { self.inner.try_send(connection, bytes) }
+    }
+
+    fn now(&mut self) -> Option<Mono> {
+        self.inner.now()
+    }
+}
+
 impl<H: Host> Host for TlsHost<H> {
     type Mail = H::Mail;
 
@@ -359,8 +375,12 @@ impl<H: Host> Host for TlsHost<H> {
     }
 
     fn poll_awaited(&mut self, now: Now, effects: &mut Effects<H::Mail>) {
+        self.poll_with_transport(now, &mut NoTransport, effects);
+    }
+
+    fn poll_with_transport(&mut self, now: Now, inner: &mut dyn Transport, effects: &mut Effects<H::Mail>) {
         let before = effects.len();
-        self.inner.poll_awaited(now, effects);
+        self.inner.poll_with_transport(now, &mut PlainTransport { table: &self.table, inner }, effects);
         self.translate(now, before, effects);
     }
 

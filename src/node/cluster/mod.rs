@@ -58,6 +58,7 @@ use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, encode
 use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
+use ringmain_shard::host::Transport;
 use ringmain_shard::replica::drain::{handle_drained, is_drained};
 use ringmain_shard::replica::{HEARTBEAT_EVERY, Replicas};
 use ringmain_shard::time::earliest;
@@ -82,6 +83,7 @@ pub(crate) use leaders::Leaders;
 pub(crate) use loss::Acceptance;
 use remote::RemoteRequests;
 pub(crate) use remote_reads::RemoteReads;
+use replication::LinkStream;
 use watermarks::Watermarks;
 
 /// The cluster state of one shard.
@@ -376,14 +378,26 @@ impl ShardHost {
 impl ShardState {
     /// Acts on the log's progress: leaders commit and send what is being written, and followers report. The sends take longer than the
     /// local disk operations, which are the effects from index `start` on, so they go ahead of those.
-    pub(crate) fn feed_replicas(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
-        let Some(cluster) = &mut self.cluster else { return };
+    pub(crate) fn feed_replicas(
+        &mut self,
+        start: usize,
+        now: Mono,
+        transport: &mut dyn Transport,
+        effects: &mut Effects<Mail>,
+    ) {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         cluster.now = now;
-        if cluster.replicas.send_to_followers(now, &mut self.store, effects) || cluster.has_backlog() {
+        let is_open = !cluster.is_given_up && !cluster.has_backlog();
+        let stream = &mut LinkStream { links, past: &cluster.past, is_open };
+        if cluster.replicas.send_to_followers(now, &mut self.store, stream, effects) || cluster.has_backlog()
+        {
             self.send_replication_messages();
         }
         let disk = effects.len() - start;
-        self.links.iter_mut().for_each(|links| links.poll(now, effects));
+        if let Some(links) = &mut self.links {
+            links.try_send(transport);
+            links.poll(now, effects);
+        }
         if effects.len() - start > disk {
             effects[start..].rotate_left(disk);
         }

@@ -1,17 +1,21 @@
 //! Passes replication messages between the local replicas and the links to other nodes.
 
-use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX};
+use bytes::Bytes;
+use ringmain_metadata::placement;
+use ringmain_peer::{Kind, Links, Peer, PeerFrame, QUEUE_BYTES_MAX};
 use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::message::{AppendResult, Body, Message};
+use ringmain_shard::replica::stream::AppendStream;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::PartitionId;
+use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::peer::Replication;
+use ringmain_wire::peer::{AppendHeader, Replication};
 use tracing::warn;
 
 use super::backlog::Backlog;
-use super::replication_frames::{FRAME_MESSAGES_MAX, fixed_message, message_of, send_fixed};
+use super::disk_rollback::RollbackDetector;
+use super::replication_frames::{FRAME_MESSAGES_MAX, fixed_message, message_of, send_append, send_fixed};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -25,6 +29,30 @@ const _: () = assert!(
     FRAME_BYTES_MAX_DEFAULT as usize + RESERVED_QUEUE_BYTES < QUEUE_BYTES_MAX,
     "one batch always fits"
 );
+
+/// Writes the appends of local leaders straight into the buffers of the links.
+pub(super) struct LinkStream<'a> {
+    pub(super) links: &'a mut Links,
+    pub(super) past: &'a RollbackDetector,
+    /// This shard replicates, and has no backlog.
+    pub(super) is_open: bool,
+}
+
+impl AppendStream for LinkStream<'_> {
+    #[inline]
+    fn try_append<'a>(
+        &mut self,
+        node: NodeId,
+        header: &AppendHeader,
+        bytes: usize,
+        batches: impl Iterator<Item = &'a Bytes>,
+    ) -> bool {
+        let Some(shards) = self.links.shards(node).filter(|_| self.is_open) else { return false };
+        let to = Peer { node, shard: placement::owner(header.previous.partition, shards) };
+        self.past.has_report_from(node, self.links)
+            && send_append(self.links, to, header, (bytes, batches), RESERVED_QUEUE_BYTES)
+    }
+}
 
 impl ShardHost {
     /// Handles a frame of replication messages from another node.

@@ -38,23 +38,40 @@ pub(super) fn send_fixed(links: &mut Links, to: Peer, message: &Message, reserve
         round,
         position: wire(position),
     };
-    let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
-    let (head, entries) = match *body {
-        _ if links.version(to.node) < Kind::Append.since() => return false,
+    match *body {
         Body::Append(Append { round, previous, ref entries, high_watermark, log_start, forgotten_upto }) => {
             let bytes = entries.iter().try_fold(0, |bytes, entry| Some(bytes + batch_of(entry)?.len()));
-            let Some(bytes @ ..=FIXED_PAYLOAD_BYTES_MAX) = bytes else { return false };
             let header =
                 AppendHeader { previous: at(round, previous), high_watermark, log_start, forgotten_upto };
-            (encode_fixed_head(buffer, Kind::Append, &header, bytes as u32), &entries[..])
+            let batches = entries.iter().filter_map(batch_of);
+            bytes.is_some_and(|bytes| send_append(links, to, &header, (bytes, batches), reserved))
         }
-        Body::Appended { round, response: AppendResult::Durable(position) } => {
-            (encode_fixed_head(buffer, Kind::Durable, &at(round, position), 0), &[][..])
+        Body::Appended { round, response: AppendResult::Durable(position) }
+            if links.version(to.node) >= Kind::Durable.since() =>
+        {
+            let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
+            let head = encode_fixed_head(buffer, Kind::Durable, &at(round, position), 0);
+            links.send_small(to, head, core::iter::empty(), reserved + head.len())
         }
-        _ => return false,
-    };
-    let room = reserved + FIXED_HEAD_BYTES_MAX + FIXED_PAYLOAD_BYTES_MAX;
-    links.send_small(to, head, entries.iter().filter_map(batch_of), room)
+        _ => false,
+    }
+}
+
+/// Like [`send_fixed`], for an append of `batches` that have this many `bytes`.
+#[inline]
+pub(super) fn send_append<'a>(
+    links: &mut Links,
+    to: Peer,
+    header: &AppendHeader,
+    (bytes, batches): (usize, impl Iterator<Item = &'a Bytes>),
+    reserved: usize,
+) -> bool {
+    if bytes > FIXED_PAYLOAD_BYTES_MAX || links.version(to.node) < Kind::Append.since() {
+        return false;
+    }
+    let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
+    let head = encode_fixed_head(buffer, Kind::Append, header, bytes as u32);
+    links.send_small(to, head, batches, reserved + head.len() + bytes)
 }
 
 /// Returns the message in a fixed frame, unless that is malformed.

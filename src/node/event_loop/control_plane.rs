@@ -5,6 +5,7 @@ use ringmain_metadata::health::full_disk_message;
 use ringmain_peer::Links;
 use ringmain_service::shard::ShardPort;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::host::NoTransport;
 use ringmain_shard::time::{Mono, Now, earliest};
 use ringmain_wire::ids::PartitionId;
 
@@ -75,7 +76,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
         host.state.store.finish_turn(now, effects);
     }
     // Reads for lagging replicas are issued after the log's own write.
-    host.state.feed_replicas(before_writes, now.mono, effects);
+    host.state.feed_replicas(before_writes, now.mono, &mut NoTransport, effects);
     host.state.send_heartbeat(now.mono);
     host.check_cluster_health(now);
     host.clients.disconnect_slow_senders(now.mono, effects);

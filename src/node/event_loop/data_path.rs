@@ -2,6 +2,7 @@
 
 use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::host::{NoTransport, Transport};
 use ringmain_shard::time::{Now, earliest};
 
 use super::control_plane;
@@ -10,7 +11,12 @@ use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
 /// Starts the writes and sends that the events so far have made possible.
-pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+pub(super) fn poll(
+    host: &mut ShardHost,
+    now: Now,
+    transport: &mut dyn Transport,
+    effects: &mut Effects<Mail>,
+) {
     let ShardHost { state, stages, clients, .. } = host;
     stages.handle_time(now.mono);
     if state.cluster.as_ref().is_some_and(|cluster| !cluster.has_started) {
@@ -28,10 +34,11 @@ pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
             if state.frozen_until().is_none() {
                 state.store.start_groups_early(now, effects);
             }
-            state.feed_replicas(before_writes, now.mono, effects);
+            state.feed_replicas(before_writes, now.mono, transport, effects);
             host.handle_store(now.mono, effects);
         }
     }
+    host.clients.try_send(now.mono, transport, &mut host.stages);
     host.clients.poll_touched(now.mono, effects);
     host.poll_links(now.mono, effects);
     host.peers.poll_outboxes(effects);
@@ -44,8 +51,7 @@ pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects
     if !host.clients.turns.control.may_skip() {
         return false;
     }
-    poll(host, now, effects);
-
+    poll(host, now, &mut NoTransport, effects);
     if !host.clients.turns.control.may_skip() || control_plane::is_waiting(host, now.mono) {
         return false;
     }

@@ -15,7 +15,7 @@ use ringmain_metadata::controller;
 use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{Event, Listener, Received};
-use ringmain_shard::host::Host;
+use ringmain_shard::host::{Host, NoTransport, Transport};
 use ringmain_shard::store::is_log_write;
 use ringmain_shard::time::{Mono, Now, earliest};
 use ringmain_wire::ids::ShardId;
@@ -100,7 +100,11 @@ impl Host for ShardHost {
     }
 
     fn poll_awaited(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        data_path::poll(self, now, effects);
+        data_path::poll(self, now, &mut NoTransport, effects);
+    }
+
+    fn poll_with_transport(&mut self, now: Now, transport: &mut dyn Transport, effects: &mut Effects<Mail>) {
+        data_path::poll(self, now, transport, effects);
     }
 
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {

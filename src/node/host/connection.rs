@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::host::Transport;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
 
@@ -385,6 +386,37 @@ impl Connection {
     pub fn unsent_responses(&mut self) -> impl Iterator<Item = Segment> {
         self.ready_bytes = 0;
         self.responses.drain(..).filter_map(|slot| slot.response).flat_map(EncodedResponse::into_segments)
+    }
+
+    /// Sends the response to a produce request at once, if it is the only one ready. Returns the request's timings if all of it is sent.
+    #[inline]
+    pub(crate) fn try_send(
+        &mut self,
+        now: Mono,
+        transport: &mut dyn Transport,
+        traffic: &mut TrafficCounters,
+    ) -> Option<ProduceTimes> {
+        let ResponseSlot { request, response } = self.responses.front_mut()?;
+        let Some(EncodedResponse::Made(Segment { bytes, owner: None, times: Some(times) })) = response else {
+            return None;
+        };
+        // It is the event of a send that resumes the requests which wait for credit.
+        let needs_event = !self.received.is_empty();
+        if bytes.len() < self.ready_bytes || self.sending.is_some() || self.close_requested || needs_event {
+            return None;
+        }
+        let (sent, times) = (transport.try_send(self.client.connection, bytes), *times);
+        self.ready_bytes -= sent;
+        if sent < bytes.len() {
+            bytes.advance(sent);
+            return None;
+        }
+        if let Some((api, arrived)) = *request {
+            traffic.handle_response(now, api, arrived);
+        }
+        self.responses.pop_front();
+        self.first_position += 1;
+        Some(times)
     }
 
     /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or

@@ -137,3 +137,31 @@ fn response_counts_as_unread_after_a_while() {
     assert!(!connection.is_untaken(Mono(0) + Duration::from_secs(59)), "a large one takes longer");
     assert!(connection.is_untaken(Mono(0) + Duration::from_secs(60)));
 }
+
+/// Takes this many bytes of each send.
+struct Taking(usize);
+
+impl Transport for Taking {
+    fn try_send(&mut self, _: ConnectionId, bytes: &[u8]) -> usize {
+        self.0.min(bytes.len())
+    }
+}
+
+#[test]
+fn what_a_direct_send_leaves_is_sent_before_any_later_response() {
+    let (mut connection, traffic) = (connection(0), &mut TrafficCounters::default());
+    let times = Some(ProduceTimes { arrived: Mono(0), settled: Mono(0) });
+    let mut respond = |text: &'static str, taken| {
+        let (key, mut effects) = (connection.reserve_response(), Effects::<()>::new());
+        connection.respond(key, EncodedResponse::Made(Segment { bytes: text.into(), owner: None, times }));
+        let is_sent = connection.try_send(Mono(0), &mut Taking(taken), traffic).is_some();
+        connection.poll_send(Mono(0), traffic, &mut effects);
+        let rest =
+            if let Some(Effect::Send { segments, .. }) = effects.pop() { segments } else { Vec::new() };
+        (is_sent, rest.concat())
+    };
+    assert_eq!(respond("first", 5), (true, Vec::new()));
+    assert_eq!(respond("second", 2), (false, b"cond".to_vec()));
+    assert_eq!(respond("third", 5), (false, Vec::new()));
+    assert_eq!(connection.ready_bytes, 5);
+}

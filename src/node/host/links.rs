@@ -93,7 +93,7 @@ impl ShardHost {
     }
 
     /// Handles an event that [concerns](Links::concern) the links.
-    #[inline(never)]
+    #[inline(always)]
     pub(crate) fn handle_link(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
         let Some(links) = &mut self.state.links else { return };
         let Now { mono, .. } = now;

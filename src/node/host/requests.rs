@@ -250,6 +250,7 @@ impl Requests {
     }
 
     /// Registers a pending request and returns its number.
+    #[inline(always)]
     pub(crate) fn insert(&mut self, waiting: Waiting) -> RequestNumber {
         let number = self.next;
         self.next += 1;
@@ -268,6 +269,7 @@ impl Requests {
     }
 
     /// Reinserts a request under its previous number.
+    #[inline(always)]
     pub(crate) fn put_back(&mut self, number: RequestNumber, waiting: Waiting) {
         if let Some(share) = waiting.share() {
             self.sub_fetches.insert(share, number);
@@ -276,6 +278,7 @@ impl Requests {
     }
 
     /// Removes a pending request.
+    #[inline(always)]
     pub(crate) fn remove(&mut self, number: RequestNumber) -> Option<Waiting> {
         let waiting = self.waiting.remove(&number)?;
         if let Some(share) = waiting.share() {

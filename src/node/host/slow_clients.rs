@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use ringmain_scheduling::stages::Stages;
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::host::Transport;
 use ringmain_shard::time::Mono;
 
 use super::mail::Mail;
@@ -51,6 +53,19 @@ impl Clients {
     pub(crate) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if !self.touched.is_empty() || !self.frame_memory_budget.has_no_waiters() {
             self.poll_connections(now, effects);
+        }
+    }
+
+    /// Sends the responses to producers that their connections take at once.
+    #[inline]
+    pub(crate) fn try_send(&mut self, now: Mono, transport: &mut dyn Transport, stages: &mut Stages) {
+        for id in &self.touched {
+            let connection = self.connections.get_mut(id);
+            if let Some(times) =
+                connection.and_then(|it| it.try_send(now, transport, &mut self.turns.traffic))
+            {
+                stages.handle_replied(transport.now().unwrap_or(now), times);
+            }
         }
     }
 

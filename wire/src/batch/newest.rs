@@ -1,6 +1,7 @@
 //! Determines the newest record timestamp of a stored batch, regardless of its header.
 
-use super::{BatchHeader, Codec, RecordCheck, TimestampType};
+use super::varint::{read_i32, read_i64};
+use super::{BatchHeader, Codec, HEADER_BYTES, RecordCheck, TimestampType};
 
 impl BatchHeader {
     /// Returns whether the maximum timestamp is unset (-1 or 0), as some producers leave it. Brokers correct that before they accept a
@@ -22,9 +23,25 @@ impl BatchHeader {
         if is_reported || !is_plain && !self.lacks_max_timestamp() {
             return self;
         }
+        let is_stated =
+            |delta: i64| self.base_timestamp.get().checked_add(delta) == Some(self.max_timestamp.get());
+        if is_plain && newest_delta(batch).is_some_and(is_stated) {
+            return self;
+        }
         let newest = RecordCheck::default().check(batch, decompressed_bytes_max, |_| {});
         newest.map_or(self, |max_timestamp| Self { max_timestamp, ..self })
     }
+}
+
+/// Returns the highest timestamp delta in an uncompressed batch, without reading the other fields of its records.
+fn newest_delta(batch: &[u8]) -> Option<i64> {
+    let (mut rest, mut newest) = (batch.get(HEADER_BYTES..)?, None);
+    while !rest.is_empty() {
+        let length = usize::try_from(read_i32(&mut rest).ok()?).ok()?;
+        let (_attributes, mut fields) = rest.split_off(..length)?.split_first()?;
+        newest = newest.max(Some(read_i64(&mut fields).ok()?));
+    }
+    newest
 }
 
 #[cfg(test)]

@@ -424,6 +424,9 @@ impl<K: Ord, V> SortedMap<K, V> {
             self.len += 1;
             return None;
         }
+        if let Some((_, last)) = self.last.last_mut().filter(|(last, _)| *last == key) {
+            return Some(mem::replace(last, value));
+        }
         match self.find(&key) {
             Ok(position) => return Some(mem::replace(&mut self.at(position).1, value)),
             Err(position) => self.insert_at(position, (key, value)),

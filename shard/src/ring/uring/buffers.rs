@@ -64,6 +64,7 @@ impl ReceiveBuffers {
     }
 
     /// Returns the first `length` bytes of a buffer that a completion named.
+    #[inline]
     pub(super) fn lent(&self, buffer: u16, length: usize) -> &[u8] {
         assert!(length <= self.buffer_bytes as usize, "the kernel fills at most a whole buffer");
         let start = self.buffer(buffer);
@@ -73,6 +74,7 @@ impl ReceiveBuffers {
     }
 
     /// Lets the kernel pick `buffer` again.
+    #[inline]
     pub(super) fn give_back(&mut self, buffer: u16) {
         let start = self.buffer(buffer);
         let index = usize::from(self.tail & (self.count - 1));
@@ -95,6 +97,7 @@ impl ReceiveBuffers {
     }
 
     /// Returns the start address of `buffer`.
+    #[inline]
     fn buffer(&self, buffer: u16) -> *mut u8 {
         assert!(buffer < self.count, "the kernel names a buffer that it was given");
         let offset = descriptors_bytes(self.count) + usize::from(buffer) * self.buffer_bytes as usize;

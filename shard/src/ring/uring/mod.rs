@@ -168,6 +168,7 @@ impl Engine for Uring {
         self.buffers.lent(buffer, length)
     }
 
+    #[inline]
     fn give_back(&mut self, buffer: u16) {
         self.buffers.give_back(buffer);
     }

@@ -173,7 +173,7 @@ impl Cluster {
             assert!(member.replicas.waits_for(read.ticket));
             member.replicas.handle_read(now.mono, read, &member.store);
         }
-        member.replicas.send_to_followers(now.mono, &mut member.store, &mut effects);
+        member.replicas.send_to_followers(now.mono, &mut member.store, &mut (), &mut effects);
         while let Some((to, message)) = member.replicas.poll_message(&member.store) {
             self.under_way.push((node, to.get() as usize, message));
         }

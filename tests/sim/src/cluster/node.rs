@@ -90,7 +90,7 @@ pub(super) struct Shard {
     pub(super) files: BTreeMap<FileId, Inode>,
     pub(super) compaction: Option<Compaction>,
     /// The wire and wire end of each connection.
-    connections: BTreeMap<ConnectionId, (u64, usize)>,
+    pub(super) connections: BTreeMap<ConnectionId, (u64, usize)>,
     named: u32,
     turn: Option<(u64, u64)>,
     turns: u64,
@@ -405,8 +405,7 @@ impl World {
                 turning.host.handle(now, Event::Mail { from: ShardId(from as u16), mail }, &mut effects);
             }
         }
-        turning.host.poll_awaited(now, &mut effects);
-        turning.host.finish_turn(now, &mut effects);
+        self.finish_turn((node, shard_index), now, ticket, &mut effects);
         self.note("turn", [node as u64 + 1, u64::from(shard), effects.len() as u64]);
         self.watch_tier(node, shard_index)?;
         self.watch(node, shard_index)?;

@@ -1,17 +1,21 @@
 //! Simulates connections. Bytes arrive delayed and in order, or not at all.
 
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use ringmain_client::core::ConnectionId as ClientConnection;
+use ringmain_node::host::mail::Mail;
 use ringmain_peer::Kind;
-use ringmain_shard::effect::DialToken;
+use ringmain_shard::effect::{DialToken, Effect, Effects};
 use ringmain_shard::event::{ConnectionId, DialError, Ends};
+use ringmain_shard::host::{Host, Transport};
+use ringmain_shard::time::Now;
 use ringmain_wire::native::frame::FrameHeader;
 
 use super::arrival::Arrival;
 use super::joining::APPLICANTS;
+use super::node::Shard;
 use super::{NODES_MAX, QUIET, SimEvent, World};
 use crate::{MICROSECOND, MILLISECOND, SECOND};
 
@@ -228,6 +232,48 @@ impl World {
     }
 }
 
+/// Takes bytes for the connections that have none in flight.
+struct DirectSends<'a> {
+    wires: &'a BTreeMap<u64, Wire>,
+    connections: &'a BTreeMap<ConnectionId, (u64, usize)>,
+    bytes_max: usize,
+    sent: Vec<((u64, usize), Bytes)>,
+}
+
+impl Transport for DirectSends<'_> {
+    fn try_send(&mut self, connection: ConnectionId, bytes: &[u8]) -> usize {
+        let (wire, end) = self.connections[&connection];
+        let is_free = self.wires.get(&wire).is_some_and(|it| {
+            let sender = &it.ends[end];
+            sender.phase == Phase::Open && sender.sending.is_none() && it.flying[1 - end].is_empty()
+        });
+        let count = if is_free { bytes.len().min(self.bytes_max) } else { 0 };
+        self.sent.extend((count > 0).then(|| ((wire, end), Bytes::copy_from_slice(&bytes[..count]))));
+        count
+    }
+}
+
+impl World {
+    /// Ends a shard's iteration. Its number decides whether direct sends take nothing, a part or everything.
+    pub(super) fn finish_turn(
+        &mut self,
+        (node, shard): (usize, usize),
+        now: Now,
+        number: u64,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Shard { host, connections, .. } = &mut self.nodes[node].shards[shard];
+        let stops = effects.iter().any(|effect| matches!(effect, Effect::Stop { .. }));
+        let bytes_max = if stops { 0 } else { [0, usize::MAX, 0, 30, usize::MAX][number as usize % 5] };
+        let mut transport = DirectSends { wires: &self.wires, connections, bytes_max, sent: Vec::new() };
+        host.poll_with_transport(now, &mut transport, effects);
+        host.finish_turn(now, effects);
+        for ((wire, end), bytes) in transport.sent {
+            self.post(wire, 1 - end, Some(bytes));
+        }
+    }
+}
+
 // Transfer between the two ends.
 impl World {
     fn post(&mut self, wire: u64, to: usize, parcel: Option<Bytes>) {
@@ -272,7 +318,8 @@ impl World {
                 } else {
                     arrived.extend_from_slice(&bytes);
                 }
-                if !found.ends[1 - to].is_torn {
+                // Direct sends may precede that of an effect.
+                if !found.ends[1 - to].is_torn && found.flying[to].iter().all(Option::is_none) {
                     self.sent(wire, 1 - to);
                 }
                 self.deliver(wire, to);
