@@ -62,6 +62,8 @@ pub enum RestoreChange {
     Inherit(TopicId, String),
     /// Records the ids of the cluster whose backup is about to be restored as this one.
     SetSourceClusters(Vec<[u8; 16]>),
+    /// Records where partitions have continued without most of their replicas, so that groups beyond that go back.
+    AddRecoveries(Vec<(PartitionId, Resumed)>),
 }
 
 /// How a partition resumes. A new leader follows the plan of its predecessor.
@@ -84,13 +86,14 @@ pub struct Gap {
 
 fields!(Gap { offsets, is_acknowledged });
 
-/// An occasion on which a partition has resumed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Resumed {
-    at: TimestampMs,
-    end: Offset,
+/// An occasion on which a partition has continued after a loss of records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Resumed {
+    pub at: TimestampMs,
+    /// New records have the offsets from here on.
+    pub end: Offset,
     /// The first epoch afterwards, once that is known.
-    epoch: LeaderEpoch,
+    pub epoch: LeaderEpoch,
 }
 
 fields!(Resumed { at, end, epoch });
@@ -241,6 +244,12 @@ impl Restores {
             | RestoreChange::RememberReusedNames(_)
             | RestoreChange::Inherit(..)
             | RestoreChange::Adopt(_) => {}
+            RestoreChange::AddRecoveries(ref recoveries) => {
+                for &(id, recovery) in recoveries {
+                    self.last_resumed_at = self.last_resumed_at.max(Some(recovery.at));
+                    self.resumed.entry(id).or_default().push(recovery);
+                }
+            }
             RestoreChange::SetSourceClusters(ref ids) => self.source_clusters.clone_from(ids),
             RestoreChange::SetRewound(at) => self.rewound_at = Some(at),
             RestoreChange::SetAdopted(at) => self.adopted_at = Some(at),
@@ -260,6 +269,12 @@ impl Catalog {
     /// Returns the gaps, the retention holds and the resuming partitions.
     pub const fn restores(&self) -> &Restores {
         &self.restores
+    }
+
+    /// Returns whether it is not recorded that a partition has reached the recovery generation of `epoch`.
+    pub fn lacks_recovery(&self, id: PartitionId, epoch: LeaderEpoch) -> bool {
+        self.restores.epoch_base(id).recovery_generation() < epoch.recovery_generation()
+            && self.topic_of(id).is_some_and(|topic| !topic.is_internal())
     }
 
     /// Returns whether a partition was created with one replica, whose disk has been replaced since it last resumed.
@@ -379,6 +394,10 @@ pub(crate) fn decide(
         | RestoreChange::SetUncompared(_) => true,
         RestoreChange::AddGap { partition, .. } | RestoreChange::BeginResume { partition, .. } => {
             catalog.topic_of(*partition).is_some()
+        }
+        RestoreChange::AddRecoveries(recoveries) => {
+            recoveries.retain(|(id, recovery)| catalog.lacks_recovery(*id, recovery.epoch));
+            !recoveries.is_empty()
         }
         RestoreChange::AcknowledgeGaps => catalog.restores.unacknowledged_gaps() > 0,
         RestoreChange::HoldRetention(holds) => {

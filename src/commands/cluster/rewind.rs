@@ -38,12 +38,12 @@ pub(super) async fn rewind_groups(
         match carry_out(client, name, &moves).await {
             Ok(()) => {
                 let message =
-                    format!("group {name:?} had read records that are lost, and goes on in {positions}");
+                    format!("group {name:?} may have read records that are lost, and goes on in {positions}");
                 note(format, "group_set_back", &message);
             }
             Err(ClientError::Group { code: GroupErrorCode::UnknownMember, .. }) => {
                 let message = format!(
-                    "group {name:?} had read records that are lost, and its consumers may pass over new ones: stop them, and let it go \
+                    "group {name:?} may have read records that are lost, and its consumers may pass over new ones: stop them, and let it go \
                      on in {positions} with `ringmain group seek`"
                 );
                 note(format, "group_beyond_loss", &message);
@@ -66,8 +66,10 @@ pub(super) fn is_wholly_lost(orphan: &Orphan, loss: &RecoverResponse) -> bool {
 }
 
 fn beyond(committed: Vec<GroupOffset>, ends: &EndOffsets<'_>) -> Vec<Move> {
-    let back = |GroupOffset { topic, partition, offset, .. }| {
-        let to = ends.get(&(topic.as_str(), partition)).copied().filter(|end| *end < offset)?;
+    let back = |GroupOffset { topic, partition, offset, leader_epoch, .. }| {
+        // An offset that the broker has set back already has no epoch. The group's consumers may still be beyond it.
+        let is_beyond = |end: &Offset| *end < offset || *end == offset && leader_epoch.get() < 0;
+        let to = ends.get(&(topic.as_str(), partition)).copied().filter(is_beyond)?;
         Some(Move { topic, partition, from: Some(offset), to })
     };
     committed.into_iter().filter_map(back).collect()

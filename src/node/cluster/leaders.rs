@@ -102,6 +102,10 @@ impl ShardHost {
         if changes.is_empty() && announced.is_empty() {
             return;
         }
+        let own = changes.iter().filter(|change| change.leader == Some(self.state.identity.node));
+        for partition in own.filter_map(|change| self.state.store.partition(change.partition)) {
+            self.state.growth.reused_offsets.handle_elected(partition);
+        }
         self.state.announce(&changes);
         changes.extend(announced);
         let Some(cluster) = &mut self.state.cluster else { return };

@@ -72,7 +72,7 @@ fn join_cluster(
     };
     let application = Application { version_max: VERSION, node, disk, site };
     let restores = setup.tier.as_ref().is_some_and(|tier| tier.restore.is_some());
-    let remedy = if restores { "; to restore a whole cluster, list its first nodes in --peers" } else { "" };
+    let remedy = if restores { "; to restore a whole cluster, list all its nodes in --peers" } else { "" };
     let admission = joining::apply_to_join(seeds, rpc, &application, tls.and_then(Tls::nodes));
     admission.map(Some).map_err(|problem| refuse(problem + remedy))
 }

@@ -46,6 +46,7 @@ mod providers;
 mod purged;
 mod queues;
 mod ranges;
+mod recovered_groups;
 mod redrives;
 mod released_api;
 mod released_data;

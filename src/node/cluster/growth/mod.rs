@@ -3,7 +3,7 @@
 //!
 //! Reading order: this file (turns), `joining` (a node asks to be a member), `relocation` (copies come and go on this node), `progress`
 //! (what leaders tell of moves), `reconciler` (what the controller does by itself), `placing` (new partitions avoid nodes that are
-//! down), `hosts`, `throttles`, `read_replicas` (copies for readers in other racks), `status` and `recovery` (for people).
+//! down), `hosts`, `reused_offsets`, `throttles`, `read_replicas` (copies for readers in other racks), `status` and `recovery` (for people).
 
 mod hosts;
 mod joining;
@@ -13,6 +13,7 @@ mod read_replicas;
 mod reconciler;
 mod recovery;
 mod relocation;
+mod reused_offsets;
 mod status;
 mod throttles;
 
@@ -43,6 +44,7 @@ use progress::MoveProgress;
 use read_replicas::Lagging;
 use reconciler::Steward;
 use relocation::Relocation;
+use reused_offsets::ReusedOffsets;
 
 /// Interval between two checks of the moves. A node in a cluster runs an iteration at least this often anyway.
 const POLL_INTERVAL: Duration = Duration::from_millis(90);
@@ -69,8 +71,8 @@ pub struct Growth {
     relocation: Relocation,
     /// Used on shard 0 only.
     progress: MoveProgress,
-    /// Used on shard 0 only.
     steward: Steward,
+    pub(super) reused_offsets: ReusedOffsets,
     lagging: Lagging,
     checked_at: Mono,
     counted_at: Mono,
@@ -112,6 +114,7 @@ impl ShardHost {
     pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.poll_claim(now.mono, effects);
         self.state.poll_name();
+        self.state.growth.reused_offsets.handle_time(now.wall);
         self.poll_join_requests(now, effects);
         if self.state.cluster.as_ref().is_none_or(|cluster| !cluster.has_started) {
             return;
@@ -134,8 +137,8 @@ impl ShardHost {
         if self.state.identity.shard == ShardId(0) {
             self.check_decommissioned(effects);
             self.state.growth.progress.expire_and_sample(now.mono, &self.state.catalog);
-            self.poll_reconciler(now, counts, effects);
         }
+        self.poll_reconciler(now, counts, effects);
     }
 
     /// Acts on a layout change that the catalog has applied, and that affects the `concerned` partitions.

@@ -18,14 +18,16 @@ use super::placing::log_protocol_versions;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
+use crate::host::peers::RequestKind;
 use crate::host::requests::Waiting;
+use crate::services::Services;
 
 /// Maximum number of partitions that the cluster moves automatically at a time, and whose leaders are permitted elections at once.
 const CONCURRENT_MOVES_MAX: usize = 256;
 /// Maximum number of moves that one record ends.
 const MOVES_ENDED_PER_RECORD_MAX: usize = 4_096;
 
-/// The state for automatic decisions, on shard 0.
+/// The state for automatic decisions. Shards other than the first only report recoveries.
 #[derive(Debug, Default)]
 pub(super) struct Steward {
     /// The addresses and racks that other nodes have reported.
@@ -57,6 +59,20 @@ impl ShardHost {
             || !self.life.is_serving()
             || self.state.may_lack_topics()
         {
+            return;
+        }
+        let ShardState { growth, catalog, cluster, store, services, identity, .. } = &mut self.state;
+        let (is_first, tier) = (identity.shard == ShardId(0), services.as_deref().map(Services::tier_port));
+        if let Some(change) =
+            cluster.as_ref().and_then(|it| growth.reused_offsets.poll((catalog, it), (store, tier)))
+            && self.state.metadata_level() >= Level::RESTORES
+            && (is_first || self.peers.has_room(ShardId(0), RequestKind::Request))
+        {
+            self.state.growth.steward.is_request_pending = true;
+            let number = self.requests.insert(Waiting::Steward);
+            return self.send_command(number, Command::Restore(change), effects);
+        }
+        if !is_first {
             return;
         }
         log_protocol_versions(self);

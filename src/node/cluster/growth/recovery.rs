@@ -71,8 +71,11 @@ impl ShardState {
         };
         let orphans: Vec<PartitionId> = self.catalog.partitions().filter(is_orphan).collect();
         let orphan = |id: PartitionId| {
+            let name = &self.catalog.topic_of(id)?.name;
+            // Another topic may have the name of one that is deleted, or is being restored.
+            let is_hidden = self.catalog.visible(id.topic).is_none();
             Some(Orphan {
-                topic: self.catalog.topic_of(id)?.name.clone(),
+                topic: if is_hidden { format!("{name} ({})", id.topic) } else { name.clone() },
                 index: id.index,
                 nodes: self.catalog.replicas(id),
                 end: self.store.partition(id).map(Partition::end),

@@ -1,0 +1,32 @@
+//! Groups that had read records which a recovery gives up.
+
+use super::cluster::{Cluster, wait};
+use super::restores::run;
+use super::resumes::{create, empty_disk, recover};
+use super::tier::write;
+
+#[test]
+fn a_recovery_sets_groups_back_in_a_deleted_topic_and_not_in_its_namesake() {
+    let mut cluster = Cluster::start_configured(|setup| setup);
+    let command = |cluster: &Cluster, line: &str| {
+        let outcome = run(Some(cluster.native(0)), line);
+        assert!(outcome.0, "{line}: {outcome:?}");
+    };
+    for (group, nodes) in [("lost", "2:3"), ("intact", "1")] {
+        create(&cluster, "orders", nodes, "");
+        write(&cluster.client(0), "orders", 0..3);
+        command(&cluster, &format!("group seek {group} --topic orders --to 3"));
+        if group == "lost" {
+            command(&cluster, "topic delete orders");
+        }
+    }
+    (0..3).for_each(|node| cluster.wait_for(node));
+    (1..3).for_each(|node| cluster.stop_node(node));
+    (1..3).for_each(|node| empty_disk(&cluster, node));
+    (1..3).for_each(|node| cluster.start_node(node));
+    recover(&cluster);
+    command(&cluster, "topic undelete orders --as earlier");
+    write(&cluster.client(0), "earlier", 0..5);
+    let committed = |group| cluster.client(0).group_lag(group).unwrap().first().map(|it| it.offset.get());
+    wait(|| [committed("lost"), committed("intact")], |offsets| *offsets == [Some(0), Some(3)]);
+}
