@@ -124,6 +124,12 @@ impl Service<'_> {
                 self.create_scratch(&of, name, scratch).await?
             }
             MirrorRequest::Promote { name, topics, is_forced } => {
+                // No drill forces the promotion of a real mirror, so one has stopped before its own.
+                let awaits_drill = |it: &Mirror| it.drill.is_some() && !it.is_promoted;
+                if is_forced && self.host.catalog().mirrors().by_name.get(&name).is_some_and(awaits_drill) {
+                    let update = MirrorUpdate::SetDrill { mirror: name.clone(), is_drill: false };
+                    self.host.submit(update.into_command()).await?;
+                }
                 self.promote(&name, topics.as_deref(), is_forced).await?
             }
             MirrorRequest::Delete(name) => {

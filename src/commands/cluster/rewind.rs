@@ -66,9 +66,10 @@ pub(super) fn is_wholly_lost(orphan: &Orphan, loss: &RecoverResponse) -> bool {
 }
 
 fn beyond(committed: Vec<GroupOffset>, ends: &EndOffsets<'_>) -> Vec<Move> {
-    let back = |GroupOffset { topic, partition, offset, leader_epoch, .. }| {
-        // An offset that the broker has set back already has no epoch. The group's consumers may still be beyond it.
-        let is_beyond = |end: &Offset| *end < offset || *end == offset && leader_epoch.get() < 0;
+    let back = |GroupOffset { topic, partition, offset, leader_epoch, metadata, .. }| {
+        // An offset that the broker has set back already has no epoch. The group's consumers may still be beyond it, which only a commit shows.
+        let may_be_set_back = leader_epoch.get() < 0 && metadata.is_empty();
+        let is_beyond = |end: &Offset| *end < offset || *end == offset && may_be_set_back;
         let to = ends.get(&(topic.as_str(), partition)).copied().filter(is_beyond)?;
         Some(Move { topic, partition, from: Some(offset), to })
     };

@@ -88,6 +88,10 @@ async fn promote(
     let Promotion { topics, force } = command(request).await?;
     let (client, is_forced) = (caller.broker.client().await?, force.unwrap_or(false));
     let before = send(client, &name, MirrorRequest::Status(None)).await?;
+    if !before.is_promoted && client.mirror_details(&name).await.map_err(problem)?.is_in_drill {
+        // A drill has stopped before its promotion, so this one is a failover.
+        client.set_drill(&name, false).await.map_err(problem)?;
+    }
     let after = send(client, &name, MirrorRequest::Promote { name: name.clone(), topics, is_forced }).await?;
     if after.waiting_for.is_empty() {
         return Ok(json(&PromotedDocument::new(&before, after, is_forced)));

@@ -7,6 +7,7 @@ use ringmain_client::{Client, ClientConfig, CreateTopicRequest};
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::administered::{Administered, PASSWORD};
 use ringmain_tests::http_client::{Http, HttpResponse};
+use ringmain_wire::native::mirror::MirrorRequest;
 use serde_json::{Value, json};
 
 use super::cluster::wait;
@@ -304,4 +305,27 @@ fn an_open_port_lets_nobody_plant_a_user_or_an_acl() {
     }
     is_refused(&anonymous, "requires a login");
     node.stop().unwrap();
+}
+
+#[test]
+fn a_promotion_over_http_is_a_failover_even_if_a_drill_has_stopped_before_its_own() {
+    let directory = directory();
+    let [broker, source] = ["root", "source"].map(|user| Administered::start(directory.path(), user));
+    let _producer = source.open_transaction("t", "a");
+    broker.mirror(&source, "t");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let address = broker.node.native().to_string();
+    let client = runtime.block_on(Client::connect(&address, ClientConfig::default())).unwrap();
+    let is_in_drill = || runtime.block_on(client.mirror_details("old")).unwrap().is_in_drill;
+    runtime.block_on(client.set_drill("old", true)).unwrap();
+    assert!(is_in_drill());
+    Caller::new(&broker.node, "root", PASSWORD).gets(409, "POST /v1/mirrors/old/promote {}");
+    assert!(!is_in_drill());
+    // So is a forced one by any program.
+    runtime.block_on(client.set_drill("old", true)).unwrap();
+    let promote = MirrorRequest::Promote { name: "old".to_owned(), topics: None, is_forced: true };
+    runtime.block_on(client.mirror(promote)).unwrap();
+    assert!(!is_in_drill());
+    broker.node.stop().unwrap();
+    source.node.stop().unwrap();
 }
