@@ -1,9 +1,9 @@
 //! A cluster that changes while it serves: nodes join and leave, partitions move. What is decided of that stands in the
 //! [layout](ringmain_metadata::layout); here it is carried out. Logic without IO.
 //!
-//! Reading order: this file (turns), `joining` (a node asks to be a member), `relocation` (copies come and go on this node), `progress`
+//! Reading order: this file (turns), `joining` (a node asks to be a member), `relocation` (replicas come and go on this node), `progress`
 //! (what leaders tell of moves), `reconciler` (what the controller does by itself), `placing` (new partitions avoid nodes that are
-//! down), `hosts`, `reused_offsets`, `throttles`, `read_replicas` (copies for readers in other racks), `status` and `recovery` (for people).
+//! down), `hosts`, `reused_offsets`, `throttles`, `read_replicas` (replicas for readers in other racks), `status` and `recovery` (for people).
 
 mod hosts;
 mod joining;
