@@ -273,6 +273,12 @@ impl ShardState {
                 self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader)
             }
             Some(_)
+                if self.growth.reused_offsets.is_unrecorded(id, &self.catalog)
+                    && self.metadata_level() >= Level::RESTORES =>
+            {
+                Err(Reason::NotLeader)
+            }
+            Some(_)
                 if !ringmain_tier::shard::is_closed(
                     self.services.as_deref().map(crate::services::Services::tier_port),
                     &self.catalog,

@@ -111,9 +111,9 @@ impl ShardState {
             let outcome = if self.catalog.storage().claim.is_some() {
                 "continue after what the bucket has of them"
             } else if self.metadata_level() >= Level::RESTORES {
-                "begin empty at offset 0, and so do their groups and queues"
+                "keep only what this disk has, and their groups and queues go back to offset 0"
             } else {
-                "begin empty at offset 0; set consumer groups back there with `ringmain group seek`, or they pass over new records"
+                "keep only what this disk has; set consumer groups back to offset 0 with `ringmain group seek`, or they pass over new records"
             };
             if !lost.is_empty() {
                 warn!(

@@ -1,5 +1,7 @@
 //! Has the metadata record where partitions continue after a recovery. New records reuse the offsets of lost ones, and groups that had read
 //! those would skip them.
+//!
+//! Until then a partition takes no records, so a leader that restarts, or its successor, finds the same end.
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::restores::{RestoreChange, Resumed};
@@ -17,7 +19,7 @@ const PARTITIONS_PER_RECORD: usize = 1_024;
 #[derive(Debug, Default)]
 pub(crate) struct ReusedOffsets {
     /// The epochs and ends of the latest, which have no time yet.
-    elected: Vec<(PartitionId, LeaderEpoch, Offset)>,
+    elected: SortedMap<PartitionId, (LeaderEpoch, Offset)>,
     unrecorded: SortedMap<PartitionId, Resumed>,
 }
 
@@ -28,13 +30,21 @@ impl ReusedOffsets {
         // Once it has later records, the time of the loss is unknown, and with it which commits are outdated.
         let last = partition.epochs().at(Offset(end.get() - 1)).unwrap_or_default();
         if last.recovery_generation() < epoch.recovery_generation() {
-            self.elected.push((partition.id(), epoch, end));
+            self.elected.insert(partition.id(), (epoch, end));
         }
+    }
+
+    /// Returns whether a partition has been recovered, and `catalog` does not say where it ended.
+    #[inline]
+    pub(crate) fn is_unrecorded(&self, id: PartitionId, catalog: &Catalog) -> bool {
+        let elected = self.elected.get(&id).map(|&(epoch, _)| epoch);
+        let epoch = elected.or_else(|| Some(self.unrecorded.get(&id)?.epoch));
+        epoch.is_some_and(|epoch| catalog.lacks_recovery(id, epoch))
     }
 
     /// Dates the latest elections.
     pub(super) fn handle_time(&mut self, at: TimestampMs) {
-        while let Some((id, epoch, end)) = self.elected.pop() {
+        while let Some((id, (epoch, end))) = self.elected.pop_first() {
             self.unrecorded.insert(id, Resumed { at, end, epoch });
         }
     }
@@ -55,5 +65,38 @@ impl ReusedOffsets {
         let recoveries = self.unrecorded.iter().map(|(&id, &it)| (id, it)).filter(|&(id, _)| is_final(id));
         let recoveries = Vec::from_iter(recoveries.take(PARTITIONS_PER_RECORD));
         (!recoveries.is_empty()).then_some(RestoreChange::AddRecoveries(recoveries))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Record;
+    use ringmain_shard::partition::epochs::next_generation;
+    use ringmain_shard::reason::Reason;
+    use ringmain_wire::ids::{PartitionIndex, ShardId, TopicId};
+
+    use super::*;
+    use crate::host::{ShardHost, testing};
+
+    #[test]
+    fn a_recovered_partition_takes_no_records_until_its_end_is_recorded() {
+        let mut state = ShardHost::new(testing::config(ShardId(0), 1)).state;
+        let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        state.catalog.apply(&Record::CreateTopic {
+            id: id.topic,
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+            assignment: None,
+        });
+        let recovery =
+            Resumed { at: TimestampMs(7), end: Offset(40), epoch: next_generation(LeaderEpoch(3)) };
+        state.growth.reused_offsets.elected.insert(id, (recovery.epoch, recovery.end));
+        assert_eq!(state.remote_leader(id), Err(Reason::NotLeader));
+        state.growth.reused_offsets.handle_time(recovery.at);
+        assert_eq!(state.remote_leader(id), Err(Reason::NotLeader));
+        state.catalog.apply(&Record::Restore(RestoreChange::AddRecoveries(vec![(id, recovery)])));
+        assert_eq!(state.remote_leader(id), Ok(None));
     }
 }
