@@ -213,6 +213,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("interop-rest", 1200, INTEROP_REST) },
     Step { when: When::Full, ..proof("interop-queues", 900, INTEROP_QUEUES) },
     Step { when: When::Full, ..proof("failover-queues", 600, &["failover", "--queues", "180"]) },
+    Step { when: When::Full, ..proof("failover-keys", 900, &["failover", "--keys", "--times", "100"]) },
     Step { when: When::Full, ..proof("interop-moves", 600, &["interop", "moves", "--clients", "java"]) },
     Step { when: When::Full, ..proof("interop-transactions", 900, INTEROP_TRANSACTIONS) },
     Step { when: When::Full, ..proof("http", 600, HTTP) },
@@ -534,10 +535,9 @@ mod tests {
     #[test]
     fn a_full_run_enforces_goals_with_nothing_else_running() {
         for step in STEPS.iter().filter(|step| step.when == When::Full) {
-            // `--mishaps` and `--queues` measure nothing.
+            // These measure nothing.
             if let Work::Proof(line @ ["siege" | "failover", ..]) = step.work
-                && !line.contains(&"--mishaps")
-                && !line.contains(&"--queues")
+                && !line.iter().any(|flag| ["--mishaps", "--queues", "--keys"].contains(flag))
             {
                 assert!(
                     line.contains(&"--strict") && step.company == StepConcurrency::Alone,

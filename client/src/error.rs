@@ -4,6 +4,8 @@ use core::fmt;
 use core::time::Duration;
 
 use ringmain_wire::batch::BatchError;
+use ringmain_wire::conditions::ABSENT;
+use ringmain_wire::ids::Offset;
 use ringmain_wire::native::errors::{Blame, ErrorCode, NOT_PERMITTED};
 use ringmain_wire::native::frame::FrameError;
 use ringmain_wire::native::groups::GroupErrorCode;
@@ -122,6 +124,11 @@ pub enum ClientError {
         /// What is wrong.
         code: QueueError,
     },
+    /// The condition of [`Client::append_if`](crate::Client::append_if) does not hold. None of its records is stored.
+    Conflict {
+        /// The partition's end, or the key's offset, which is -1 if it is absent. `None` if the user may not read the topic.
+        current: Option<Offset>,
+    },
 }
 
 impl ClientError {
@@ -140,7 +147,7 @@ impl ClientError {
             // A new cluster reports this until all its nodes have registered.
             Self::Queue { code: QueueError::UpgradeIncomplete, .. } => Fault::Retriable,
             Self::Queue { code: QueueError::Unreadable | QueueError::Full, .. } => Fault::Fatal,
-            Self::Queue { .. } => Fault::Caller,
+            Self::Queue { .. } | Self::Conflict { .. } => Fault::Caller,
             Self::CommitUnknown { cause, .. } => cause.fault(),
             Self::Group { code, .. } => match code {
                 GroupErrorCode::Loading
@@ -196,7 +203,7 @@ impl ClientError {
             Self::Frame(error) => error.code(),
             Self::Protocol { .. } => ErrorCode::MalformedRequest,
             Self::Batch { partition: Some(_), .. } => ErrorCode::CorruptBatch,
-            Self::Batch { partition: None, .. } => ErrorCode::InvalidBatch,
+            Self::Batch { partition: None, .. } | Self::Conflict { .. } => ErrorCode::InvalidBatch,
         }
     }
 
@@ -333,6 +340,14 @@ impl fmt::Display for ClientError {
                 out.write_str("an earlier batch of this partition failed; may or may not have been stored")
             }
             Self::Environment { reason } => write!(out, "the client cannot run: {reason}"),
+            Self::Conflict { current } => {
+                out.write_str("conflict: nothing was stored, because the condition does not hold")?;
+                match *current {
+                    Some(ABSENT) => out.write_str(" (the key is absent)"),
+                    Some(current) => write!(out, " (the current offset is {current})"),
+                    None => Ok(()),
+                }
+            }
             Self::Closed => out.write_str("the client is closed"),
             Self::EndOfRange => out.write_str("the consumer has come to the end of its range"),
         }

@@ -87,8 +87,6 @@ pub use self::core::{
 #[doc(inline)]
 pub use self::core::{Latencies, Metric, MetricValue, QueueRecord};
 #[doc(inline)]
-pub use self::driver::PartitionLag;
-#[doc(inline)]
 pub use self::driver::{BackupReport, Gap, NodeTier, PartitionTier};
 #[doc(inline)]
 pub use self::driver::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
@@ -98,6 +96,8 @@ pub use self::driver::{
     RebalanceKind, Records, Start, Transaction, TransactionalProducer, assigned_partitions,
     subscribed_topics,
 };
+#[doc(inline)]
+pub use self::driver::{Expect, PartitionLag};
 #[doc(inline)]
 pub use self::driver::{QueueConfig, QueueJob, QueueWorker, ReceivedJobs};
 pub use self::error::{ClientError, Fault};

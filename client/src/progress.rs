@@ -97,7 +97,8 @@ impl ClientError {
                     | GroupErrorCode::InconsistentProtocol
                     | GroupErrorCode::NotEmpty,
                 ..
-            } => Progress::Refused,
+            }
+            | Self::Conflict { .. } => Progress::Refused,
             _ => Progress::Unknown,
         }
     }

@@ -154,6 +154,9 @@ pub(super) struct ServeArguments {
     /// Throttle a hot partition that shares its shard down to this percentage of its rate; auto only bounds its queue, 100 does neither [default: auto].
     #[arg(long, value_name = "PERCENT|auto", value_parser = checked("storage.hot_share"))]
     hot_share: Option<String>,
+    /// Memory of each shard's key indexes and schedules, beyond which new keys are rejected [default: 256MiB].
+    #[arg(long, value_name = "SIZE", value_parser = checked("storage.key_index_memory"))]
+    key_index_memory: Option<String>,
     /// How fast each shard reads old records for replicas on other nodes that lack them, in bytes per second [default: 32MiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("cluster.catch_up_rate"))]
     catch_up_rate: Option<String>,
@@ -234,6 +237,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format, log_level: &str) -
     if let Some(percent) = values.get("storage.hot_share", |text| parse_auto(text, within(1..=100_u8)))? {
         setup = setup.with_hot_share(percent);
     }
+    setup = setup.with_key_index_memory(values.get("storage.key_index_memory", parse_size)?);
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     setup = setup.with_transaction_timeout_max(values.get(TIMEOUT_MAX.name, parse_timeout_max)?);
     setup = setup.with_trash(values.get("topics.trash", ringmain_commands::time::parse_duration)?);
@@ -341,6 +345,7 @@ impl ServeArguments {
             ("storage.write_once", &self.write_once),
             ("storage.metadata_snapshot_bytes", &self.metadata_snapshot_bytes),
             ("storage.hot_share", &self.hot_share),
+            ("storage.key_index_memory", &self.key_index_memory),
             ("storage.scrub_rate", &self.scrub_rate),
             ("storage.scrub_every", &self.scrub_every),
         ];

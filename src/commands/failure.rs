@@ -247,6 +247,7 @@ impl From<ClientError> for Failure {
             }
             ClientError::Connect { endpoint, reason } => no_broker(endpoint, reason),
             ClientError::Tls { endpoint, problem } => encryption::failure(&endpoint.to_string(), problem),
+            ClientError::Conflict { .. } => Self::failed("conflict", error.to_string()),
             ClientError::ConnectionLost { .. } => Self::failed("connection_lost", error.to_string())
                 .hint("see whether it was before you repeat it"),
             ClientError::OrderBroken => Self::failed("order_broken", error.to_string()),

@@ -1,8 +1,6 @@
 //! Parses and formats human-readable times and durations.
 
-use std::time::Duration;
-
-pub use ringmain_admin::time::{format_exact_time, format_time};
+pub use ringmain_admin::time::{format_exact_time, format_time, parse_duration};
 use ringmain_wire::ids::TimestampMs;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -52,32 +50,6 @@ pub fn parse_backup_time(text: &str) -> Result<TimestampMs, String> {
     minute.map_or_else(|| parse_time(text, crate::clock::now()), |at| Ok(TimestampMs(at)))
 }
 
-/// Parses a duration: a number with `ms`, `s` (the default unit), `m`, `h`, `d` or `w`.
-///
-/// # Errors
-/// Returns an error that describes the expected format.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong =
-        || format!("{text:?} is not a length of time: expected a number with ms, s, m, h, d or w, as in 30s");
-    let digits = text.trim_end_matches(|unit: char| unit.is_ascii_alphabetic());
-    let seconds = match &text[digits.len()..] {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        "d" => 86_400.0,
-        "w" => 7.0 * 86_400.0,
-        _ => return Err(wrong()),
-    };
-    if !digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
-        return Err(wrong());
-    }
-    let number: f64 = digits.parse().map_err(|_| wrong())?;
-    // A century is longer than any wait and too short to overflow.
-    let length = Duration::try_from_secs_f64(number * seconds).map_err(|_| wrong())?;
-    if length.as_secs() > 100 * 366 * 86_400 { Err(wrong()) } else { Ok(length) }
-}
-
 /// Parses an RFC 3339 date and time (section 5.6) into milliseconds since 1970. A leap second counts as the next second.
 fn parse_rfc3339(text: &str) -> Option<i64> {
     // `time` accepts any separator between date and time, and a leap second only at the end of a month.
@@ -92,6 +64,8 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const NOW: TimestampMs = TimestampMs(1_700_000_000_000);

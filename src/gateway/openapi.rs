@@ -63,7 +63,9 @@ fn operation(route: &Route) -> Value {
     let mut responses = Map::new();
     for &status in good {
         let mut content = json!({ JSON: { "schema": success() } });
-        if route.method == "get" {
+        if route.method == "get" && route.path == crate::messages::keys::PATH {
+            content[crate::messages::keys::RAW] = json!({ "schema": { "type": "string" } });
+        } else if route.method == "get" {
             content[EVENT_STREAM] = json!({ "schema": { "type": "string" } });
         }
         responses.insert(status.to_string(), json!({ "description": reason(status), "content": content }));

@@ -107,6 +107,10 @@ pub(super) fn schema() -> Value {
             "status": { "type": "integer" },
             "detail": { "type": "string", "description": "What was wrong, which input, and what to do about it." },
             "code": { "type": "string", "description": "A stable name of what was wrong." },
+            "current_offset": {
+                "type": ["integer", "null"],
+                "description": "After a conflict, the partition's end or the key's offset: -1 if it is absent, null if the caller may not read it.",
+            },
             "failed": {
                 "type": "array",
                 "description": "The acknowledgements that are not confirmed, each with receipt, code and detail. All others are.",
@@ -126,6 +130,10 @@ impl From<ClientError> for Problem {
     fn from(error: ClientError) -> Self {
         if error.is_not_permitted() {
             return Self::forbidden(error.to_string());
+        }
+        if let ClientError::Conflict { current } = error {
+            let problem = Self::new(StatusCode::PRECONDITION_FAILED, "conflict", error.to_string());
+            return problem.with("current_offset", json!(current.map(|offset| offset.get())));
         }
         if let ClientError::Queue { code, .. } = error {
             let (status, retry_after) = match code {

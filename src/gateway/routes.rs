@@ -193,7 +193,7 @@ const ROUTES: &[Route] = &[
         headers: produce::HEADERS,
         takes: &[(JSON, Records::schema), ("application/x-ndjson", String::schema), ("*/*", String::schema)],
         success: (&[201], produce::positions_schema),
-        error_statuses: &[404, 409, 422],
+        error_statuses: &[404, 409, 412, 422],
         by: || post(produce::produce),
     },
     Route {
@@ -324,7 +324,7 @@ const ROUTES: &[Route] = &[
 
 /// Returns all routes of the public API.
 pub(super) fn all() -> impl Iterator<Item = &'static Route> {
-    ROUTES.iter().chain(admin::ROUTES.iter().copied().flatten())
+    ROUTES.iter().chain(super::messages::keys::ROUTES).chain(admin::ROUTES.iter().copied().flatten())
 }
 
 /// Returns the router for the API routes, the monitoring endpoints and the console.

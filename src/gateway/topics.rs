@@ -124,6 +124,8 @@ pub(super) async fn describe(
                 .with_cluster_size(&sizes.cluster)
                 .with_tier(client)
                 .await
+                .with_key_index(client, &topic)
+                .await
                 .with_gaps(client)
                 .await?)
         }

@@ -8,6 +8,7 @@ use ringmain_access::users::AlterUser;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::{Catalog, Topic};
+use super::config::keyed::SCHEDULE_TARGET;
 use super::config::{ACL_INHERIT_FROM, DEAD_LETTER_TOPIC};
 
 use super::controller::{AlterTopic, Command};
@@ -69,15 +70,15 @@ impl Command {
 }
 
 fn describe_creation(name: &str, configs: &[ConfigEntry]) -> String {
-    let inherited = configs.iter().find(|entry| entry.key == ACL_INHERIT_FROM);
-    let inherited = inherited.map(|entry| format!(" with {ACL_INHERIT_FROM}={:?}", entry.value));
-    format!("topic {name:?} created{}", inherited.unwrap_or_default())
+    let shown = configs.iter().filter(|entry| [ACL_INHERIT_FROM, SCHEDULE_TARGET].contains(&&*entry.key));
+    let shown = Vec::from_iter(shown.map(|entry| format!(" with {}={:?}", entry.key, entry.value)));
+    format!("topic {name:?} created{}", shown.join(" and"))
 }
 
 fn describe_settings_change(alter: &AlterTopic) -> String {
     // These settings decide on rights and on where records are copied to.
     let describe = |key: &String, change: &dyn Fn() -> String| {
-        if key == ACL_INHERIT_FROM || key.starts_with(DEAD_LETTER_TOPIC) {
+        if key == ACL_INHERIT_FROM || key == SCHEDULE_TARGET || key.starts_with(DEAD_LETTER_TOPIC) {
             key.clone() + &change()
         } else {
             key.clone()

@@ -55,7 +55,7 @@ pub struct Topic {
     /// Settings that differ from the defaults, by Kafka's key.
     pub configs: BTreeMap<String, String>,
     /// The parsed `configs`, cached because every batch needs them.
-    settings: SettingsInForce,
+    pub(crate) settings: SettingsInForce,
     /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
     /// See [`crate::old_letters`].

@@ -1,6 +1,7 @@
 //! Topic settings under Kafka's keys: which ones have an effect, which values they accept, and how they configure the data path.
 
 mod differences;
+pub mod keyed;
 mod known_keys;
 pub mod originals;
 mod suggestions;
@@ -60,6 +61,9 @@ pub struct SettingsInForce {
     /// `errors.deadletterqueue.group.enable`: share groups may write dead letters.
     #[doc(hidden)]
     pub accepts_dead_letters: bool,
+    /// The settings for conditions, the key index and schedules.
+    #[doc(hidden)]
+    pub keys: keyed::KeySettings,
 }
 
 /// How old records are cleaned up (`cleanup.policy`).
@@ -156,6 +160,7 @@ impl Default for SettingsInForce {
             is_read_only: false,
             is_encrypted: false,
             accepts_dead_letters: false,
+            keys: keyed::KeySettings::default(),
         }
     }
 }
@@ -165,11 +170,16 @@ impl SettingsInForce {
     /// another version and counts as unset.
     pub fn of(configs: &BTreeMap<String, String>) -> Self {
         let mut settings = Self::default();
-        for (key, value) in configs {
+        let implied = keyed::implied(configs).map(|(key, value)| (key as &str, value as &str));
+        for (key, value) in implied.chain(configs.iter().map(|(key, value)| (&**key, &**value))) {
             if let Some(known) = find(key) {
                 // A value that cannot be parsed is ignored.
                 let _ = (known.read)(&mut settings, &normalized(key, value));
             }
+        }
+        if settings.keys.has_index {
+            let tombstone_ms = &mut settings.compaction.delete_retention_ms;
+            *tombstone_ms = keyed::TOMBSTONE_MS_MIN.max(*tombstone_ms);
         }
         settings
     }
@@ -184,7 +194,8 @@ impl SettingsInForce {
             segment_ms,
             retention_ms: retention_ms.filter(|_| deletes),
             retention_bytes: retention_bytes.filter(|_| deletes),
-            flush: self.records.flush(),
+            // A loss of power would hand out an offset again that a writer has seen.
+            flush: self.records.flush().filter(|_| !self.keys.is_used()),
             compaction: self.is_compacted().then_some(self.compaction),
             ..PartitionLimits::default()
         }
@@ -241,7 +252,9 @@ impl SettingsInForce {
             READ_ONLY => self.is_read_only,
             ENCRYPTION => self.is_encrypted,
             DEAD_LETTERS => self.accepts_dead_letters,
-            ACL_INHERIT_FROM | COPY_LAG_BYTES | COPY_LAG_MS => false,
+            keyed::APPEND_CONDITIONS => self.keys.conditions != keyed::Conditions::Off,
+            keyed::KEY_INDEX => self.keys.has_index,
+            ACL_INHERIT_FROM | COPY_LAG_BYTES | COPY_LAG_MS | keyed::SCHEDULE_TARGET => false,
             _ => true,
         });
         listed.map(|setting| (setting.key, (setting.show)(self)))
@@ -287,7 +300,7 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
 /// this broker would treat as unset.
 pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
-    if key.starts_with(DEAD_LETTER_TOPIC) || key == ACL_INHERIT_FROM {
+    if key.starts_with(DEAD_LETTER_TOPIC) || key == ACL_INHERIT_FROM || key == keyed::SCHEDULE_TARGET {
         // A name may look like a number.
         return value.into();
     }
@@ -324,7 +337,9 @@ pub(crate) fn has_encryption(configs: &[ConfigEntry]) -> bool {
 /// # Errors
 /// Returns a message for users, as "reason; remedy".
 pub fn check_together(configs: &BTreeMap<String, String>) -> Result<(), String> {
-    let CompactionLimits { lag_ms, lag_max_ms, .. } = SettingsInForce::of(configs).compaction;
+    let settings = SettingsInForce::of(configs);
+    keyed::check(&settings)?;
+    let CompactionLimits { lag_ms, lag_max_ms, .. } = settings.compaction;
     if lag_ms <= lag_max_ms {
         return Ok(());
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::config::{
     self, ACL_INHERIT_FROM, COPY_LAG_BYTES, COPY_LAG_MS, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES,
-    READ_ONLY,
+    READ_ONLY, keyed,
 };
 use crate::coordinator_settings::GroupSettings;
 use crate::group_settings::GroupSetting;
@@ -145,6 +145,9 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known(READ_ONLY, Kind::Boolean, "false", None, "Whether producers are refused."),
     known(ENCRYPTION, Kind::Text, "off", None, "Whether records are stored encrypted."),
     known(ACL_INHERIT_FROM, Kind::Text, "", None, "The topics that a reader of this one must also be allowed to read."),
+    known(keyed::APPEND_CONDITIONS, Kind::Text, "off", None, "Whether the conditions in record headers are checked."),
+    known(keyed::KEY_INDEX, Kind::Boolean, "false", None, "Whether the latest record of each key can be looked up."),
+    known(keyed::SCHEDULE_TARGET, Kind::Text, "", None, "The topic to which records are delivered when they are due."),
     known(DEAD_LETTERS, Kind::Boolean, "false", None, "Whether share groups may write dead letters to the topic."),
     known(COPY_LAG_MS, Kind::Long, "0", None, "Age at which a closed segment is copied to remote storage."),
     known(COPY_LAG_BYTES, Kind::Long, "-1", None, "Bytes that follow a closed segment when it is copied to remote storage."),
@@ -203,6 +206,10 @@ fn trim(value: &str) -> &str {
 
 /// Describes all settings of a topic whose overrides are `configs`.
 pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
+    let value = |key: &str| {
+        let implied = || keyed::implied(configs).find(|it| it.0 == key).map(|it| it.1);
+        configs.get(key).map(String::as_str).or_else(|| implied().map(|it| it as &str))
+    };
     let is_listed = |known: &&SettingDefinition| {
         ![
             ACL_INHERIT_FROM,
@@ -214,12 +221,10 @@ pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSettin
             READ_ONLY,
         ]
         .contains(&known.key)
-            || configs.contains_key(known.key)
+            && !keyed::KEYS.contains(&known.key)
+            || value(known.key).is_some()
     };
-    let known = TOPIC_SETTINGS
-        .iter()
-        .filter(is_listed)
-        .map(|known| known.report(configs.get(known.key).map(String::as_str)));
+    let known = TOPIC_SETTINGS.iter().filter(is_listed).map(|known| known.report(value(known.key)));
     // Keys set by another version of the broker.
     let foreign = configs.iter().filter(|(key, _)| !is_known(key)).map(|(key, value)| DescribedSetting {
         key: key.into(),

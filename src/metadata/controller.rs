@@ -466,10 +466,7 @@ impl Controller {
         if config::has_encryption(&configs) {
             self.check_master_key()?;
         }
-        let set = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone()));
-        let set = set.collect();
-        config::check_together(&set).map_err(refuse_config)?;
-        storage::check_tier_settings(catalog, None, &set)?;
+        settings::check_new(catalog, &name, &configs)?;
         if catalog.by_name(&name).is_some() {
             let message = format!("topic {name:?} exists; see `topic describe {name}`");
             return Err(Refusal { reason: Reason::TopicExists, message });
@@ -513,6 +510,7 @@ fn add_partitions(
         );
         return Err(Refusal { reason: Reason::InvalidPartitions, message });
     }
+    settings::check_may_grow(topic)?;
     if let Some(assignment) = request.assignment.clone() {
         assignment.decide(catalog, level, Some(topic), request.partitions)?;
         return Ok((

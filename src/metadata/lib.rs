@@ -33,6 +33,7 @@ pub mod quotas;
 pub mod record;
 pub mod restores;
 pub mod runtime_settings;
+mod schedules;
 pub mod share_settings;
 mod share_values;
 pub mod snapshot;

@@ -175,6 +175,17 @@ impl Restores {
         all.filter_map(|(&id, all)| Some((id, all.last()?.at))).filter(|&(_, at)| at >= time).collect()
     }
 
+    /// Returns the partitions that have ever continued after a loss of records.
+    pub fn partitions_with_losses(&self) -> impl Iterator<Item = PartitionId> {
+        self.resumed.keys().copied()
+    }
+
+    /// Returns whether records after the one with this offset and leader epoch may have been lost.
+    pub fn precedes_loss(&self, id: PartitionId, offset: Offset, epoch: LeaderEpoch) -> bool {
+        let mut losses = self.resumed.get(&id).into_iter().flatten();
+        losses.any(|it| offset < it.end && epoch.recovery_generation() < it.epoch.recovery_generation())
+    }
+
     /// Returns the number of gaps that no operator has acknowledged.
     pub fn unacknowledged_gaps(&self) -> usize {
         self.gaps.values().flatten().filter(|gap| !gap.is_acknowledged).count()

@@ -256,6 +256,10 @@ impl Catalog {
                     {
                         crate::config::originals::inherit(&mut topic.configs, name);
                     }
+                    if topic.name != name && topic.settings.keys.has_schedules {
+                        crate::config::keyed::remove_target(&mut topic.configs);
+                        topic.settings.keys.has_schedules = false;
+                    }
                     topic.name.clone_from(&name);
                     self.names.insert(name, id);
                 }

@@ -8,7 +8,7 @@ use ringmain_access::internal_topics::is_internal;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::config::originals;
 use ringmain_metadata::config::{
-    self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
+    self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce, keyed,
 };
 use ringmain_metadata::controller::{AlterTopic, Command, check_name, default_replication_factor};
 use ringmain_metadata::level::Level;
@@ -438,6 +438,21 @@ impl Service<'_> {
         }
         if mirror.scratch.is_some() {
             originals::inherit(&mut settings, &[&*mirror.options.prefix, name].concat());
+        }
+        if let Some(target) = keyed::target(&settings) {
+            let local_target = local_name(mirror, target);
+            // The source must not choose one of this cluster's own topics.
+            let is_copied = match catalog.by_name(&local_target) {
+                Some(topic) => mirror.options.is_on_origin || of_source(&catalog, mirror, topic).is_some(),
+                None => Filter::of_topics(mirror)?.matches(target),
+            };
+            if is_copied && mirror.scratch.is_none() {
+                settings.insert(keyed::SCHEDULE_TARGET.to_owned(), local_target);
+            } else {
+                keyed::remove_target(&mut settings);
+                let note = "schedule.target is not copied, since that topic is not; set it after a promotion";
+                notes.extend(mirror.scratch.is_none().then(|| note.to_owned()));
+            }
         }
         let in_force = SettingsInForce::of(&settings);
         let is_first_copy =

@@ -10,6 +10,7 @@ mod event_loop;
 pub mod groups;
 pub mod host;
 pub mod hot;
+pub mod keys;
 pub mod metadata;
 pub mod queues;
 pub mod services;

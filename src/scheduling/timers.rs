@@ -24,6 +24,8 @@ pub enum Task {
     RefreshEnd,
     /// Continues large offset lookups.
     OffsetLookups,
+    /// Loads key indexes and delivers schedules.
+    Keys,
     /// Disconnects clients that do not read their responses.
     SlowClients,
     /// Disconnects clients that were rejected or have not logged in.

@@ -58,6 +58,7 @@ fn restored_topic(
 ) -> StorageChange {
     let mut configs = topic.configs.clone();
     if name != topic.name {
+        ringmain_metadata::config::keyed::remove_target(&mut configs);
         for former in service.node.catalog().former_names(topic) {
             originals::inherit(&mut configs, &former);
         }
@@ -211,6 +212,13 @@ async fn drive_cluster_restore(
     topics.sort_by_key(|topic| topic.name == OFFSETS_TOPIC);
     let time = cut::format_time(cut.at);
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
+    for name in
+        topics.iter().filter(|topic| topic.settings_in_force().keys.has_schedules).map(|topic| &topic.name)
+    {
+        tracing::warn!(
+            "once the cluster is restored, {name} delivers all schedules that have become due since {time}, even if that has happened before"
+        );
+    }
     cut.warnings.iter().for_each(|warning| tracing::warn!("the backup of {time} has a limit: {warning}"));
     for topic in &topics {
         dead_letters::prepare_restore(service, &catalog, topic, topic.id).await?;

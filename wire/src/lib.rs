@@ -6,6 +6,7 @@
 
 pub mod batch;
 pub mod collections;
+pub mod conditions;
 pub mod consumer_protocol;
 pub mod crc;
 pub mod ids;

@@ -23,6 +23,8 @@ const LOGIC: &[&str] = &[
     "src/peer/",
     "src/hot/",
     "src/queues/",
+    "src/keys/",
+    "src/schedules/",
     "src/scheduling/",
     "src/service/",
     "src/mirror/",

@@ -21,6 +21,7 @@ const EXEMPT: (&str, &[&str]) = (
         "groups",
         "host",
         "hot",
+        "keys",
         "metadata",
         "queues",
         "tier",

@@ -4,6 +4,7 @@
 //! Must not be called from within a tokio runtime.
 
 mod group;
+mod keys;
 mod layout;
 mod queue;
 mod reading;

@@ -1,4 +1,4 @@
-//! Administrative requests, which go to any broker and whose responses the caller decodes.
+//! Administrative requests, which go to any broker or to the leader of a partition, and whose responses the caller decodes.
 
 use core::fmt;
 use core::time::Duration;
@@ -6,7 +6,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_wire::collections::SortedMap;
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::backups::BackupRequest;
+use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{Api, Body};
 use ringmain_wire::native::layout::{DecommissionRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::mirror::CreateMirrorRequest;
@@ -15,6 +17,8 @@ use ringmain_wire::native::storage::StorageRequest;
 use super::attempts::AttemptTracker;
 use super::backoff::Jitter;
 use super::connection::Connection;
+use super::links::Lane;
+use super::routes::{NodeTarget, route, unknown_as_not_leader};
 use super::{Purpose, RequestId};
 use crate::error::{ClientError, Fault};
 use crate::progress::Failure;
@@ -32,6 +36,8 @@ pub(crate) struct AdminRequest {
     is_dedicated: bool,
     /// The request may take hours. It is then sent only once, and the timeout only applies until then.
     is_long: bool,
+    /// The partition whose leader gets the request, if that can be reached.
+    partition: Option<PartitionId>,
 }
 
 trait AnyBody: Send + Sync {
@@ -47,7 +53,23 @@ impl<T: Body + Send + Sync> AnyBody for T {
 impl AdminRequest {
     /// Creates a request that changes nothing.
     pub(crate) fn query(api: Api, body: impl Body + Send + Sync + 'static) -> Self {
-        Self { api, body: Box::new(body), changes: false, is_dedicated: false, is_long: false }
+        Self {
+            api,
+            body: Box::new(body),
+            changes: false,
+            is_dedicated: false,
+            is_long: false,
+            partition: None,
+        }
+    }
+
+    /// Creates a request that changes nothing, for the leader of a partition.
+    pub(crate) fn for_leader(
+        partition: PartitionId,
+        api: Api,
+        body: impl Body + Send + Sync + 'static,
+    ) -> Self {
+        Self { partition: Some(partition), ..Self::query(api, body) }
     }
 
     /// Creates a request that changes something.
@@ -153,7 +175,7 @@ impl AdminRequests {
     /// Sends all requests that are due on the control connection.
     pub(super) fn send(&mut self, now: Duration, connection: &mut Connection, deadline: Duration) {
         for (&id, pending) in &mut self.pending {
-            if pending.is_due(now) && !pending.request.is_dedicated {
+            if pending.is_due(now) && !pending.request.is_dedicated && pending.request.partition.is_none() {
                 pending.send(id, connection, deadline);
             }
         }
@@ -247,6 +269,43 @@ impl AdminRequests {
 }
 
 impl super::ClientCore {
+    /// Sends the requests for partition leaders that are due.
+    pub(super) fn send_to_leaders(&mut self, now: Duration) {
+        for (&id, pending) in &mut self.admin_requests.pending {
+            let Some(partition) = pending.request.partition.filter(|_| pending.is_due(now)) else { continue };
+            // Without a route, the home node says what has become of the topic.
+            let route = route(now, &mut self.cluster, &mut self.links, partition, Lane::Lookups);
+            let lane = route.map_or(Lane::Control, |route| Lane::Lookups(route.shard));
+            self.links.want(now, lane);
+            if let Some((_, connection)) = self.links.ready(lane) {
+                pending.send(id, connection, now.saturating_add(self.config.request_timeout));
+            }
+        }
+    }
+
+    pub(super) fn handle_admin_response(
+        &mut self,
+        now: Duration,
+        lane: Lane,
+        id: RequestId,
+        mut body: Outcome,
+    ) {
+        if let Some(partition) = self.admin_requests.pending.get(&id).and_then(|it| it.request.partition) {
+            let not_leader = ErrorCode::NotLeader.number();
+            let is_moved = body.as_ref().is_err_and(|it| {
+                unknown_as_not_leader(&self.cluster, lane.way(), it.code().number()) == not_leader
+            });
+            if lane.way() == NodeTarget::Home {
+                self.leaders.handle_produced(now, is_moved);
+            }
+            if is_moved {
+                body = Err(ClientError::refused(not_leader, ""));
+                self.handle_moved(now, lane, &[partition]);
+            }
+        }
+        self.admin_requests.handle_response(now, id, body, &mut self.jitter);
+    }
+
     /// Discards what is known about the name that an undeleted topic has taken.
     pub(crate) fn handle_undeleted(&mut self, name: &str) {
         self.cluster.handle_created_or_deleted(name);

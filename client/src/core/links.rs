@@ -22,6 +22,8 @@ pub(super) enum Lane {
     Pulse(NodeTarget),
     /// Produce and offset requests, to the shard that owns the partition.
     Requests(NodeShard),
+    /// Lookups by key, which need not wait for the disk as produce requests do.
+    Lookups(NodeShard),
     /// Fetches of one consumer.
     Fetch(ConsumerKey, NodeShard),
     /// The group requests of one member, to whichever shard accepts the connection.
@@ -40,7 +42,7 @@ impl Lane {
     pub(super) const fn node_shard(self) -> Option<NodeShard> {
         match self {
             Self::Control | Self::Pulse(_) | Self::Group(_) | Self::Dedicated(_) => None,
-            Self::Requests(shard) | Self::Fetch(_, shard) => Some(shard),
+            Self::Requests(shard) | Self::Lookups(shard) | Self::Fetch(_, shard) => Some(shard),
         }
     }
 
@@ -49,7 +51,9 @@ impl Lane {
         match self {
             Self::Control | Self::Group(_) | Self::Dedicated(_) => NodeTarget::Home,
             Self::Pulse(way) => way,
-            Self::Requests(NodeShard { way, .. }) | Self::Fetch(_, NodeShard { way, .. }) => way,
+            Self::Requests(NodeShard { way, .. })
+            | Self::Lookups(NodeShard { way, .. })
+            | Self::Fetch(_, NodeShard { way, .. }) => way,
         }
     }
 }

@@ -67,6 +67,7 @@ use self::backoff::Jitter;
 use self::breaker::Breaker;
 use self::cluster::Cluster;
 use self::connection::Inbound;
+pub(crate) use self::consumer::read_batch;
 use self::consumer::{Consumer, SentFetch};
 use self::ends::OffsetRequests;
 pub(crate) use self::ends::{Ends, PARTITIONS_MAX as ENDS_PARTITIONS_MAX};

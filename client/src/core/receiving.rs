@@ -90,7 +90,7 @@ impl ClientCore {
             }
             Purpose::Ends(id) => self.ends.handle_response(id, body),
             Purpose::Admin(id) => {
-                self.admin_requests.handle_response(now, id, body, &mut self.jitter);
+                self.handle_admin_response(now, lane, id, body);
                 Ok(())
             }
             Purpose::Group(id) => {
@@ -243,7 +243,7 @@ impl ClientCore {
         self.metadata.attempts += 1;
     }
 
-    fn handle_moved(&mut self, now: Duration, lane: Lane, partitions: &[PartitionId]) {
+    pub(super) fn handle_moved(&mut self, now: Duration, lane: Lane, partitions: &[PartitionId]) {
         if partitions.is_empty() {
             return;
         }

@@ -61,6 +61,7 @@ impl ClientCore {
         if let Some((_, connection_mut)) = self.links.ready(Lane::Control) {
             self.admin_requests.send(now, connection_mut, now.saturating_add(self.config.request_timeout));
         }
+        self.send_to_leaders(now);
         self.send_dedicated(now);
         self.send_groups(now);
         self.send_produces(now);

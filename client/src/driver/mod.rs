@@ -10,6 +10,7 @@ mod connecting;
 mod consumer;
 mod encryption;
 mod group;
+mod keys;
 mod lag;
 mod layout;
 mod metrics;
@@ -53,6 +54,7 @@ pub use self::group::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, Worke
 pub use self::group::{
     GroupConfig, GroupConsumer, Rebalance, RebalanceKind, assigned_partitions, subscribed_topics,
 };
+pub use self::keys::Expect;
 pub use self::lag::PartitionLag;
 pub use self::producer::Producer;
 pub use self::queue::{QueueConfig, QueueJob, QueueWorker, ReceivedJobs};
@@ -134,6 +136,7 @@ impl Client {
                 admin_requests: SortedMap::new(),
                 group_responses: SortedMap::new(),
                 idle_queue_connections: Vec::new(),
+                keys: keys::KeyState::default(),
                 members: SortedMap::new(),
                 receipts: SortedMap::new(),
                 wall_clock: WallClock::default(),
@@ -265,6 +268,7 @@ struct State {
     admin_requests: SortedMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
     group_responses: SortedMap<RequestId, oneshot::Sender<GroupOutcome>>,
     idle_queue_connections: Vec<ConsumerKey>,
+    keys: keys::KeyState,
     members: SortedMap<ConsumerKey, MemberState>,
     receipts: SortedMap<ProducerKey, Receipts>,
     wall_clock: WallClock,

@@ -14,7 +14,7 @@ const DISTRUST_PERIOD: Duration = Duration::from_secs(60 * 60);
 
 /// Tracks whether the wall clock can be trusted.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AgeClock {
+pub struct AgeClock {
     /// The last trusted reading.
     last_trusted: Option<Now>,
     /// The wall-clock time at which the broker last wrote before this run.
@@ -30,7 +30,7 @@ impl AgeClock {
     }
 
     /// Returns the current time for computing record ages. It is never ahead of the wall clock.
-    pub(super) fn read(&mut self, now: Now) -> TimestampMs {
+    pub fn read(&mut self, now: Now) -> TimestampMs {
         let first = Now { wall: self.last_seen.unwrap_or(now.wall), ..now };
         let last_trusted = *self.last_trusted.get_or_insert(first);
         let passed_ms = now.mono.since(last_trusted.mono).as_millis();

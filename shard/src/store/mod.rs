@@ -8,7 +8,7 @@
 //! as segments), `reads` and `reading` (serving segments), `removal` (obsolete files), `upkeep` (segment inspection), `compaction`
 //! (rewriting segments), `aging` (age-based deadlines).
 
-mod age_clock;
+pub mod age_clock;
 mod aging;
 mod appending;
 mod changes;

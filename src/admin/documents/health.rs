@@ -218,6 +218,15 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
             "a queue cannot write its dead letters; `ringmain group list` shows the queues, and `ringmain group explain GROUP` the cause"
                 .to_owned(),
         ),
+        (count("key_index_full"), "the key indexes take no new keys; delete keys, or raise --key-index-memory".to_owned()),
+        (
+            count("key_indexes_failed"),
+            "a key index cannot be loaded, so its lookups, key conditions and schedules fail; the broker's log says why".to_owned(),
+        ),
+        (
+            count("schedule_partitions_stuck"),
+            "due schedules cannot be delivered; the broker's log names the topic, and `ringmain topic describe` the cause".to_owned(),
+        ),
         (
             count("oidc_keys_missing"),
             "all tokens are refused, because the node has no keys of the identity provider; its log says why".to_owned(),

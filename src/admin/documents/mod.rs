@@ -7,6 +7,7 @@ mod cluster;
 mod group;
 mod health;
 mod hot;
+mod keys;
 mod layout;
 pub mod mirror;
 mod mirror_health;
@@ -29,6 +30,7 @@ pub use self::group::{
 };
 pub use self::health::HealthDocument;
 pub use self::hot::{BusyDocument, HotDocument};
+pub use self::keys::KeyIndexDocument;
 pub use self::layout::{LayoutDocument, LossDocument};
 pub use self::node::{InfoDocument, StageDocument};
 pub use self::queue::{GroupSettingsDocument, JobDocument, RedriveDocument, SkippedLetterDocument};

@@ -10,7 +10,7 @@ use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, Topic
 use ringmain_wire::native::status::PartitionSizes;
 use ringmain_wire::native::trash::DeletedTopic;
 
-use super::{GapDocument, TierDocument, responses};
+use super::{GapDocument, KeyIndexDocument, TierDocument, responses};
 
 /// The first and next offset of each queried partition, or why they are unknown.
 pub type Ends = BTreeMap<PartitionIndex, Result<(Offset, Offset), ClientError>>;
@@ -58,6 +58,9 @@ responses! {
         /// The offsets that a restore has left out. Omitted if there are none, or the caller may not describe the cluster.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         gaps: Vec<GapDocument>,
+        /// Omitted unless the topic has a key index, and the caller may see its settings.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key_index: Option<KeyIndexDocument>,
         /// The topic's size on the disks of the responding node, without records that are only in the tier; null if not requested.
         bytes_on_disk: Option<u64>,
         /// The topic's size in the whole cluster. Omitted if not requested.
@@ -249,6 +252,7 @@ impl TopicDocument {
             values: settings(topic).values().map(|(key, value)| (key.to_owned(), value)).collect(),
             differences: differences(topic),
             tier_error: None,
+            key_index: None,
             gaps: Vec::new(),
             bytes_on_disk: None,
             cluster_size: None,

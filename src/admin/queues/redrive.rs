@@ -12,6 +12,7 @@ use ringmain_client::{
 };
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_metadata::share_settings::journal_of;
+use ringmain_wire::conditions::is_condition;
 use ringmain_wire::native::queues::dead_letter;
 
 use super::readers::{self, WiderTargets};
@@ -356,7 +357,9 @@ fn id(letter: &Record) -> LetterId {
 /// Returns the headers that the record had before it became a letter.
 fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
     let headers = letter.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
-    headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())).collect()
+    headers
+        .filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes()) && !is_condition(name))
+        .collect()
 }
 
 fn header(letter: &Record, name: &str) -> Option<String> {

@@ -167,6 +167,9 @@ impl Plan {
     fn compare_topic(&mut self, name: &str, desired: &Topic, actual: &Topic, removals: &Removals<'_>) {
         let mut conflict = |problem: String| self.conflicts.push(format!("topic {name:?} {problem}"));
         match actual.partitions.zip(desired.partitions) {
+            Some((from, to)) if from < to && SettingsInForce::of(&actual.config).keys.has_index => {
+                conflict(format!("has a key index, so its {from} partitions cannot be raised to {to}"));
+            }
             Some((from, to)) if from < to => {
                 self.changes.push(Change::AddPartitions { topic: name.to_owned(), from, to });
             }

@@ -205,6 +205,7 @@ fn render_losses(loss: &RecoverResponse) -> String {
         return text;
     }
     text += &table.render();
+    text += "a transaction that is still open in what is left of a partition is aborted there, even if its commit is among the lost records\n";
     if !internal.is_empty() {
         text += "topics that begin with __ keep the offsets of consumer groups, and transactions: their newest ones may be lost\n";
         text += "a group or queue that loses all its offsets begins like a new one, so Kafka's clients skip to the end by default: stop them, and \

@@ -44,6 +44,7 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
         let ends = find_offsets(&client, &topic, leader_timeout(&arguments.broker)).await;
         let replicas = if_supported(client.describe_replicas(&arguments.name).await)?;
         let document = TopicDocument::new(&topic, &ends).with_tier(&client).await.with_gaps(&client).await?;
+        let document = document.with_key_index(&client, &topic).await;
         Ok((topic, ends, replicas, document))
     })?;
     let document = match &replicas {
@@ -157,8 +158,27 @@ fn render_text(topic: &TopicDocument) -> String {
         topic.partitions.len(),
         topic.replication_factor,
         topic.durability,
-        table.render() + &tier_text(topic) + &gaps_text(topic)
+        table.render() + &tier_text(topic) + &gaps_text(topic) + &keys_text(topic)
     )
+}
+
+fn keys_text(topic: &TopicDocument) -> String {
+    let Some(index) = &topic.key_index else { return String::new() };
+    let mut lines = vec![format!("\nkeys                {}\n", index.keys)];
+    lines.extend(
+        index.pending_schedules.map(|pending| {
+            format!("pending schedules   {pending}\noldest overdue by   {} ms\n", index.late_ms)
+        }),
+    );
+    if index.incomplete_partitions > 0 {
+        lines.push(format!(
+            "still loading       {} of {} partitions\n",
+            index.incomplete_partitions,
+            topic.partitions.len()
+        ));
+    }
+    lines.extend(index.problems.iter().map(|problem| format!("problem             {problem}\n")));
+    lines.concat()
 }
 
 fn gaps_text(topic: &TopicDocument) -> String {

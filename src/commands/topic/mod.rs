@@ -3,6 +3,7 @@
 mod administer;
 mod consume;
 mod describe;
+mod get;
 mod hot;
 mod leaderless;
 mod list;
@@ -48,6 +49,8 @@ pub enum TopicVerb {
     Produce(ProduceArguments),
     /// Read records of a topic.
     Consume(ConsumeArguments),
+    /// Print the latest value of a key.
+    Get(get::GetArguments),
 }
 
 /// Runs a `topic` subcommand.
@@ -56,6 +59,7 @@ pub fn run(verb: TopicVerb, format: Format) -> Result<(), Failure> {
         TopicVerb::Create(arguments) => administer::create(arguments, format),
         TopicVerb::List(arguments) => list::run(&arguments, format),
         TopicVerb::Describe(arguments) => describe::run(&arguments, format),
+        TopicVerb::Get(arguments) => get::run(&arguments, format),
         TopicVerb::Hot(arguments) => hot::run(&arguments, format),
         TopicVerb::Alter(arguments) => administer::alter(arguments, format),
         TopicVerb::AddPartitions(arguments) => administer::add_partitions(&arguments, format),

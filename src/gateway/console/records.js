@@ -17,7 +17,7 @@ export function line(content) {
 }
 
 /** Pretty-prints content if it is JSON. Only whitespace changes, so number formats and duplicate keys are preserved. */
-function laidOut(content) {
+export function laidOut(content) {
   if (content === null || isBinary(content)) return line(content);
   try {
     if (typeof JSON.parse(content) !== "object") return content;
@@ -45,6 +45,8 @@ function laidOut(content) {
 
 /** Opens the dialog that produces a record, filled in from the record `like` if there is one. */
 export function produce(topic, like = undefined) {
+  // A condition is only valid for the first append.
+  like &&= { ...like, headers: like.headers.filter(({ name }) => !line(name).startsWith("ringmain.expect.")) };
   const text = (content) => (content === null || content === undefined || isBinary(content) ? "" : content);
   const isText = ({ name, value }) => !isBinary(name) && !isBinary(value);
   const lines = (like?.headers ?? []).filter(isText).map(({ name, value }) => `${name}=${value ?? ""}`);
@@ -65,6 +67,9 @@ export function produce(topic, like = undefined) {
     isBinary(like?.value) ? h("p", {}, "The binary value is copied from the original record.") : field("Value", inputs.value),
     like?.value === null && h("p", {}, "The original is a tombstone, and so is its copy unless you enter a value."),
     field("Headers, one name=value per line", inputs.headers),
+    topic.configs["schedule.target"] && field("Deliver at (RFC 3339, or a delay such as +2h)", h("input", { name: "deliver_at", autocomplete: "off", required: !like })),
+    topic.values["append.conditions"] && field(`Only if ${topic.key_index ? "the key is at this offset (-1: absent)" : "the partition ends at this offset"}`,
+      h("input", { name: "expect", type: "number", min: -1 })),
     field("Partition (optional)", h("input", { name: "partition", type: "number", min: 0, max: topic.partitions.length - 1 })),
   ], "Produce", async (form) => {
     const record = {
@@ -73,6 +78,8 @@ export function produce(topic, like = undefined) {
       headers: edited("headers", parseHeaders),
     };
     if (form.get("partition")) record.partition = Number(form.get("partition"));
+    if (form.get("deliver_at")) record.deliver_at = form.get("deliver_at");
+    if (form.get("expect")) record[topic.key_index ? "expect_key_offset" : "expect_offset"] = Number(form.get("expect"));
     const place = await ask(path`/v1/topics/${topic.name}/messages`, "POST", record);
     notice(`Produced to partition ${place.partition} at offset ${place.offset}.`);
     dispatchEvent(new Event("produced"));

@@ -2,6 +2,7 @@
 
 import { REPLICA_COLUMNS, replicaCells } from "./cluster.js";
 import { stateOf } from "./groups.js";
+import { keys } from "./keys.js";
 import {
   ask, badge, button, confirmByName, dialog, empty, field, h, heading, may, none, notice, number, path, poll, settings, table, tiles, topicSize, update,
 } from "./lib.js";
@@ -15,7 +16,7 @@ export async function topic(content, signal, name, wanted) {
   const total = found.partitions.reduce((sum, partition) => sum + (partition.end_offset ?? 0) - (partition.start_offset ?? 0), 0);
   const isPartial = found.partitions.some((partition) => partition.end_offset === null);
   const tabs = [
-    may("read", "topic") && ["records", "Records", records], ["partitions", "Partitions", partitions],
+    may("read", "topic") && ["records", "Records", records], found.key_index && ["keys", "Keys", keys], ["partitions", "Partitions", partitions],
     may("describe", "group") && ["groups", "Consumers", groups], may("describe-configs", "topic") && ["settings", "Configuration", configs],
   ].filter(Boolean);
   const [tab, , show] = tabs.find(([key]) => key === wanted) ?? tabs[0];
@@ -71,7 +72,7 @@ function partitions(body, signal, found, address) {
     reload();
   });
   const list = h("div");
-  update(body, may("alter", "topic") && h("div", { class: "row" }, button("Add partitions", add)), list);
+  update(body, may("alter", "topic") && !found.key_index && h("div", { class: "row" }, button("Add partitions", add)), list);
   return poll(signal, async () => {
     update(list, partitionTable((list.hasChildNodes() ? await ask(address, "GET", undefined, signal) : found).partitions));
   }, 5000);

@@ -3,6 +3,7 @@
 mod dedicated;
 mod filter;
 mod idempotency;
+pub(super) mod keys;
 mod parsing;
 pub(super) mod produce;
 mod producers;

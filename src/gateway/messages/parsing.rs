@@ -5,6 +5,9 @@ use core::fmt;
 use axum::http::StatusCode;
 use ringmain_admin::documents::Schema;
 use ringmain_admin::record_input::{Content, UnknownFields, present};
+use ringmain_admin::time::resolve_due_time;
+use ringmain_client::{PartitionIndex, ProduceRecord, TimestampMs};
+use ringmain_wire::conditions::{DELIVER_AT, EXPECT_KEY_OFFSET, EXPECT_OFFSET};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -52,6 +55,23 @@ pub(crate) struct NewRecord {
     pub(super) timestamp_ms: Option<i64>,
 }
 
+impl NewRecord {
+    pub(super) fn borrow_headers(&self) -> Vec<(&[u8], Option<&[u8]>)> {
+        self.headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref())).collect()
+    }
+
+    /// Returns the record as the client takes it, but without headers.
+    pub(super) fn borrow(&self) -> ProduceRecord<'_> {
+        ProduceRecord {
+            partition: self.partition.map(PartitionIndex),
+            timestamp: self.timestamp_ms.map(TimestampMs),
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &[],
+        }
+    }
+}
+
 /// The records of a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Records {
@@ -77,6 +97,12 @@ struct Object<'a> {
     partition: Option<u32>,
     #[serde(default)]
     timestamp_ms: Option<i64>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    expect_offset: Option<&'a RawValue>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    expect_key_offset: Option<&'a RawValue>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    deliver_at: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -92,6 +118,12 @@ struct Record<'a> {
     partition: Option<u32>,
     #[serde(default)]
     timestamp_ms: Option<i64>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    expect_offset: Option<&'a RawValue>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    expect_key_offset: Option<&'a RawValue>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    deliver_at: Option<&'a RawValue>,
 }
 
 /// The first records of a list. The rest is not kept, since a list may hold millions of empty ones.
@@ -130,9 +162,28 @@ impl Records {
     /// # Errors
     /// Returns what is wrong with the body.
     pub(super) fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let Object { messages, key, value, headers, partition, timestamp_ms } = object(body)?;
+        let Object {
+            messages,
+            key,
+            value,
+            headers,
+            partition,
+            timestamp_ms,
+            expect_offset,
+            expect_key_offset,
+            deliver_at,
+        } = object(body)?;
         let Some(BoundedList(messages)) = messages else {
-            let record = Record { key, value, headers, partition, timestamp_ms };
+            let record = Record {
+                key,
+                value,
+                headers,
+                partition,
+                timestamp_ms,
+                expect_offset,
+                expect_key_offset,
+                deliver_at,
+            };
             return record.read().map(Self::One);
         };
         if key.is_some()
@@ -140,6 +191,7 @@ impl Records {
             || headers.is_some()
             || partition.is_some()
             || timestamp_ms.is_some()
+            || expect_offset.or(expect_key_offset).or(deliver_at).is_some()
         {
             return Err(Problem::invalid("a body is one record or \"messages\", not both"));
         }
@@ -222,6 +274,9 @@ impl Records {
                 },
                 "partition": Option::<u32>::schema(),
                 "timestamp_ms": { "type": ["integer", "null"], "minimum": 0 },
+                "expect_offset": { "type": "integer", "minimum": 0, "description": "The offset that the record must get." },
+                "expect_key_offset": { "type": "integer", "minimum": -1, "description": "The offset of the key's latest record; -1 if it must be absent." },
+                "deliver_at": { "type": ["string", "integer"], "description": "When a schedule is due: RFC 3339, milliseconds since 1970, or a delay such as +2h." },
             },
             "required": ["value"],
             "additionalProperties": false,
@@ -239,11 +294,20 @@ impl Records {
 
 impl Record<'_> {
     fn read(self) -> Result<NewRecord, Problem> {
-        let Self { key, value, headers, partition, timestamp_ms } = self;
+        let Self {
+            key,
+            value,
+            headers,
+            partition,
+            timestamp_ms,
+            expect_offset,
+            expect_key_offset,
+            deliver_at,
+        } = self;
         if timestamp_ms.is_some_and(|time| time < 0) {
             return Err(Problem::invalid("timestamp_ms is a time since 1970"));
         }
-        let Content { key, value, headers } = Content::parse(key, value, headers, UnknownFields::Reject)
+        let Content { key, value, mut headers } = Content::parse(key, value, headers, UnknownFields::Reject)
             .map_err(|error| {
                 if error.is_malformed {
                     Problem::new(StatusCode::BAD_REQUEST, "malformed_request", error.message)
@@ -251,6 +315,15 @@ impl Record<'_> {
                     Problem::invalid(error.message)
                 }
             })?;
+        // The broker validates these, so that null is an error and does not remove the condition.
+        for (name, offset) in [(EXPECT_OFFSET, expect_offset), (EXPECT_KEY_OFFSET, expect_key_offset)] {
+            headers.extend(offset.map(|offset| (name.into(), Some(offset.get().into()))));
+        }
+        if let Some(at) = deliver_at.map(RawValue::get) {
+            let at = serde_json::from_str(at).unwrap_or_else(|_| at.to_owned());
+            let at = resolve_due_time(&at, TimestampMs(crate::clock::now_ms())).map_err(Problem::invalid)?;
+            headers.push((DELIVER_AT.into(), Some(at.into())));
+        }
         Ok(NewRecord { key, value, headers, partition, timestamp_ms })
     }
 }

@@ -7,7 +7,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use ringmain_admin::documents::{Schema, responses};
-use ringmain_client::{ClientError, Delivered, ErrorCode};
+use ringmain_client::{Client, ClientError, Delivered, ErrorCode};
+use ringmain_wire::native::keys::KeyFeatures;
 use serde_json::{Value, json};
 
 use super::idempotency::{Clients, Outcome, check_key, name_of};
@@ -61,7 +62,7 @@ pub(crate) fn positions_schema() -> Value {
 }
 
 impl RecordPositionDocument {
-    fn new(delivered: &Delivered) -> Self {
+    pub(super) fn new(delivered: &Delivered) -> Self {
         Self { partition: delivered.partition.get(), offset: delivered.offset.map(|offset| offset.get()) }
     }
 }
@@ -112,7 +113,17 @@ pub(crate) async fn produce(
             record.partition = record.partition.or(partition);
         }
         let common = caller.broker.client().await?;
-        let mut known = common.topic(&topic).await?;
+        let needed =
+            KeyFeatures::needed_by(records.as_slice().iter().flat_map(|it| &it.headers).map(|it| &*it.0));
+        if needed.has_conditions {
+            if once.is_some() {
+                return Err(Problem::invalid(
+                    "a condition already keeps a request from being carried out twice; leave out the Idempotency-Key",
+                ));
+            }
+            return append_batch(common, &topic, &records).await;
+        }
+        let mut known = common.require_features(&topic, &needed).await?;
         let count = known.partitions();
         if records.as_slice().iter().filter_map(|record| record.partition).any(|index| index >= count) {
             // Another client may have added the partition.
@@ -143,6 +154,16 @@ pub(crate) async fn produce(
         }
     });
     task.await.unwrap_or_else(|_| Err(Problem::bug()))
+}
+
+/// Stores all records of a request with conditions, or none.
+async fn append_batch(client: &Client, topic: &str, records: &Records) -> Result<Response, Problem> {
+    let headers = Vec::from_iter(records.as_slice().iter().map(NewRecord::borrow_headers));
+    let batch = Vec::from_iter(
+        records.as_slice().iter().zip(&headers).map(|(it, headers)| it.borrow().headers(headers)),
+    );
+    let last = client.append_batch(topic, &batch).await?;
+    Ok(stored(records, last.with_previous(batch.len()).map(|it| RecordPositionDocument::new(&it))))
 }
 
 /// Returns the request's idempotency key, if any.

@@ -3,9 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use ringmain_client::{
-    Client, ClientError, Delivered, PartitionIndex, ProduceRecord, Producer, ProducerConfig, TimestampMs,
-};
+use ringmain_client::{Client, ClientError, Delivered, Producer, ProducerConfig};
 use tokio::time::Instant;
 
 use super::parsing::NewRecord;
@@ -70,16 +68,7 @@ pub(super) fn config() -> ProducerConfig {
 pub(super) async fn produce(producer: &Producer, topic: &str, records: &[NewRecord]) -> Outcomes {
     let mut pending = Vec::with_capacity(records.len());
     for record in records {
-        let headers: Vec<_> =
-            record.headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref())).collect();
-        let record = ProduceRecord {
-            partition: record.partition.map(PartitionIndex),
-            timestamp: record.timestamp_ms.map(TimestampMs),
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &headers,
-        };
-        pending.push(producer.send(topic, &record).await);
+        pending.push(producer.send(topic, &record.borrow().headers(&record.borrow_headers())).await);
     }
     // Send lingering records now. Each record reports its own outcome.
     drop(producer.flush().await);

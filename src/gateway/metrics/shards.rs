@@ -311,6 +311,28 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     ("queue_records_expired", "queue_records_expired_total", "Unfinished jobs that retention has deleted."),
     ("queue_dead_letters", "queue_dead_letters_total", "Dead letters written."),
     ("queue_dead_letters_stuck", "queue_dead_letters_stuck", "Dead letters that cannot be written."),
+    (
+        "append_conflicts_total",
+        "append_conflicts_total",
+        "Batches rejected because a condition did not hold.",
+    ),
+    ("key_lookups_total", "key_lookups_total", "Lookups by key that a leader has served."),
+    ("key_index_keys", "key_index_keys", "Keys in the indexes of the partitions led here."),
+    ("key_index_full", "key_index_full", "1 if the indexes have reached their memory limit."),
+    ("key_indexes_loading", "key_indexes_loading", "Partitions whose index is not loaded yet."),
+    ("key_indexes_failed", "key_indexes_failed", "Partitions whose index cannot be loaded."),
+    ("schedules_pending", "schedules_pending", "Schedules that have not been delivered."),
+    ("schedules_delivered_total", "schedules_delivered_total", "Schedules delivered to their targets."),
+    (
+        "schedules_late_ms",
+        "schedules_late_seconds",
+        "Time for which the oldest pending schedule has been due.",
+    ),
+    (
+        "schedule_partitions_stuck",
+        "schedule_partitions_stuck",
+        "Partitions with due schedules that cannot be delivered.",
+    ),
     ("mirror_copied_bytes", "mirror_copied_bytes_total", "Bytes copied from the sources of mirrors."),
     (
         "mirror_lag_records",

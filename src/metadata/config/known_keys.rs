@@ -5,6 +5,7 @@ use core::fmt::Display;
 use ringmain_wire::batch::Codec;
 use ringmain_wire::batch::TimestampType;
 
+use super::keyed::{APPEND_CONDITIONS, Conditions, KEY_INDEX, SCHEDULE_TARGET};
 use super::{
     CLEANUP_POLICY, Cleanup, DIRTY_RATIO, IN_SYNC_MIN, INTERNAL_SEGMENT_BYTES, LAG_MAX, LAG_MIN,
     MAX_MESSAGE_BYTES_LIMIT, SEGMENT_BYTES_MIN, SettingsInForce,
@@ -34,9 +35,17 @@ const CODECS: &[(&str, Option<Codec>)] = &[
     ("zstd", Some(Codec::Zstd)),
 ];
 
+const CONDITIONS: &[(&str, Conditions)] =
+    &[("off", Conditions::Off), ("optional", Conditions::Optional), ("required", Conditions::Required)];
+
 /// The settings that have an effect.
 pub(super) const SETTINGS: &[Setting] = &[
     Setting { key: super::ACL_INHERIT_FROM, read: |_, value| topic_names(value), show: |_| String::new() },
+    Setting {
+        key: APPEND_CONDITIONS,
+        read: |settings, value| put(&mut settings.keys.conditions, one_of(value, CONDITIONS)),
+        show: |settings| CONDITIONS[settings.keys.conditions as usize].0.to_owned(),
+    },
     Setting {
         key: CLEANUP_POLICY,
         read: |settings, value| {
@@ -86,6 +95,11 @@ pub(super) const SETTINGS: &[Setting] = &[
         key: "flush.ms",
         read: |settings, value| put(&mut settings.records.flush_ms, number(value, 0, LONG_MAX)),
         show: |settings| settings.records.flush_ms.to_string(),
+    },
+    Setting {
+        key: KEY_INDEX,
+        read: |settings, value| put(&mut settings.keys.has_index, flag(value)),
+        show: |settings| settings.keys.has_index.to_string(),
     },
     Setting {
         key: "local.retention.bytes",
@@ -183,6 +197,18 @@ pub(super) const SETTINGS: &[Setting] = &[
         key: "retention.ms",
         read: |settings, value| put(&mut settings.records.retention_ms, number_or_no_limit(value, -1)),
         show: |settings| or_no_limit(settings.records.retention_ms),
+    },
+    Setting {
+        key: SCHEDULE_TARGET,
+        read: |settings, value| {
+            settings.keys.has_schedules = !value.is_empty();
+            let is_valid =
+                topic_names(value).is_ok() && !value.contains([',', ' ']) && !value.starts_with("__");
+            is_valid
+                .then_some(())
+                .ok_or_else(|| Expected("the name of a topic that is not internal".to_owned()))
+        },
+        show: |_| String::new(),
     },
     Setting {
         key: "segment.bytes",

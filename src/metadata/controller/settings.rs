@@ -10,7 +10,7 @@ use ringmain_wire::peer::ListChange;
 
 use super::{AlterTopic, Decided, Refusal, known};
 use crate::catalog::{Catalog, Record, Topic};
-use crate::config::{self, SettingsInForce};
+use crate::config::{self, SettingsInForce, keyed};
 use crate::group_settings::find_stored;
 use crate::level::Level;
 use crate::share_settings::NEWER_SETTINGS;
@@ -30,6 +30,9 @@ pub(super) fn alter(
     let configs = altered(topic, request)?;
     check_queues_level(&topic.name, &request.set, level)?;
     check_tier_settings(catalog, Some(topic.id), &configs)?;
+    if keyed::target(&configs) != keyed::target(&topic.configs) {
+        check_schedule_target(catalog, &topic.name, &configs)?;
+    }
     let configs =
         for_level(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(), level)?;
     if configs.iter().map(|entry| (&entry.key, &entry.value)).eq(&topic.configs) {
@@ -74,7 +77,14 @@ fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, Strin
         configs.remove(key);
     }
     configs.extend(request.set.iter().map(normalized).map(|entry| (entry.key, entry.value)));
+    if let (Some(former), None) = (keyed::target(&topic.configs), keyed::target(&configs)) {
+        configs.insert(keyed::SCHEDULE_TARGET.to_owned(), former.to_owned());
+        keyed::remove_target(&mut configs);
+    }
     for change in &request.lists {
+        if change.key == keyed::SCHEDULE_TARGET {
+            return Err(refuse_config(format!("{} is not a list; set it", change.key)));
+        }
         let value = changed_list(topic.configs.get(&change.key).unwrap_or(&change.default), change);
         let entry = ConfigEntry { key: change.key.clone(), value };
         check_config(&topic.name, &entry)?;
@@ -89,6 +99,39 @@ fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, Strin
         )));
     }
     Ok(configs)
+}
+
+/// Checks the settings of a new topic as a whole.
+pub(super) fn check_new(catalog: &Catalog, name: &str, configs: &[ConfigEntry]) -> Result<(), Refusal> {
+    let configs = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
+    config::check_together(&configs).map_err(refuse_config)?;
+    check_tier_settings(catalog, None, &configs)?;
+    check_schedule_target(catalog, name, &configs)
+}
+
+/// Checks a topic's new schedule target. It need not exist yet, since tools create topics in any order.
+fn check_schedule_target(
+    catalog: &Catalog,
+    name: &str,
+    configs: &BTreeMap<String, String>,
+) -> Result<(), Refusal> {
+    let Some(target) = keyed::target(configs) else { return Ok(()) };
+    let source = SettingsInForce::of(configs);
+    let target =
+        if target == name { Some(source) } else { catalog.by_name(target).map(Topic::settings_in_force) };
+    target.map_or(Ok(()), |target| crate::schedules::check_target(&source, &target)).map_err(refuse_config)
+}
+
+/// Refuses further partitions for a topic with a key index.
+pub(super) fn check_may_grow(topic: &Topic) -> Result<(), Refusal> {
+    if !topic.settings_in_force().keys.has_index {
+        return Ok(());
+    }
+    let message = format!(
+        "topic {:?} has a key index, and its keys would move away from their records; copy them to a new topic with more partitions",
+        topic.name
+    );
+    Err(Refusal { reason: Reason::InvalidPartitions, message })
 }
 
 /// Returns the list `now` with the values of `change` added or removed.
@@ -173,6 +216,14 @@ pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<V
         return Err(refuse_config(format!(
             "{} can be set once every node of the cluster runs this release",
             config::READ_ONLY
+        )));
+    }
+    if level < Level::KEYS
+        && let Some(entry) = configs.iter().find(|entry| keyed::KEYS.contains(&&*entry.key))
+    {
+        return Err(refuse_config(format!(
+            "{} can be set once every node of the cluster runs this release",
+            entry.key
         )));
     }
     if level < Level::SECURITY && config::has_encryption(&configs) {

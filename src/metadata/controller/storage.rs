@@ -7,7 +7,7 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record};
-use crate::config::{ACL_INHERIT_FROM, CopyLag, SettingsInForce, has_encryption};
+use crate::config::{ACL_INHERIT_FROM, CopyLag, SettingsInForce, has_encryption, keyed};
 use crate::controller::{Decided, Refusal, check_name, nodes};
 use crate::level::Level;
 use crate::mirror::MirrorChange;
@@ -15,15 +15,20 @@ use crate::storage::{ClusterRestore, StartUpdate, StorageChange};
 use crate::{restores, trash};
 
 impl StorageChange {
-    /// Returns whether the change creates an encrypted topic, for a restore or a mirror.
-    pub(crate) fn creates_encrypted_topic(&self) -> bool {
+    /// Returns the settings of the topic that the change creates, for a restore or a mirror.
+    pub(crate) fn new_configs(&self) -> &[ConfigEntry] {
         match self {
-            Self::CreateRestored(topic) => has_encryption(&topic.configs),
-            Self::Mirror(change) => {
-                matches!(&**change, MirrorChange::Follow { new: Some(new), .. } if has_encryption(&new.configs))
+            Self::CreateRestored(topic) => &topic.configs,
+            Self::Mirror(change) if let MirrorChange::Follow { new: Some(new), .. } = &**change => {
+                &new.configs
             }
-            _ => false,
+            _ => &[],
         }
+    }
+
+    /// Returns whether that topic is encrypted.
+    pub(crate) fn creates_encrypted_topic(&self) -> bool {
+        has_encryption(self.new_configs())
     }
 
     /// Applies [`Catalog::check_may_copy`] if the change copies records.
@@ -33,16 +38,11 @@ impl StorageChange {
 
     /// Returns whether the change puts records under a name whose ACLs do not suffice to protect them.
     pub(crate) fn creates_copy(&self, catalog: &Catalog) -> bool {
-        let inherits = |configs: &[ConfigEntry]| configs.iter().any(|entry| entry.key == ACL_INHERIT_FROM);
         match self {
             Self::Undelete { id, name } | Self::Reveal { id, name } => {
                 catalog.by_id(*id).is_some_and(|topic| topic.name != *name)
             }
-            Self::CreateRestored(topic) => inherits(&topic.configs),
-            Self::Mirror(change) => {
-                matches!(&**change, MirrorChange::Follow { new: Some(new), .. } if inherits(&new.configs))
-            }
-            _ => false,
+            _ => self.new_configs().iter().any(|entry| entry.key == ACL_INHERIT_FROM),
         }
     }
 }
@@ -66,7 +66,13 @@ pub(crate) fn decide(
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
     let storage = catalog.storage();
-    let needed = if change.creates_encrypted_topic() { Level::SECURITY } else { Level::STORAGE };
+    let needed = if keyed::are_in(change.new_configs()) {
+        Level::KEYS
+    } else if change.creates_encrypted_topic() {
+        Level::SECURITY
+    } else {
+        Level::STORAGE
+    };
     change.check_inheritance(catalog, level)?;
     let change = match change {
         StorageChange::Undelete { id, name } => return trash::undelete(catalog, id, name),

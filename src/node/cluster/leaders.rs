@@ -88,7 +88,7 @@ impl ShardHost {
     pub(crate) fn note_leaders(&mut self, changes: &[LeaderChange]) {
         self.groups.note_moved();
         self.transactions.note_moved();
-        self.data.queues.note_moved();
+        self.data.note_moved();
         if let Some(cluster) = &mut self.state.cluster {
             changes.iter().for_each(|change| cluster.leaders.note(change));
         }
@@ -112,7 +112,7 @@ impl ShardHost {
         changes.iter().for_each(|change| cluster.leaders.note(change));
         self.groups.note_moved();
         self.transactions.note_moved();
-        self.data.queues.note_moved();
+        self.data.note_moved();
         let others =
             (0..self.state.identity.shards).map(ShardId).filter(|&shard| shard != self.state.identity.shard);
         for to in others {

@@ -64,7 +64,7 @@ impl ShardHost {
         self.state.timers.wake(Task::Unmute);
         self.groups.note_moved();
         self.transactions.note_moved();
-        self.data.queues.note_moved();
+        self.data.note_moved();
     }
 }
 

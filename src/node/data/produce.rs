@@ -29,6 +29,7 @@ use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, split_ticket, ticket};
 use crate::hot::{note_forwarded, note_written, push_back, throttle_peer};
+use crate::keys::{self, Verdict};
 use ringmain_metadata::timestamps::TimestampLimits;
 
 /// A produce request from a client of this shard.
@@ -333,8 +334,16 @@ impl ShardHost {
             return;
         }
         let Some(Waiting::Produce(producing)) = self.requests.remove(number) else { return };
-        let ProduceGather { connection, reply, parts, arrived, is_chunk, has_refused, .. } = producing;
+        let ProduceGather { connection, reply, mut parts, arrived, is_chunk, has_refused, .. } = producing;
         let has_failed = parts.iter().any(|part| part.result.is_err());
+        if has_failed && let Some(from) = self.clients.requester(connection) {
+            let errors = parts.iter_mut().filter_map(|part| part.result.as_mut().err());
+            for message in errors
+                .flat_map(|it| it.message.iter_mut().chain(it.records.iter_mut().map(|it| &mut it.reason)))
+            {
+                keys::hide_current_offset(self.authorizer().evaluator(), from, message);
+            }
+        }
         if !is_chunk && (has_failed || has_refused) {
             self.clients.turns.traffic.handle_failed_produce();
         }
@@ -374,9 +383,12 @@ impl ShardHost {
             needs_keys: topic.settings_in_force().is_compacted(),
             times: TimestampLimits::of(&topic.settings(), now.wall),
         };
+        let is_keyed = topic.settings_in_force().keys.is_used();
+        let scan = is_keyed.then(|| self.data.keys.scan.begin(keys::rules_of(&self.state, topic, partition)));
         let checked = check_produced(batch, limits).map_err(refuse_batch);
-        let checked = checked
-            .and_then(|header| Ok((header, self.data.record_validator.evaluate(now.mono, batch, &rules)?)));
+        let checked = checked.and_then(|header| {
+            Ok((header, self.data.record_validator.evaluate(now.mono, batch, &rules, scan)?))
+        });
         let (mut header, newest) = match checked {
             Ok(checked) => checked,
             Err(error) => return refused(error),
@@ -462,10 +474,26 @@ impl ShardHost {
         } else {
             (header, batch.into())
         };
+        let verdict = is_keyed
+            .then(|| self.data.keys.check(now.mono, &mut self.state, partition, (&header, &terms, ticket)));
+        let base = match verdict {
+            None => None,
+            Some(Verdict::Pass(base)) => Some(base),
+            Some(Verdict::Refused(error)) => return refused(error),
+            Some(Verdict::Conflict) => {
+                if order != Order::ByClient {
+                    self.data.refusals.record_partition_refusal(now.mono, partition, &batch);
+                }
+                return Begun { result: None, append_time: None, log_start };
+            }
+        };
         let (bytes, batch) = (batch.len(), (&header, &*batch));
         let result =
             match self.state.store.produce_with_terms(terms, partition, batch, append_time, Some(ticket)) {
                 ProduceOutcome::Waiting => {
+                    if let Some(base) = base {
+                        self.data.keys.handle_appended(&self.state, partition, base, Some(&header));
+                    }
                     note_written(self, now.mono, partition, header.records, bytes);
                     let uncompressed =
                         self.data.record_validator.uncompressed_bytes().unwrap_or(produced_bytes);

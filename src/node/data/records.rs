@@ -1,6 +1,7 @@
 //! Validates the records of a produced batch: consumers must be able to read every one, and each must follow its topic's rules.
 
 use ringmain_hot::keys::Sample;
+use ringmain_keys::{Invalid, Scan};
 use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -51,6 +52,7 @@ enum Fault {
     },
     Key,
     Time(WrongTime),
+    Keyed(Invalid),
 }
 
 /// The readable but rejected records of a batch.
@@ -84,6 +86,7 @@ impl RecordValidator {
         now: Mono,
         batch: &[u8],
         rules: &RecordRules,
+        mut scan: Option<&mut Scan>,
     ) -> Result<TimestampMs, PartError> {
         let spare_bytes = self.spare.filter(|(since, _)| *since == now).map_or(SPARE_BYTES, |(_, left)| left);
         let usual_bytes = batch.len().saturating_mul(TYPICAL_COMPRESSION_RATIO);
@@ -95,6 +98,8 @@ impl RecordValidator {
             self.trace_sampler.look(record.position, &whole.headers);
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.position, fault);
+            } else if let Some(Err(invalid)) = scan.as_mut().map(|scan| scan.add(record.position, whole)) {
+                refused.add(record.position, Fault::Keyed(invalid));
             }
         });
         let is_too_large = matches!(newest, Err(BatchError::Decompressed { .. }));
@@ -130,6 +135,7 @@ impl Fault {
                 format!("record {record} of the batch says that it is record {offset_delta}")
             }
             Self::Key => BatchError::KeyMissing { record }.to_string(),
+            Self::Keyed(invalid) => format!("record {record} of the batch {invalid}"),
             Self::Time(time) => time.to_string(),
         }
     }
@@ -202,7 +208,7 @@ mod tests {
         for codec in Codec::ALL {
             let batch = batch(codec, &[5, 9, -1, 7], |_| false);
             assert_eq!(
-                RecordValidator::default().evaluate(Mono(1), &batch, &TAKES_ALL),
+                RecordValidator::default().evaluate(Mono(1), &batch, &TAKES_ALL, None),
                 Ok(TimestampMs(9)),
                 "{codec}"
             );
@@ -216,7 +222,7 @@ mod tests {
         let mut evaluator = RecordValidator::default();
         let mut refused = |rules, times: &[i64]| {
             evaluator
-                .evaluate(Mono(1), &batch(Codec::Lz4, times, |position| position != 1), &rules)
+                .evaluate(Mono(1), &batch(Codec::Lz4, times, |position| position != 1), &rules, None)
                 .unwrap_err()
         };
         let keyless = refused(RecordRules { needs_keys: true, times }, &[0, 0, 0]);
@@ -231,7 +237,7 @@ mod tests {
         let rules = RecordRules { needs_keys: true, times: None };
         let refused = |codec| {
             let batch = batch(codec, &vec![0; 5 * LISTED_REJECTIONS_MAX], |_| false);
-            let error = RecordValidator::default().evaluate(Mono(1), &batch, &rules).unwrap_err();
+            let error = RecordValidator::default().evaluate(Mono(1), &batch, &rules, None).unwrap_err();
             let message = error.message.unwrap();
             assert!(message.ends_with("; 4999 more are refused"), "{message}");
             (error.records.len(), batch.len())
@@ -254,7 +260,7 @@ mod tests {
         let (large, larger) = (bomb(SPARE_BYTES / 2), bomb(SPARE_BYTES + (1 << 20)));
         let mut evaluator = RecordValidator::default();
         let mut code = |now, batch: &[u8]| {
-            evaluator.evaluate(Mono(now), batch, &TAKES_ALL).err().map(|error| error.reason)
+            evaluator.evaluate(Mono(now), batch, &TAKES_ALL, None).err().map(|error| error.reason)
         };
         assert_eq!(code(1, &larger), Some(Reason::MessageTooLarge));
         assert_eq!(code(2, &large), None);

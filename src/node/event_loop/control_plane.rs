@@ -51,6 +51,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     }
     host.poll_transactions(now, effects);
     host.poll_groups(now, effects);
+    crate::keys::poll(host, now, effects);
     if crate::queues::poll(host, now, effects) {
         // Coordinators append the state that share partitions have sent them.
         host.poll_groups(now, effects);
@@ -129,6 +130,7 @@ pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
         || host.hot.watch.is_due(now)
         || host.hot.windows.is_active()
         || data.queues.has_tasks()
+        || data.keys.is_waiting()
         // Requests that wait for capacity.
         || !clients.resumed.is_empty()
         || host.peers.has_stalled()

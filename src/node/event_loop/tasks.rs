@@ -53,6 +53,7 @@ fn run(host: &mut ShardHost, task: Task, now: Mono, effects: &mut Effects<Mail>)
         Task::RefreshStart => crate::metadata::renames::start_refresh(&host.state.timers, now),
         // Its timer is all that counts.
         Task::RefreshEnd => {}
+        Task::Keys => unreachable!("it needs the wall clock, so the control plane runs it"),
         Task::OffsetLookups => host.poll_offset_lookups(effects),
         Task::SlowClients => host.clients.disconnect_slow_readers(now, effects),
         Task::Logins => host.disconnect_unauthenticated(now, effects),
@@ -76,6 +77,7 @@ fn next_run(host: &ShardHost, task: Task) -> Option<Mono> {
         Task::OffsetLookups => host.data.offset_lookups.deadline(),
         // Connections schedule the first while they are sending, and a rename the others.
         Task::SlowClients | Task::RefreshStart | Task::RefreshEnd => None,
+        Task::Keys => unreachable!("it sets its own timer"),
         Task::Logins => host.access.login_manager.deadline(),
         Task::TokenKeys => host.access.login_manager.next_retry(),
         Task::Audit => host.access.audit.deadline(),

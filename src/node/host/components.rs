@@ -34,6 +34,7 @@ use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
 use crate::data::records::RecordValidator;
 use crate::host::frame_budget::FrameBudget;
+use crate::keys::Keys;
 use crate::metadata::partition_removal::Leaving;
 use crate::metadata::partition_updates::PendingAdjustments;
 use crate::metadata::producer_ids::ProducerIds;
@@ -116,6 +117,15 @@ pub struct DataPath {
     pub(crate) lending: BorrowedMemory,
     pub(crate) offset_lookups: PendingOffsetLookups,
     pub(crate) queues: Queues,
+    pub(crate) keys: Keys,
+}
+
+impl DataPath {
+    /// Records that partitions may have been changed or deleted, or may have other leaders.
+    pub(crate) fn note_moved(&mut self) {
+        self.queues.note_moved();
+        self.keys.slots.note_moved();
+    }
 }
 
 /// Work that follows from metadata changes, and producer ids.

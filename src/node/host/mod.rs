@@ -234,6 +234,7 @@ impl ShardHost {
                 refusals: Refusals::default(),
                 lending: BorrowedMemory::within(lent_bytes_max),
                 offset_lookups: PendingOffsetLookups::default(),
+                keys: crate::keys::Keys::new(timers.clone()),
                 queues: crate::queues::Queues::new(identity.shard, identity.seed),
             },
             access: AccessControl {
@@ -365,6 +366,7 @@ impl ShardHost {
                 self.requests.remove(request);
                 self.groups.note_appended(partition, append, result.map_err(PartError::for_broker));
             }
+            Some(Waiting::Tombstones) => drop(self.requests.remove(request)),
             Some(Waiting::QueueAppend(_)) => crate::queues::handle_appended(self, request, result),
             Some(Waiting::ForTransaction(_)) => self.handle_stored_for_transaction(request, result),
             other => unreachable!("a batch was taken that nobody waits for: {other:?}"),

@@ -10,7 +10,7 @@ use ringmain_access::internal_topics::GrantedBy;
 use ringmain_access::login::Demand;
 use ringmain_access::permissions::{ANY, Acl, Action, Caller, Force, Kind, Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::config::ACL_INHERIT_FROM;
+use ringmain_metadata::config::{ACL_INHERIT_FROM, keyed};
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::native::errors::NOT_PERMITTED;
 
@@ -138,7 +138,8 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Returns an original of a topic that forbids the operation on its copy, and the deny ACL if there is one. Reading must be allowed on
-    /// every original. Describing, which producers need too, must only not be denied.
+    /// every original. Describing, which producers need too, must only not be denied. For writing, the target of a schedule topic counts
+    /// as its original.
     fn denied_original(
         self,
         caller: Caller<'_>,
@@ -146,6 +147,13 @@ impl<'a> AclEvaluator<'a> {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<(Resource<'a>, Option<&'a Acl>)> {
+        if resource.kind == Kind::Topic && operation == Operation::Write {
+            let topic =
+                self.catalog.by_name(resource.name).filter(|it| it.settings_in_force().keys.has_schedules)?;
+            let target = Resource::topic(keyed::target(&topic.configs)?);
+            let (is_allowed, by) = self.evaluate(caller, roles, operation, target);
+            return (!is_allowed).then_some((target, by));
+        }
         if resource.kind != Kind::Topic
             || !matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
         {
@@ -175,6 +183,12 @@ impl<'a> AclEvaluator<'a> {
             return message(from, operation, resource);
         }
         let action = Action::new(from.user.as_deref(), operation, resource);
+        if operation == Operation::Write {
+            return format!(
+                "{NOT_PERMITTED}{action}; this also needs `write` on its {}",
+                keyed::SCHEDULE_TARGET
+            );
+        }
         format!(
             "{NOT_PERMITTED}{action}; it has copies of records, so this also needs rights on the topics in its {ACL_INHERIT_FROM}"
         )

@@ -14,6 +14,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::native::frame::{Api, NativeHeader};
 use ringmain_wire::native::groups::GroupListing;
+use ringmain_wire::native::keys::KeyStatus;
 use ringmain_wire::native::queues::{QueueFetchResponse, QueueGroupResponse};
 use ringmain_wire::peer::TransactionReply;
 
@@ -73,6 +74,10 @@ pub enum Response<'a> {
     QueueFetch(QueueFetchResponse, Vec<Vec<Segment>>),
     /// The responses of share groups' coordinators, in the order of the requests.
     QueueGroups(Vec<QueueGroupResponse>),
+    /// A batch with the latest record of a key, or no bytes. An error also ends a query of the status.
+    Lookup(Result<Vec<u8>, Refusal>),
+    /// The status of a key index.
+    KeyStatus(KeyStatus),
     /// A password was checked at this time: the user, or the reason for the rejection.
     Password(Mono, Result<Arc<str>, scram::Refusal>),
     /// A query, and the shards' responses to it.
@@ -158,6 +163,9 @@ impl Reply {
                 let Some(from) = host.clients.requester(self.key.connection) else { return };
                 let acls = host.authorizer().evaluator();
                 for reply in replies {
+                    if let TransactionReply::Refused(_, Some(message)) = reply {
+                        crate::keys::hide_current_offset(acls, from, message);
+                    }
                     let TransactionReply::Described(all) = reply else { continue };
                     all.retain(|it| acls.shows(from, Resource::transactional_id(&it.id)));
                     all.iter_mut().for_each(|it| {

@@ -119,8 +119,12 @@ pub(crate) enum Waiting {
     QueueRead(ringmain_queues::Handle, Offset),
     /// A share partition's search by time.
     QueueLookup(ringmain_queues::Handle),
-    /// An append of dead letters for the request with this ticket.
+    /// An append of dead letters or due schedules for the request with this ticket.
     QueueAppend(u64),
+    /// A read for a key index, a lookup or due schedules.
+    KeyRead(crate::keys::Read),
+    /// An append of the tombstones of delivered schedules.
+    Tombstones,
 }
 
 impl Waiting {
@@ -167,7 +171,7 @@ pub(crate) enum RequestSender {
     Shard(ShardId, RequestNumber),
     /// A shard of another node, and its request number.
     Peer(Peer, u64),
-    /// A share partition of this shard, which waits under this number.
+    /// A share partition or key index of this shard, which waits under this number.
     Queue(RequestNumber),
 }
 

@@ -227,6 +227,7 @@ impl ShardHost {
             self.groups.memory(),
             self.transactions.memory(),
             self.data.queues.memory(),
+            self.data.keys.memory(),
             self.data.congestion.memory(),
             self.throttling.memory(),
         ];
@@ -352,7 +353,11 @@ impl ShardHost {
             ]
         });
         let warnings = warnings.map(|(name, count)| (name, count as u64));
-        let counters = counters.chain(log).chain(warnings).chain(self.data.queues.counters());
+        let counters = counters
+            .chain(log)
+            .chain(warnings)
+            .chain(self.data.queues.counters())
+            .chain(self.data.keys.counters());
         let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
         counters
             .chain(heat_counters(self))

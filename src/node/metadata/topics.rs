@@ -219,7 +219,7 @@ impl ShardHost {
             tracing::warn!("{}", ringmain_metadata::health::certificate_lacks(host));
         }
         trash::end_waiting_fetches(self, change, effects);
-        self.data.queues.note_moved();
+        self.data.note_moved();
         self.state.require_catalog_level();
         super::runtime_settings::apply(&mut self.state);
         crate::services::handle_change(&mut self.state, change);

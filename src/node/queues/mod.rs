@@ -12,6 +12,7 @@ mod routing;
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmain_peer::Peer;
@@ -24,7 +25,7 @@ use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::earliest;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{ShardId, TopicId};
+use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
 use ringmain_wire::peer::queues::{LeaderOperation, ShareOperation, ShareReply};
 
 use self::clients::ClientRequests;
@@ -58,6 +59,10 @@ pub(crate) enum Origin {
     Fetch(FetchStep),
     Store(Handle),
     Append(Handle),
+    /// A client's request about a key index.
+    KeyRequest(crate::keys::RequestId),
+    /// A scheduler, and its number for a batch.
+    Delivery(crate::keys::SlotId, u64),
     Shard(ShardId, u64),
     /// A request of another node, with the share partition and the id if it is a fetch.
     Peer(Peer, u64, Option<(Key, u64)>),
@@ -182,6 +187,24 @@ impl Queues {
     /// Sends a request to a partition's leader, and ignores the response.
     pub(crate) fn notify(&mut self, key: Key, operation: LeaderOperation) {
         self.send(Origin::Nobody, key, ShareOperation::Leader(operation), true);
+    }
+
+    /// Responds to a lookup that has found a record.
+    pub(crate) fn respond_with_batch(&mut self, ticket: u64, batch: Bytes) {
+        self.tasks.push_back(Task::Respond(ticket, ShareReply::Done, vec![batch]));
+    }
+
+    /// Sends a request that concerns no group to a partition's leader.
+    pub(crate) fn send_without_group(
+        &mut self,
+        origin: Origin,
+        partition: PartitionId,
+        operation: ShareOperation,
+        payload: Bytes,
+    ) {
+        let key = Key { partition, group: Arc::default() };
+        self.tasks
+            .push_back(Task::Route(origin, Request { key, operation, batch: payload, may_forward: true }));
     }
 
     fn send(&mut self, origin: Origin, key: Key, operation: ShareOperation, may_forward: bool) {

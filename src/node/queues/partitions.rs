@@ -207,8 +207,12 @@ pub(crate) fn handle_read(
     part: &FetchedPart,
     batches: &[Bytes],
 ) {
-    let Some(Waiting::QueueRead(handle, from)) = host.requests.remove(number) else {
-        unreachable!("a read ends once")
+    let (handle, from) = match host.requests.remove(number) {
+        Some(Waiting::QueueRead(handle, from)) => (handle, from),
+        Some(Waiting::KeyRead(purpose)) => {
+            return crate::keys::handle_read(host, purpose, part.error.map_or(Ok(batches), Err));
+        }
+        _ => unreachable!("a read ends once"),
     };
     let result = match part.error {
         // They are copied, because they are cached for longer than the store may lend its memory.
@@ -232,7 +236,7 @@ pub(crate) fn handle_found_time(host: &mut ShardHost, number: RequestNumber, lis
     host.data.queues.tasks.push_back(Task::Event(handle, Event::FoundTime(found)));
 }
 
-/// Appends dead letters to a partition that this shard leads.
+/// Appends dead letters or due schedules to a partition that this shard leads.
 pub(super) fn append(host: &mut ShardHost, now: Now, ticket: u64, partition: PartitionId, batch: &[u8]) {
     let number = host.requests.insert(Waiting::QueueAppend(ticket));
     host.trace_received(now.mono);

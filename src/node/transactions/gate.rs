@@ -87,6 +87,14 @@ impl ShardHost {
         };
         self.clients.turns.control.note(Input::Control);
         self.create_queued_partitions([partition]);
+        if self.state.interrupted_transaction(partition, header.producer).is_some() {
+            self.data.refusals.record_partition_refusal(now.mono, partition, batch);
+            return Begun {
+                result: Some(Err(Reason::NotEnrolled.into())),
+                append_time: None,
+                log_start: Offset(-1),
+            };
+        }
         let holder = Incarnation { producer: header.producer, epoch: header.producer_epoch };
         let is_first = !self.transactions.gates.held.contains_key(&(partition, holder));
         let topic = self.state.catalog.visible_topic_of(partition).filter(|topic| !topic.is_internal());

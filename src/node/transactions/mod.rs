@@ -9,6 +9,7 @@
 mod audit;
 mod clients;
 mod gate;
+mod interrupted;
 mod partitions;
 mod refusals;
 mod routing;
@@ -49,6 +50,7 @@ use crate::host::mail::{Mail, RequestNumber};
 /// The requester that waits for a response.
 #[derive(Debug)]
 pub(crate) enum Origin {
+    Nobody,
     /// A client of this shard, for the given position in its request.
     Client(RequestNumber, usize),
     /// Batches that are held at a partition's gate.
@@ -118,6 +120,8 @@ pub struct Transactions {
     /// The earliest deadline of any coordinator.
     due: Option<Mono>,
     gates: Gates,
+    /// Since when this leader has had [`interrupted`] transactions in each partition.
+    interrupted_since: SortedMap<PartitionId, Mono>,
     refusals: AwaitingConfirmation<Refusal>,
     topic: TopicCreation,
     is_closing: bool,
@@ -135,6 +139,7 @@ impl Transactions {
             slots: Slots::new(),
             due: None,
             gates: Gates::default(),
+            interrupted_since: SortedMap::new(),
             refusals: AwaitingConfirmation::default(),
             topic: TopicCreation::default(),
             is_closing: false,

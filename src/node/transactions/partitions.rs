@@ -50,8 +50,16 @@ impl ShardHost {
             // The transaction has no records here, and a marker would take an offset of the source.
             return self.transactions.respond(origin, TransactionReply::Marked);
         }
+        // A commit raises the epoch by one at most, so this is that of a later transaction, whose records here are lost.
+        let interrupted = self.state.interrupted_transaction(partition, marker.producer);
+        let is_of_later =
+            interrupted.is_some_and(|open| marker.epoch.get() > open.epoch.get().saturating_add(1));
+        let marker = Marker { commits: marker.commits && !is_of_later, ..marker };
         let number = self.requests.next_number();
-        match self.state.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
+        let end = self.state.store.partition(partition).map(|log| log.end()).unwrap_or_default();
+        let marked = self.state.store.mark(partition, &marker, now.wall, ticket(number, 0));
+        self.data.keys.handle_appended(&self.state, partition, end, None);
+        match marked {
             Ok(Marked::Waiting) => drop(
                 self.requests
                     .insert(Waiting::ForTransaction(StoreOperation::Marker(origin, partition, marker))),

@@ -129,6 +129,7 @@ impl ShardHost {
             Origin::Client(number, position) => {
                 self.handle_response_for_client(now, number, position, response, effects);
             }
+            Origin::Nobody => {}
             Origin::Gate(key) => self.release_held_batches(now, key, &response, effects),
             Origin::Coordinator(id, delivery) => {
                 if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {

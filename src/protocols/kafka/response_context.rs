@@ -224,6 +224,7 @@ impl ResponseEncoder for ResponseContext {
                     ClientAuthorizer::new(host.authorizer().evaluator(), from),
                 )
             }
+            Response::Lookup(_) | Response::KeyStatus(_) => unreachable!("Kafka has no such request"),
             Response::GroupFrame(_) => unreachable!("Kafka requests are not forwarded to other nodes"),
         };
         host.clients.respond_owned(key, bytes);

@@ -7,6 +7,7 @@ mod groups;
 mod hello;
 mod hot;
 mod impersonation;
+mod keys;
 mod layout;
 mod leaders;
 mod list_acls;

@@ -20,6 +20,7 @@ use ringmain_wire::native::groups::{
     DescribeGroupRequest, GroupCaller, GroupHeartbeatRequest, GroupOffset, GroupPartition, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, SyncGroupRequest,
 };
+use ringmain_wire::native::keys::LookupRequest;
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::leaders::LeadersResponse;
 use ringmain_wire::native::messages::{
@@ -132,6 +133,8 @@ fn about_topics() -> Vec<Case> {
     let part = FetchPart { topic: TOPIC, partition, offset: Offset(0), bytes_max: 1, ..FetchPart::default() };
     let fetch = FetchRequest { parts: vec![part], ..FetchRequest::default() };
     let part = ListOffsetsPart { topic: TOPIC, partition, timestamp: TIMESTAMP_END };
+    let offsets = ListOffsetsRequest { parts: vec![part] };
+    let lookup = LookupRequest { partition: PartitionId::new(TOPIC, partition), key: Vec::new() };
     let metadata = MetadataRequest { topics: Some(vec![name()]) };
     let describe = DescribeTopicRequest { name: name() };
     let create = CreateTopicRequest { validate_only: true, ..CreateTopicRequest::new("orders", 1) };
@@ -188,12 +191,10 @@ fn about_topics() -> Vec<Case> {
             Read,
             topic,
         ),
-        (
-            Api::ListOffsets,
-            request(Api::ListOffsets, &ListOffsetsRequest { parts: vec![part] }, &[]),
-            Describe,
-            topic,
-        ),
+        (Api::ListOffsets, request(Api::ListOffsets, &offsets, &[]), Describe, topic),
+        (Api::LookupKey, request(Api::LookupKey, &lookup, &[]), Read, topic),
+        (Api::KeyFeatures, request(Api::KeyFeatures, &lookup.partition, &[]), Describe, topic),
+        (Api::KeyStatus, request(Api::KeyStatus, &lookup.partition, &[]), Describe, topic),
     ]
 }
 

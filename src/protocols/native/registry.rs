@@ -57,6 +57,7 @@ const FILES: &[&[Row]] = &[
     super::groups::APIS,
     super::hello::APIS,
     super::hot::APIS,
+    super::keys::APIS,
     super::layout::APIS,
     super::list_acls::APIS,
     super::list_offsets::APIS,

@@ -62,6 +62,8 @@ fn encode(host: &ShardHost, key: ResponseKey, header: NativeHeader, response: Re
     let (authorizer, from) = (host.authorizer(), host.clients.requester(key.connection)?);
     Some(match response {
         Response::Offsets(parts) => super::list_offsets::encode_response(header, parts),
+        Response::Lookup(result) => super::keys::encode_response(header, result),
+        Response::KeyStatus(status) => header.encode(&status),
         Response::ProducerId(producer) => super::producer::encode_response(header, producer),
         Response::Decisions(decisions) => native_decision(authorizer, from, header, decisions),
         Response::Transactions(replies) => super::transactions::encode_response(header, replies),

@@ -397,6 +397,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
             certificate: tls.as_ref().map(|tls| tls.status()),
             reserves_disk_space: reserves.is_some(),
             hot_share: setup.hot_share,
+            key_index_memory: setup.key_index_memory,
             data_path: data_path.clone(),
             driver: driver.clone(),
             direct_io,

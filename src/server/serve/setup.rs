@@ -55,6 +55,7 @@ pub struct Setup {
     /// The failure domain below the rack.
     pub(super) host: Option<String>,
     pub(super) hot_share: Option<u8>,
+    pub(super) key_index_memory: usize,
     pub(super) connection_limits: ConnectionLimits,
     /// Whether the node id comes from the data directory or is assigned by a cluster.
     pub(super) has_auto_id: bool,
@@ -137,6 +138,7 @@ impl Setup {
             rack: None,
             host: None,
             hot_share: None,
+            key_index_memory: ringmain_node::keys::MEMORY_DEFAULT,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             has_auto_id: false,
             traces: None,
@@ -387,6 +389,12 @@ impl Setup {
     #[must_use]
     pub fn with_hot_share(self, hot_share: u8) -> Self {
         Self { hot_share: Some(hot_share), ..self }
+    }
+
+    /// Sets the memory of each shard's key indexes and schedules, beyond which new keys are rejected.
+    #[must_use]
+    pub fn with_key_index_memory(self, bytes: u64) -> Self {
+        Self { key_index_memory: bytes as usize, ..self }
     }
 
     /// Sets the rules that map a client certificate's name to a user. Clients present a certificate if [`TlsSettings`] has client

@@ -61,6 +61,7 @@ pub(super) struct Shard {
     /// Whether disk space is reserved in the data directory.
     pub(super) reserves_disk_space: bool,
     pub(super) hot_share: Option<u8>,
+    pub(super) key_index_memory: usize,
     /// The absolute path of the data directory.
     pub(super) data_path: PathBuf,
     pub(super) driver: DriverChoice,
@@ -212,6 +213,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         certificate,
         reserves_disk_space,
         hot_share,
+        key_index_memory,
         data_path,
         driver,
         direct_io,
@@ -257,6 +259,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_connection_permits(permits, connections_max);
         host.set_driver(driver.description());
         host.set_encryption(tls_status);
+        ringmain_node::keys::set_memory_limit(&mut host, key_index_memory);
         if let Some(percent) = hot_share {
             host.set_hot_share(percent);
         }

@@ -33,6 +33,9 @@ struct Arguments {
     /// Instead, runs 200 workers of a queue for this many seconds, while workers and nodes are killed.
     #[arg(long, value_name = "SECONDS", group = "instead")]
     queues: Option<u64>,
+    /// Instead, increments a key and schedules records while leaders are killed, paused and, as root, cut off.
+    #[arg(long, group = "instead")]
+    keys: bool,
     /// Instead, pauses a follower for 10 s, then gives it an empty disk, and compares latencies.
     #[arg(long, group = "instead")]
     follower: bool,
@@ -79,11 +82,17 @@ fn main() -> ExitCode {
         return ended;
     }
     let arguments = Arguments::parse();
-    let wants_network = arguments.chaos.is_some() || arguments.loss == Loss::Cut;
+    if arguments.keys
+        && let Err(error) = failover::install_checker()
+    {
+        eprintln!("{error}");
+        return ExitCode::FAILURE;
+    }
+    let wants_network = arguments.chaos.is_some() || arguments.keys || arguments.loss == Loss::Cut;
     if arguments.network.is_none() && wants_network {
         match obstacle() {
             None => return within_network(),
-            Some(why) if arguments.chaos.is_none() => {
+            Some(why) if arguments.chaos.is_none() && !arguments.keys => {
                 skip("failover", &why);
                 return ExitCode::SUCCESS;
             }
@@ -155,6 +164,9 @@ fn run(arguments: Arguments) -> Result<bool, FailoverError> {
         return Ok(true);
     }
     let network = network.map(Network::named);
+    if arguments.keys {
+        return failover::run_keys(times, network.as_ref()).map(|()| true);
+    }
     let report = match chaos {
         Some(seconds) => {
             println!("seed {seed}");

@@ -110,6 +110,8 @@ pub enum FailoverError {
     Groups(String),
     /// A queue has lost a job, returned a finished one, or stopped.
     Queue(String),
+    /// A lookup, a condition or a schedule has broken its guarantee.
+    Keys(String),
     /// What the clients observed violates the log's guarantees.
     Unsound,
     /// A node failed to report a problem.
@@ -121,6 +123,7 @@ pub enum FailoverError {
 impl fmt::Display for FailoverError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Keys(problem) => out.write_str(problem),
             Self::Io(error) => write!(out, "a node cannot be started or ended: {error}"),
             Self::Client(error) => write!(out, "the cluster refuses what it should take: {error}"),
             Self::NotHealthy(message) => write!(out, "the cluster is not whole in time: {message}"),

@@ -96,6 +96,12 @@ impl Package {
         made_of: &["go/go.mod", "go/go.sum", "go/franz-go-worker/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/worker\" ./franz-go-worker",
     };
+    const PORCUPINE: Self = Self {
+        name: "porcupine",
+        has: "check",
+        made_of: &["porcupine/go.mod", "porcupine/go.sum", "porcupine/main.go"],
+        script: "out=$PWD && cd \"$sources/porcupine\" && go build -o \"$out/check\" .",
+    };
     pub(super) const JAVA_WORKER: Self = Self {
         name: "java-worker",
         has: "QueueWorker.class",
@@ -265,6 +271,13 @@ pub(crate) fn azurite() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::AZURITE.install(&packages)?;
     Ok(packages.join(Package::AZURITE.name).join(Package::AZURITE.has))
+}
+
+/// Returns the path of the linearizability checker, and installs it first if necessary.
+pub(crate) fn porcupine() -> Result<PathBuf, InteropError> {
+    let packages = packages()?;
+    Package::PORCUPINE.install(&packages)?;
+    Ok(packages.join(Package::PORCUPINE.name).join(Package::PORCUPINE.has))
 }
 
 /// Returns the path of the MinIO server, and installs it first if necessary.

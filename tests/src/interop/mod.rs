@@ -41,7 +41,7 @@ use self::error::InteropError;
 pub use self::broker::{PROGRAM, Subject};
 pub use self::clients::{CLIENTS, Client};
 pub use self::install::axe;
-pub(crate) use self::install::{azurite, deploy_tools, kafka_packages, minio};
+pub(crate) use self::install::{azurite, deploy_tools, kafka_packages, minio, porcupine};
 pub(crate) use self::kafka::Kafka;
 pub(crate) use self::program::Program;
 pub use self::program::Programs;

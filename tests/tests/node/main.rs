@@ -29,6 +29,7 @@ mod http_logins;
 mod http_queues;
 mod identity;
 mod kafka_cluster;
+mod keys;
 mod members;
 mod metadata_snapshots;
 mod migrations;

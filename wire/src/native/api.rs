@@ -168,6 +168,12 @@ apis! {
     68 Traffic "traffic";
     /// Lists the hosts of the nodes, as failure domains.
     69 Hosts "hosts";
+    /// Returns the latest record of a key.
+    70 LookupKey "lookup_key";
+    /// Returns whether a topic has conditions, a key index or schedules.
+    71 KeyFeatures "key_features";
+    /// Returns the numbers of keys and schedules in a partition.
+    72 KeyStatus "key_status";
 }
 
 impl Api {

@@ -14,6 +14,7 @@ pub mod frame;
 pub mod groups;
 pub mod hot;
 pub mod impersonation;
+pub mod keys;
 pub mod latency;
 pub mod layout;
 pub mod leaders;

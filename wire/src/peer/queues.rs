@@ -1,10 +1,11 @@
 //! The messages of share groups between the shards of a cluster. Each request goes to the leader of a partition: one with records, or the
-//! group's partition of `__consumer_offsets`.
+//! group's partition of `__consumer_offsets`. Key lookups and due schedules take the same way, without a group.
 #![expect(missing_docs, reason = "rkyv generates types with undocumented fields")]
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
+use crate::native::keys::KeyStatus;
 use crate::native::queues::{
     Acknowledgement, AcquiredRange, JobFailure, QueueAction, QueueError, QueueGroupResponse, QueuePartition,
 };
@@ -38,8 +39,12 @@ pub enum ShareOperation {
     Coordinator(CoordinatorOperation),
     /// An operation on the group's deliveries from the partition.
     Leader(LeaderOperation),
-    /// Appends the batch of dead letters in the payload.
+    /// Appends the batch of dead letters or due schedules in the payload.
     Append,
+    /// Looks up the key in the payload. From metadata level 11 on.
+    LookupKey,
+    /// Describes the partition's key index. From that level on.
+    KeyStatus,
 }
 
 /// An operation for a share group's coordinator.
@@ -277,6 +282,8 @@ pub enum ShareReply {
     Loaded(Box<LoadedState>),
     /// Like `Progress`, if the stored state is ahead of a log that has lost records, so that its locks and delays are for other records.
     Truncated(QueuePartition),
+    /// The response to [`ShareOperation::KeyStatus`].
+    KeyStatus(Box<KeyStatus>),
 }
 
 impl From<QueueError> for ShareReply {

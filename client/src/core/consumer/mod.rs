@@ -23,7 +23,7 @@ pub use self::config::ConsumerConfig;
 pub use self::record::{Fetched, Position, Record};
 
 use self::due::FetchSchedule;
-pub(super) use self::record::read_batch;
+pub(crate) use self::record::read_batch;
 pub(super) use self::session::FetchSession;
 use self::truncation::Search;
 use super::Topic;

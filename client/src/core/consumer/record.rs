@@ -99,7 +99,7 @@ pub(super) fn last_batch(batches: &[u8], wanted: Offset) -> Result<BatchHeader, 
 }
 
 /// Removes the first batch from `batches`. Returns the offset after it and its records from `wanted` on.
-pub(in crate::core) fn read_batch(
+pub(crate) fn read_batch(
     batches: &mut Bytes,
     topic: &Arc<str>,
     partition: PartitionIndex,

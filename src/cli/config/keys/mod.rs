@@ -400,6 +400,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "throttle a hot partition that shares its shard down to this percentage of its rate; auto only bounds its queue, 100 does neither",
         check: |text| parse_auto(text, ringmain_commands::number::within(1..=100_u8)).map(drop),
     },
+    metadata::KEY_INDEX_MEMORY,
     metadata::SNAPSHOT_BYTES,
     Key {
         name: "storage.scrub_rate",

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use ringmain_client::{Acks, Codec};
+use ringmain_admin::time::resolve_due_time;
+use ringmain_client::{Acks, Codec, Expect, Offset};
 use ringmain_metadata::controller::PARTITIONS_MAX;
+use ringmain_wire::conditions::DELIVER_AT;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::exported::Lines;
@@ -71,6 +73,15 @@ pub struct ProduceArguments {
     /// The broker aborts the transaction if it stays open for longer than this; 15m at most [default: 1m].
     #[arg(long, value_name = "SECONDS", value_parser = parse_timeout, requires = "transactional_id")]
     pub(super) transaction_timeout: Option<Duration>,
+    /// Store all input or none, and only if its partition ends at this offset.
+    #[arg(long, value_name = "OFFSET", value_parser = within(0..=i64::MAX), conflicts_with_all = ["transactional_id", "expect_key_offset", "codec"])]
+    expect_offset: Option<i64>,
+    /// Store all input or none, and only if the latest record of its first key has this offset; -1 if the key must be absent.
+    #[arg(long, value_name = "OFFSET", value_parser = within(-1..=i64::MAX), allow_negative_numbers = true, conflicts_with_all = ["transactional_id", "codec"])]
+    expect_key_offset: Option<i64>,
+    /// When a topic with schedule.target delivers the records: RFC 3339, milliseconds since 1970, or a delay such as +2h.
+    #[arg(long, value_name = "TIME", value_parser = parse_due_time, conflicts_with = "input")]
+    deliver_at: Option<Header>,
     #[command(flatten)]
     pub(super) broker: BrokerArguments,
 }
@@ -114,6 +125,12 @@ impl ProduceArguments {
         }
     }
 
+    /// Returns the condition for the whole input.
+    pub(super) fn expect(&self) -> Option<Expect> {
+        let key = self.expect_key_offset.map(|offset| Expect::KeyOffset(Offset(offset)));
+        key.or(self.expect_offset.map(|offset| Expect::Offset(Offset(offset))))
+    }
+
     /// Returns the compression codec.
     pub(super) const fn codec(&self) -> Codec {
         match self.codec {
@@ -140,6 +157,7 @@ impl ProduceArguments {
         let has_rules = self.key_delimiter.is_some()
             || self.key.is_some()
             || !self.headers.is_empty()
+            || self.deliver_at.is_some()
             || self.empty_is_null;
         match self.input {
             Some(InputArgument::Json) => Lines::Records,
@@ -155,10 +173,14 @@ impl ProduceArguments {
             key_delimiter: self.key_delimiter.as_ref().map(|delimiter| delimiter.0.clone()),
             key: self.key.as_ref().map(|key| key.clone().into_bytes()),
             partition: self.partition.map(PartitionIndex),
-            headers: self.headers.clone(),
+            headers: self.headers.iter().chain(&self.deliver_at).cloned().collect(),
             empty_is_null: self.empty_is_null,
         }
     }
+}
+
+fn parse_due_time(text: &str) -> Result<Header, String> {
+    Header::parse(&format!("{DELIVER_AT}={}", resolve_due_time(text, crate::clock::now())?))
 }
 
 fn parse_delimiter(text: &str) -> Result<Delimiter, String> {

@@ -1,6 +1,7 @@
 //! `topic produce`: sends input lines as records and waits until each is acknowledged.
 
 mod arguments;
+mod conditional;
 mod encoding;
 mod exported;
 mod input;
@@ -19,12 +20,17 @@ use ringmain_client::{
     Acks, AppendError, Client, ClientError, Delivered, PendingDelivery, ProduceRecord, Producer,
     ProducerConfig, Transaction,
 };
+use ringmain_metadata::config::SettingsInForce;
+use ringmain_wire::conditions::is_condition;
 use ringmain_wire::ids::PartitionIndex;
+use ringmain_wire::native::keys::KeyFeatures;
+use ringmain_wire::native::messages::TopicDescription;
 use tokio::time::Interval;
 
 pub(crate) use self::arguments::ProduceArguments;
 use ringmain_wire::plural::{agreeing, counted};
 
+use self::conditional::ConditionalBatch;
 use self::encoding::{BYTE_ORDER_MARK, EncodingChecker};
 use self::exported::{ImportedRecord, Lines};
 use self::input::{Input, InputEvent};
@@ -66,12 +72,21 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
     if arguments.transactional_id.is_some() && arguments.acks() != Acks::All {
         return Err(Failure::usage("--transactional-id goes with --acks all only"));
     }
+    if arguments.expect().is_some() && arguments.acks() != Acks::All {
+        return Err(Failure::usage("a condition goes with --acks all only"));
+    }
     let report = if arguments.report { Some(Report::new(format)?) } else { None };
     let rules = arguments.rules();
     let headers = rules.borrow_headers();
     with_client(&arguments.broker, async |client| {
         let mut pieces = input::open(&arguments.files)?;
-        let limit = find_limit(&client, arguments).await?;
+        let described = describe(&client, arguments).await?;
+        let limit = BatchLimit::of(&described);
+        let settings =
+            SettingsInForce::of(&described.configs.into_iter().map(|it| (it.key, it.value)).collect());
+        client
+            .require_features(&arguments.topic, &KeyFeatures::needed_by(headers.iter().map(|it| it.0)))
+            .await?;
         let mut holder = None;
         let mut transaction = None;
         if let Some(id) = &arguments.transactional_id {
@@ -82,6 +97,8 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
         }
         let mut production = ProduceRun {
             transaction,
+            conditional: arguments.expect().map(ConditionalBatch::new),
+            has_index: settings.keys.has_index,
             topic: &arguments.topic,
             limit,
             producer: client.producer(producer_config(arguments, limit)),
@@ -119,6 +136,9 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
                 Ok(()) => StopReason::InputDone,
                 Err(ending) => ending,
             };
+            if let (Some(batch), StopReason::InputDone) = (production.conditional.take(), &ending) {
+                return production.append_if(&client, batch).await;
+            }
             match production.transaction.take() {
                 Some(transaction) => production.commit_or_abort(transaction, ending).await,
                 None => production.complete(ending).await,
@@ -128,8 +148,8 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
     })
 }
 
-/// Looks up the topic's batch limit. This happens before any input is read, so that a wrong name is reported immediately.
-async fn find_limit(client: &Client, arguments: &ProduceArguments) -> Result<BatchLimit, Failure> {
+/// Looks up the topic. This happens before any input is read, so that a wrong name is reported immediately.
+async fn describe(client: &Client, arguments: &ProduceArguments) -> Result<TopicDescription, Failure> {
     let described = match client.describe_topic(&arguments.topic).await {
         Ok(described) => described,
         Err(error) => return Err(explain(client, &arguments.topic, error).await),
@@ -137,7 +157,7 @@ async fn find_limit(client: &Client, arguments: &ProduceArguments) -> Result<Bat
     if let Some(partition) = arguments.partition {
         client.topic(&arguments.topic).await?.partition(PartitionIndex(partition))?;
     }
-    Ok(BatchLimit::of(&described))
+    Ok(described)
 }
 
 fn producer_config(arguments: &ProduceArguments, limit: BatchLimit) -> ProducerConfig {
@@ -181,6 +201,10 @@ struct ProduceRun<'a> {
     producer: Producer,
     /// If present, records are sent through this instead of the producer.
     transaction: Option<Transaction<'a>>,
+    /// If present, records are collected in this instead.
+    conditional: Option<ConditionalBatch>,
+    /// The topic has a key index, so a record's key decides on its partition.
+    has_index: bool,
     rules: &'a RecordRules,
     headers: &'a BorrowedHeaders<'a>,
     lines: Lines,
@@ -258,7 +282,9 @@ impl ProduceRun<'_> {
             }
             Lines::Plain | Lines::Undetected => None,
         };
-        if let Some(record) = record {
+        if let Some(mut record) = record {
+            record.headers.retain(|(name, _)| !is_condition(name));
+            record.partition.take_if(|_| self.has_index && record.key.is_some());
             let headers = record.borrow_headers();
             return self.send(&record.record(self.rules.partition, &headers, clock::now())).await;
         }
@@ -298,6 +324,9 @@ impl ProduceRun<'_> {
     /// Passes one record to the producer, handling outcomes while it waits.
     async fn send(&mut self, record: &ProduceRecord<'_>) -> Result<(), StopReason> {
         let (number, bytes) = (self.accepted + 1, record_bytes(record));
+        if let Some(batch) = &mut self.conditional {
+            return batch.push(record, bytes);
+        }
         if self.transaction.is_some() {
             return self.send_in_transaction(record, bytes).await;
         }

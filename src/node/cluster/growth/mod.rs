@@ -129,6 +129,7 @@ impl ShardHost {
             self.state.growth.counted_at = now.mono;
             self.state.apply_move_throttle();
             self.update_lagging_replicas();
+            self.transactions.abort_interrupted(now.mono, &self.state);
         }
         self.state.growth.relocation.retry_deferred();
         self.report_moves(counts);
@@ -153,7 +154,7 @@ impl ShardHost {
         self.state.growth.relocation.wait(here);
         self.groups.note_moved();
         self.transactions.note_moved();
-        self.data.queues.note_moved();
+        self.data.note_moved();
         if let LayoutChange::Forget(node) = change {
             self.state.forget_node(*node);
         }

@@ -6,6 +6,7 @@ use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_metadata::config::DEAD_LETTER_TOPIC;
+use ringmain_metadata::config::keyed::SCHEDULE_TARGET;
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::runtime_settings::Update;
@@ -22,8 +23,10 @@ pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Co
     }
     let is_denied =
         |&(operation, resource): &_| !authorizer.permits(from, &"AlterConfigs", operation, resource);
-    if let Some((operation, resource)) =
-        further_permissions(&authorizer.state.catalog, command).into_iter().find(is_denied)
+    if let Some((operation, resource)) = further_permissions(&authorizer.state.catalog, command)
+        .into_iter()
+        .chain(schedule_permissions(command))
+        .find(is_denied)
     {
         return Some(Refusal { reason: Reason::NotPermitted, message: message(from, operation, resource) });
     }
@@ -78,6 +81,21 @@ fn further_permissions<'a>(catalog: &'a Catalog, command: &'a Command) -> Vec<(O
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns the permissions for having the broker copy a topic's records to its schedule target.
+fn schedule_permissions(command: &Command) -> impl Iterator<Item = (Operation, Resource<'_>)> {
+    let (name, set) = match command {
+        Command::Create(create) => (&*create.name, &*create.configs),
+        Command::Alter(alter) => (&*alter.name, &*alter.set),
+        _ => ("", &[][..]),
+    };
+    let targets = set.iter().filter(|entry| entry.key == SCHEDULE_TARGET);
+    let targets =
+        targets.map(|entry| entry.value.trim_matches(|it| it <= ' ')).filter(|name| !name.is_empty());
+    targets.flat_map(move |target| {
+        [(Operation::Read, Resource::topic(name)), (Operation::Write, Resource::topic(target))]
+    })
 }
 
 /// Whether a client may see one setting of a topic.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use ringmain_client::core::ConnectionId;
 use ringmain_shard::effect::DialToken;
-use ringmain_wire::ids::TopicId;
+use ringmain_wire::ids::{Offset, TopicId};
 use ringmain_wire::native::frame::{self, Api, Body, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::HelloRequest;
 use ringmain_wire::native::users::{LoginRequest, LoginResponse};
@@ -40,6 +40,8 @@ pub(super) enum Purpose {
     Access(access::Stage),
     /// The share group is described.
     Queue,
+    /// A key is looked up that has been committed at this offset.
+    Lookup(Offset),
     /// The transient topic with this number is undeleted.
     Undelete {
         number: usize,
@@ -148,7 +150,7 @@ impl World {
                 let Some(&Probe { node, purpose, .. }) = self.probes.open.get(&name) else { return Ok(()) };
                 match purpose {
                     Purpose::Topic(stage) => self.before_topic_probe(stage),
-                    Purpose::Undelete { .. } | Purpose::Queue => {}
+                    Purpose::Undelete { .. } | Purpose::Queue | Purpose::Lookup(_) => {}
                     Purpose::Access(stage) => self.before_access_probe(stage),
                 }
                 let from = Who::Client { client: 0, name: ConnectionId(name) };
@@ -168,6 +170,7 @@ impl World {
                         Ok(())
                     }
                     Purpose::Access(stage) => self.evaluate_access_probe(node, stage, response.is_some()),
+                    Purpose::Lookup(least) => self.check_lookup(least, response.as_deref()),
                     Purpose::Queue => self.check_queue_description(response.as_deref()),
                 }
             }

@@ -283,6 +283,9 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::AlterSettings
         | Api::Layout
         | Api::Hosts
+        | Api::LookupKey
+        | Api::KeyFeatures
+        | Api::KeyStatus
         | Api::Reassign
         | Api::Decommission
         | Api::Recover

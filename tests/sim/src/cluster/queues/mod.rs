@@ -1,6 +1,7 @@
 //! Tests a queue in a cluster under faults. `workers` take jobs over both protocols, which `protocol` encodes, and `ledger` compares what
-//! they observe with what the cluster has committed.
+//! they observe with what the cluster has committed. A quarter of the runs add `keys`.
 
+mod keys;
 mod ledger;
 mod protocol;
 mod states;
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_metadata::group_settings::stored_key;
 use ringmain_wire::batch::{BatchBuilder, Codec};
-use ringmain_wire::ids::{PartitionId, TimestampMs};
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::native::messages::{
     AlterTopicRequest, ConfigEntry, CreateTopicRequest, ProducePart, ProduceRequest,
@@ -34,7 +35,10 @@ const DEAD_LETTERS: &str = "failed";
 const LOCK_DURATION: u64 = SECOND;
 
 /// The situations that runs must cover, each with the number of seeds within which it must occur.
-pub(super) const WANTED: [(&str, u64); 14] = [
+pub(super) const WANTED: [(&str, u64); 17] = [
+    (keys::FOUND, 8),
+    (keys::MATCHED, 8),
+    (keys::DELIVERED, 8),
     (ledger::ACCEPTED, 8),
     (ledger::RELEASED, 8),
     (ledger::REJECTED, 8),
@@ -79,6 +83,9 @@ pub(super) struct Queues {
     partitions: Vec<PartitionId>,
     workers: Vec<Worker>,
     ledger: Ledger,
+    has_keys: bool,
+    /// The conditions of the jobs below this offset have been checked.
+    checked_end: Offset,
 }
 
 impl Queues {
@@ -113,9 +120,18 @@ pub(super) fn run(seed: u64) -> ClusterOutcome {
         entry("errors.deadletterqueue.topic.name", DEAD_LETTERS),
     ];
     world.queues.settings = settings.map(|it| entry(&stored_key(&it.key, GROUP), it.value)).into();
+    world.queues.has_keys = [0, 1].contains(&(seed % 8));
     world.queues.ledger = Ledger::new(kind, limit, limit.is_multiple_of(2));
     world.after(2 * SECOND, SimEvent::Queue(Event::Act));
     finish(world)
+}
+
+fn produce_request(id: PartitionId, batch: BatchBuilder) -> Vec<Bytes> {
+    let batch = batch.finish().expect("it is small");
+    let length = batch.len() as u32;
+    let parts = vec![ProducePart { topic: id.topic, partition: id.index, length }];
+    let request = ProduceRequest { acks: -1, timeout_ms: 1_000, parts };
+    vec![frame::encode(Api::Produce.number(), false, 0, 0, &request, length), batch]
 }
 
 impl World {
@@ -130,6 +146,7 @@ impl World {
             if self.is_active() && self.queues.ledger.kind != Kind::Transactional {
                 let request = self.produce_jobs();
                 self.send_and_forget((node, CLIENT_PORT), request);
+                self.use_keys(node);
             }
             if self.random.chance(200) {
                 let request = QueueGroupRequest { group: GROUP.to_owned(), action: QueueAction::Describe };
@@ -143,7 +160,7 @@ impl World {
 
     /// Requests the missing topics and settings. Once all are committed, starts the workers.
     fn set_up_queue(&mut self) {
-        let Queues { settings, ledger: Ledger { logs, kind, .. }, .. } = &self.queues;
+        let Queues { settings, has_keys, ledger: Ledger { logs, kind, .. }, .. } = &self.queues;
         let create = |name, partitions, configs| {
             framed(
                 Api::CreateTopic,
@@ -152,9 +169,22 @@ impl World {
         };
         let (jobs, mut requests) = (logs.catalog.by_name(TOPIC), Vec::new());
         if jobs.is_none() && *kind != Kind::Transactional {
-            let configs =
+            let mut configs =
                 if *kind == Kind::Compacted { compaction_configs() } else { self.retention_configs() };
-            requests.push(create(TOPIC, self.random.between(1, 3) as u32, configs));
+            configs.extend(
+                has_keys
+                    .then(|| [entry("key.index", true), entry("append.conditions", "optional")])
+                    .into_iter()
+                    .flatten(),
+            );
+            requests.push(create(
+                TOPIC,
+                if *has_keys { 1 } else { self.random.between(1, 3) as u32 },
+                configs,
+            ));
+        }
+        if *has_keys && logs.catalog.by_name(keys::SCHEDULES).is_none() {
+            requests.push(create(keys::SCHEDULES, 1, vec![entry("schedule.target", TOPIC)]));
         }
         if logs.catalog.by_name(DEAD_LETTERS).is_none() {
             requests.push(create(DEAD_LETTERS, 1, vec![entry("errors.deadletterqueue.group.enable", true)]));
@@ -203,11 +233,7 @@ impl World {
             let (key, value) = ([self.random.below(40) as u8], self.random.number().to_be_bytes());
             builder.append(time, Some(&key), Some(&value), &[]);
         }
-        let batch = builder.finish().expect("it is small");
-        let (id, length) = (self.random.pick(&self.queues.partitions), batch.len() as u32);
-        let parts = vec![ProducePart { topic: id.topic, partition: id.index, length }];
-        let request = ProduceRequest { acks: -1, timeout_ms: 1_000, parts };
-        vec![frame::encode(Api::Produce.number(), false, 0, 0, &request, length), batch]
+        produce_request(*self.random.pick(&self.queues.partitions), builder)
     }
 
     /// Records what a shard has committed in its iteration.
@@ -220,7 +246,7 @@ impl World {
             self.queues.ledger.watch(self.now, replica)?;
         }
         core::mem::take(&mut self.queues.ledger.met).into_iter().for_each(|what| self.count(what));
-        Ok(())
+        self.check_conditions()
     }
 
     pub(super) fn check_queue_description(&mut self, response: Option<&[u8]>) -> Step {
@@ -239,6 +265,9 @@ impl World {
         if self.queues.is_enabled() && partitions.is_empty() {
             return Some("the queue is not set up".to_owned());
         }
-        partitions.iter().find_map(|&id| ledger.describe_lag(id))
+        partitions
+            .iter()
+            .find_map(|&id| ledger.describe_lag(id))
+            .or_else(|| self.describe_undelivered_schedule())
     }
 }

@@ -1,0 +1,135 @@
+//! `/v1/topics/{topic}/keys/{key}`: a key's latest record, with its offset as the entity tag.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{delete, get, put};
+use percent_encoding::percent_decode_str;
+use ringmain_admin::documents::{RecordDocument, Schema};
+use ringmain_client::{Expect, Offset, ProduceRecord};
+use ringmain_wire::native::keys::KeyFeatures;
+
+use super::produce::{BODY_BYTES_MAX, RecordPositionDocument};
+use crate::App;
+use crate::callers::RequestCaller;
+use crate::problem::Problem;
+use crate::query::{Parameter, Query};
+use crate::response::json;
+use crate::routes::Route;
+
+pub(crate) const PATH: &str = "/v1/topics/{topic}/keys/{key}";
+/// The media type of a bare value.
+pub(crate) const RAW: &str = "application/octet-stream";
+
+const PUT: Route = Route {
+    method: "put",
+    path: PATH,
+    summary: "Stores the body as the value of a key, in a topic with a key index.",
+    query: &[],
+    headers: &[
+        Parameter {
+            name: "If-Match",
+            what: "The ETag that the key must still have.",
+            schema: String::schema,
+        },
+        Parameter { name: "If-None-Match", what: "`*` if the key must be absent.", schema: String::schema },
+    ],
+    takes: &[("*/*", String::schema)],
+    success: (&[200], RecordPositionDocument::schema),
+    error_statuses: &[404, 412],
+    by: || put(write),
+};
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        method: "get",
+        summary: "The latest committed record of a key, with its offset as the ETag. `Accept: application/octet-stream` gives only the value.",
+        headers: &[],
+        takes: &[],
+        success: (&[200], RecordDocument::schema),
+        error_statuses: &[404],
+        by: || get(read),
+        ..PUT
+    },
+    PUT,
+    Route {
+        method: "delete",
+        summary: "Writes a tombstone for a key, which also cancels a schedule.",
+        takes: &[],
+        by: || delete(write),
+        ..PUT
+    },
+];
+
+async fn read(
+    RequestCaller(caller): RequestCaller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let (topic, key) = parse_uri(&uri)?;
+    let record = caller.broker.client().await?.get(&topic, key).await?;
+    let record = record.ok_or_else(|| {
+        Problem::new(StatusCode::NOT_FOUND, "key_not_found", format!("topic {topic:?} has no such key"))
+    })?;
+    let body = match headers.get(ACCEPT).is_some_and(|accepted| accepted == RAW) {
+        true => ([(CONTENT_TYPE, RAW)], record.value.unwrap_or_default()).into_response(),
+        false => json(&RecordDocument::new(&record)),
+    };
+    Ok(([(ETAG, entity_tag(record.offset))], [(CACHE_CONTROL, "no-store")], body).into_response())
+}
+
+async fn write(
+    State(app): State<Arc<App>>,
+    RequestCaller(caller): RequestCaller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let ((topic, key), expect) = (parse_uri(request.uri())?, parse_condition(request.headers())?);
+    let body = if request.method() == Method::PUT {
+        Some(app.body_budget.read(request, BODY_BYTES_MAX).await?)
+    } else {
+        None
+    };
+    let record =
+        ProduceRecord { value: body.as_ref().map(|body| &body.bytes[..]), ..ProduceRecord::tombstone(&key) };
+    let client = caller.broker.client().await?;
+    client.require_features(&topic, &KeyFeatures { has_index: true, ..KeyFeatures::default() }).await?;
+    let stored = match expect {
+        Some(expect) => client.append_if(&topic, &[record], expect).await?,
+        None => client.append_batch(&topic, &[record]).await?,
+    };
+    let tag = stored.offset.filter(|_| body.is_some()).map(|offset| [(ETAG, entity_tag(offset))]);
+    Ok((tag, json(&RecordPositionDocument::new(&stored))).into_response())
+}
+
+/// Returns the topic and the key, which need not be UTF-8.
+fn parse_uri(uri: &Uri) -> Result<(String, Vec<u8>), Problem> {
+    Query::parse(uri, &[])?;
+    let mut segments = uri.path().rsplit('/').map(percent_decode_str);
+    let (key, topic) = segments.next().zip(segments.nth(1)).ok_or_else(Problem::bug)?;
+    Ok((topic.decode_utf8_lossy().into_owned(), key.collect()))
+}
+
+fn parse_condition(headers: &HeaderMap) -> Result<Option<Expect>, Problem> {
+    // A proxy that compresses responses makes their tags weak, and a shell removes the quotes.
+    let offset = |tag: &HeaderValue| {
+        tag.to_str().ok()?.trim_start_matches("W/").trim_matches('"').parse().ok().map(Offset)
+    };
+    let expect =
+        match (&*Vec::from_iter(headers.get_all(IF_MATCH)), &*Vec::from_iter(headers.get_all(IF_NONE_MATCH)))
+        {
+            ([], []) => return Ok(None),
+            ([tag], []) => offset(tag).map(Expect::KeyOffset),
+            ([], [any]) if *any == "*" => Some(Expect::KeyAbsent),
+            _ => None,
+        };
+    expect.map(Some).ok_or_else(|| {
+        Problem::invalid("a condition is If-Match with one ETag, such as \"42\", or If-None-Match: *")
+    })
+}
+
+fn entity_tag(offset: Offset) -> String {
+    format!("\"{offset}\"")
+}

@@ -1,0 +1,18 @@
+//! Conditional appends and lookups by key, without IO.
+//!
+//! A [`Scan`] collects the keys and conditions of a batch. The leader of a partition checks them against its [`Index`] immediately before it
+//! appends the batch. The index is only in memory, and each new leader loads it from the log.
+
+mod index;
+mod log;
+mod records;
+mod scan;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use index::{Change, Index, KEY_BYTES, Mismatch};
+pub use log::{Log, Outcome};
+pub use records::{due_time, extract};
+pub use scan::{Invalid, Rules, Scan};
+pub use table::Entry;

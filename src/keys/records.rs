@@ -1,0 +1,47 @@
+//! Reads single stored records.
+
+use bytes::Bytes;
+use ringmain_wire::batch::{
+    BatchBuilder, BatchError, Batches, Codec, DECOMPRESSED_BYTES_MAX, Record, RecordReader, stamp,
+};
+use ringmain_wire::conditions::DELIVER_AT;
+use ringmain_wire::ids::{Offset, TimestampMs};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// As milliseconds these are before 1973, so they are meant as seconds, and would be delivered early.
+const LIKELY_SECONDS: core::ops::Range<i64> = 100_000_000..100_000_000_000;
+/// The year 10000. Larger numbers are meant as microseconds or nanoseconds.
+const TIME_MAX: i64 = 253_402_300_800_000;
+/// A larger record stays compressed, or it might not fit into a response.
+const UNCOMPRESSED_BYTES_MAX: usize = 1 << 20;
+
+/// Returns when a schedule is due, or `None` if it has no valid time. The last header counts.
+pub fn due_time(record: &Record<'_>) -> Option<TimestampMs> {
+    let (_, value) = record.headers.clone().filter(|(name, _)| *name == DELIVER_AT.as_bytes()).last()?;
+    let text = str::from_utf8(value?).ok()?;
+    if let Ok(ms) = text.parse() {
+        return ((0..TIME_MAX).contains(&ms) && !LIKELY_SECONDS.contains(&ms)).then_some(TimestampMs(ms));
+    }
+    let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    Some(TimestampMs(at.unix_timestamp() * 1_000 + i64::from(at.nanosecond().div_ceil(1_000_000))))
+}
+
+/// Returns a batch with only the record at `offset`, or `None` if the first of `batches` does not have it.
+///
+/// # Errors
+/// Returns an error if that batch cannot be read.
+pub fn extract(batches: &[u8], offset: Offset) -> Result<Option<Bytes>, BatchError> {
+    let Some((header, batch)) = Batches::new(batches).next().transpose()? else { return Ok(None) };
+    let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?;
+    let found = reader.records().find(|record| !record.as_ref().is_ok_and(|it| it.offset != offset));
+    let Some(Record { timestamp, key, value, headers, .. }) = found.transpose()? else { return Ok(None) };
+    let headers = Vec::from_iter(headers);
+    let bytes: usize = headers.iter().map(|it| it.1).chain([value]).flatten().map(<[u8]>::len).sum();
+    let mut builder =
+        BatchBuilder::new(if bytes > UNCOMPRESSED_BYTES_MAX { header.codec()? } else { Codec::None });
+    builder.append(timestamp, key, value, &headers);
+    let mut batch = Vec::from(builder.finish()?);
+    stamp(&mut batch, offset, header.leader_epoch);
+    Ok(Some(batch.into()))
+}
