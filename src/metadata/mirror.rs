@@ -147,8 +147,6 @@ pub struct Mirror {
     pub users: SortedMap<String, Vec<String>>,
     /// The latest fingerprints that its users have had before they were changed or deleted.
     pub former_users: SortedMap<String, Vec<String>>,
-    /// What those were when it was last given a restored source.
-    pub former_users_at_restore: SortedMap<String, Vec<String>>,
     /// The [starts](MirroredTopic::starts) of topics that it has not created yet.
     pub starts: SortedMap<StartKey, Vec<Offset>>,
     /// The source's topics that it does not create: those that were deleted or failed over after their promotion, and copies of this
@@ -177,7 +175,6 @@ fields!(Mirror {
     quotas,
     users,
     former_users,
-    former_users_at_restore,
     starts,
     left_out,
     returning,
@@ -339,9 +336,6 @@ impl Catalog {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
                 before_promotion.remove(&spec.name);
                 let mirror = by_name.entry(spec.name.clone()).or_default();
-                if mirror.cluster != cluster {
-                    mirror.former_users_at_restore = mirror.former_users.clone();
-                }
                 (mirror.spec, mirror.cluster, mirror.scratch) = (spec, cluster, scratch);
                 mirror.is_paused = matches!(self.storage.restore, ClusterRestore::Running(_));
                 return self.apply_effect(&Record::ProducerIds { next: producers_from });

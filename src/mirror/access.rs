@@ -208,6 +208,32 @@ impl Service<'_> {
         Ok(commands)
     }
 
+    /// Submits the commands of [`Self::plan_access`]. Before any of them allows more, topics inherit what they did when the ACLs were read.
+    pub(crate) async fn apply_access(
+        &self,
+        client: &mut Client,
+        (mirror, metadata): (&Mirror, &Metadata),
+        plan: &mut Plan,
+        commands: Vec<Command>,
+    ) -> Result<()> {
+        let mut has_inherited = false;
+        for command in commands {
+            let allows_more = matches!(&command, Command::AlterAcls(it)
+                if it.add.iter().any(|acl| acl.is_allowed) || it.remove.iter().any(|acl| !acl.is_allowed || acl.membership().is_some()));
+            if allows_more && !core::mem::replace(&mut has_inherited, true) {
+                // The settings in `plan` are older than the ACLs.
+                for (topic, alter) in self.plan_topics(client, mirror, metadata).await?.commands {
+                    if matches!(&alter, Command::Alter(it) if it.changes_originals()) {
+                        self.submit_audited(mirror, alter).await?;
+                        plan.commands.retain(|(name, it)| *name != topic || !matches!(it, Command::Alter(_)));
+                    }
+                }
+            }
+            self.submit_audited(mirror, command).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the source's groups that have offsets in `topics`, which are local names.
     async fn groups_of(
         &self,

@@ -338,6 +338,10 @@ impl Changes {
         self.add.sort_by_key(|acl| acl.is_allowed);
         self.remove.sort_by_key(|acl| !acl.is_allowed);
         let (denials, grants) = self.add.split_at(self.add.partition_point(|acl| !acl.is_allowed));
+        let removals = self
+            .remove
+            .chunk_by(|one, next| one.is_allowed == next.is_allowed)
+            .flat_map(|it| it.chunks(ACLS_PER_COMMAND));
         let track = |add: &[Acl], remove: &[Acl]| {
             let [add, remove] = [add, remove].map(|acls| acls.iter().map(Acl::entry).collect());
             MirrorChange::TrackAcls { mirror: name.to_owned(), add, remove }.into_command()
@@ -347,7 +351,7 @@ impl Changes {
         };
         let add = |acls: &[Acl]| [track(acls, &[]), alter(acls, &[])];
         (denials.chunks(ACLS_PER_COMMAND).chain(self.replace.chunks(ACLS_PER_COMMAND)).flat_map(add))
-            .chain(self.remove.chunks(ACLS_PER_COMMAND).flat_map(|acls| [alter(&[], acls), track(&[], acls)]))
+            .chain(removals.flat_map(|acls| [alter(&[], acls), track(&[], acls)]))
             .chain(grants.chunks(ACLS_PER_COMMAND).flat_map(add))
             .chain(self.track.chunks(ACLS_PER_COMMAND).map(|acls| track(acls, &[])))
             .chain(self.forget.chunks(ACLS_PER_COMMAND).map(|acls| track(&[], acls)))

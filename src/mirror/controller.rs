@@ -255,11 +255,9 @@ impl Service<'_> {
             if mirror.spec.copies_access {
                 has_revocations = !gate::has_grants(&self.host.catalog(), mirror);
                 let copy = async {
-                    for command in
-                        self.plan_access(client, mirror, (&metadata, &plan), acls, &mut notes).await?
-                    {
-                        self.submit_audited(mirror, command).await?;
-                    }
+                    let commands =
+                        self.plan_access(client, mirror, (&metadata, &plan), acls, &mut notes).await?;
+                    self.apply_access(client, (mirror, &metadata), &mut plan, commands).await?;
                     has_revocations = true;
                     acls.unsupported_denial.clone().map_or(Ok(()), Err)?;
                     acls.has_new_scope = false;

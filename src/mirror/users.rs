@@ -96,17 +96,25 @@ fn plan(
 }
 
 /// Returns the `wanted` users that are what they were before a change or a deletion, as after a restore of the source. They would read
-/// the later records that only this cluster has. A super user is left out, because it may be about to lose that status again.
+/// the later records that only this cluster has. Nothing else need show that the source has gone back. A user that may only be
+/// losing a password, or the status of a super user, is left out.
 fn revived(catalog: &Catalog, mirror: &Mirror, wanted: &SortedMap<String, String>) -> Vec<String> {
     let Some(stored) = catalog.mirrors().by_name.get(&mirror.spec.name) else { return Vec::new() };
-    // A source whose disks were set back keeps its id. Without a sign of a restore, an operator has undone a change.
-    let has_stopped = catalog.topics_of_mirror(&mirror.spec.name).any(|(_, it)| !it.stopped.is_empty());
-    let former = if has_stopped { &stored.former_users } else { &stored.former_users_at_restore }.iter();
     let is_revived = |(user, former): &(&String, &Vec<String>)| {
-        wanted.get(*user).is_some_and(|it| former.contains(it))
-            && catalog.users().get(user).is_none_or(|it| !it.is_super)
+        let local = catalog.users().get(user);
+        let without = |user: &User, mechanism| {
+            let mut user = user.clone();
+            user.logins.remove(&mechanism);
+            fingerprint(Some(&user))
+        };
+        let only_loses = |wanted: &String| {
+            local.is_some_and(|it| {
+                it.is_super || Mechanism::ALL.into_iter().any(|lost| without(it, lost) == *wanted)
+            })
+        };
+        wanted.get(*user).is_some_and(|it| former.contains(it) && !only_loses(it))
     };
-    former.filter(is_revived).map(|(user, _)| user.clone()).collect()
+    stored.former_users.iter().filter(is_revived).map(|(user, _)| user.clone()).collect()
 }
 
 impl Service<'_> {

@@ -116,7 +116,9 @@ impl TokenError {
             Self::UnknownKey => "the token's key (kid) is not among the provider's keys that this node has",
             Self::Signature => "the token's signature is wrong",
             Self::Issuer => "the token's issuer (iss) is not the broker's --oidc-issuer",
-            Self::Audience => "the token's audience (aud) lacks the broker's --oidc-audience",
+            Self::Audience => {
+                "the token's audience (aud) lacks the broker's --oidc-audience, or for the console its --oidc-client-id"
+            }
             Self::NoExpiry => "the token has no expiry time (exp) that is a number",
             Self::Expired => "the token has expired",
             Self::NotYetValid => {
@@ -217,7 +219,7 @@ impl TokenVerifier {
     /// # Errors
     /// Returns why the roles in a token of the provider are unknown.
     pub fn add_denials(&self, identity: &mut Identity, access_token: &str) -> Result<(), TokenRefusal> {
-        // It comes straight from the provider and only takes rights away, so its size, signature and issuer do not matter.
+        // It comes straight from the provider and only takes rights away, so its signature and issuer do not matter.
         let Some(claims) = access_token.split('.').nth(1).and_then(object) else { return Ok(()) };
         let roles = self.rules.roles(&claims);
         let roles = roles.map_err(|error| TokenRefusal { error, user: Some(Arc::clone(&identity.user)) })?;
@@ -225,6 +227,15 @@ impl TokenVerifier {
         let further = further.map(|role| format!("{DENY_ONLY}{}", role.trim_start_matches(DENY_ONLY)));
         let further = further.filter(|role| !identity.roles.contains(role));
         identity.roles = identity.roles.iter().cloned().chain(further).collect();
+        // The session's connections present its roles in their handshake, which has a token's size.
+        let encoded =
+            |role: &String| size_of::<u64>() + if role.len() > size_of::<u64>() { role.len() } else { 0 };
+        if identity.roles.iter().map(encoded).sum::<usize>() > TOKEN_BYTES_MAX - 1_024 {
+            return Err(TokenRefusal {
+                error: TokenError::Malformed,
+                user: Some(Arc::clone(&identity.user)),
+            });
+        }
         Ok(())
     }
 

@@ -167,3 +167,30 @@ fn mirrored_letters_follow_their_promoted_topic_to_another_name() {
     );
     assert_eq!(readers(&node, "dead"), [""; 0]);
 }
+
+#[test]
+fn a_topic_inherits_before_it_loses_the_denial_that_this_replaces() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("topic create copy\nacl deny --user ann --operation read --topic copy");
+    node.run(&mirror_of(&source));
+    node.run("topic consume payroll -n 1");
+    source.run("topic alter copy --set acl.inherit.from=payroll\nacl remove --user ann --operation read --topic copy");
+    let find = |part| wait(|| node.log().find(part), Option::is_some);
+    assert!(find("acl.inherit.from=") < find("removed deny"), "{}", node.log());
+}
+
+#[test]
+fn a_deleted_user_stays_deleted_when_the_source_returns_to_an_older_disk() {
+    let ports = ringmain_server::serve::LoopbackPorts::reserve(1).unwrap();
+    let flags = format!("--kafka {}", ports.addresses().next().unwrap());
+    let (mut source, node) = (start(&flags), Served::start(""));
+    node.run(&format!("{} --users bob", mirror_of(&source)));
+    let has_bob = || node.run("user list").contains("bob");
+    wait(has_bob, |&has| has);
+    source.restart_after("cp -a data image", &flags);
+    source.run("user delete bob");
+    wait(has_bob, |&has| !has);
+    source.restart_after("rm -r data && mv image data", &flags);
+    wait_for_status(&node, "returned to passwords");
+    assert!(!has_bob());
+}

@@ -15,11 +15,12 @@ use super::cluster::wait;
 use super::deployment::ringmain;
 use super::directory;
 
-const FLAGS: &str = "--data-dir data --native 127.0.0.1:0 --kafka 127.0.0.1:0 --http 127.0.0.1:0 --shards 2 --no-pin --memory 128MiB \
+const FLAGS: &str = "--data-dir data --native 127.0.0.1:0 --http 127.0.0.1:0 --shards 2 --no-pin --memory 128MiB \
                      --log-size 64MiB --auth required --super-user root --super-user-password-file password";
 
 fn serve(files: &Path, flags: &str) -> Command {
-    let mut command = ringmain(format!("serve {FLAGS} {flags}").trim_end());
+    let kafka = if flags.contains("--kafka ") { "" } else { "--kafka 127.0.0.1:0 " };
+    let mut command = ringmain(format!("serve {FLAGS} {kafka}{flags}").trim_end());
     command.current_dir(files).stdout(Stdio::piped()).stderr(File::create(files.join("log")).unwrap());
     command
 }
@@ -55,8 +56,14 @@ impl Served {
 
     /// Kills the node, and starts it with other flags and an empty log.
     pub(super) fn restart(&mut self, flags: &str) {
+        self.restart_after("true", flags);
+    }
+
+    /// Like `restart`, with a shell script in between, which runs beside the data directory.
+    pub(super) fn restart_after(&mut self, script: &str, flags: &str) {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
+        assert!(Command::new("sh").args(["-c", script]).current_dir(&self.files).status().unwrap().success());
         self.process = serve(self.files.path(), flags).spawn().unwrap();
         self.read_ready_line();
         wait(|| self.http().get("/readyz?without_provider=true").status, |status| *status == 200);
