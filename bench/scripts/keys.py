@@ -59,6 +59,8 @@ def measure_index(options: Namespace, directory: str, topic: str, setting: str, 
             time.sleep(0.02)
         took, grown = time.monotonic() - began, (proc_value(f"{pid}/status", "VmRSS") - resident) / 1024
         long = after["turns_long_total"] - before["turns_long_total"]
+        # A restarted node first verifies and compacts its segments.
+        time.sleep(2 * IDLE_SECONDS)
         cpu = cpu_seconds(pid)
         time.sleep(IDLE_SECONDS)
         idle = (cpu_seconds(pid) - cpu) / IDLE_SECONDS

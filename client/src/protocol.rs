@@ -11,6 +11,8 @@ pub use ringmain_wire::native::impersonation::{
     ImpersonatedCaller as VouchedCaller,
 };
 #[doc(hidden)]
+pub use ringmain_wire::native::keys::{KeyFeatures, KeyStatus};
+#[doc(hidden)]
 pub use ringmain_wire::native::layout::HostsResponse;
 pub use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutResponse, MoveProgress, NodeLayout, Orphan, PartitionMove, ReassignRequest,

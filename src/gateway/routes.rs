@@ -8,16 +8,16 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use ringmain_admin::documents::{
     ClusterStatusDocument, DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument,
-    GroupsDocument, HealthDocument, HotDocument, InfoDocument, Schema, SeekDocument, TopicDocument,
-    TopicsDocument,
+    GroupsDocument, HealthDocument, HotDocument, InfoDocument, RecordDocument, Schema, SeekDocument,
+    TopicDocument, TopicsDocument,
 };
 use serde_json::Value;
 
 use super::cluster::RatesDocument;
 use super::groups::{self, CommittedDocument, GroupSeek, Progress, ProgressDocument};
-use super::messages::Records;
 use super::messages::produce::{self, PRODUCE};
 use super::messages::read::{self, MessagesDocument, READ};
+use super::messages::{Records, keys};
 use super::permissions::{self, PermissionsDocument};
 use super::problem::Problem;
 use super::query::Parameter;
@@ -47,6 +47,46 @@ pub(super) struct Route {
     pub(super) error_statuses: &'static [u16],
     pub(super) by: fn() -> MethodRouter<Arc<App>>,
 }
+
+const PUT_KEY: Route = Route {
+    method: "put",
+    path: keys::PATH,
+    summary: "Stores the body as the value of a key, in a topic with a key index.",
+    query: &[],
+    headers: &[
+        Parameter {
+            name: "If-Match",
+            what: "The ETag that the key must still have.",
+            schema: String::schema,
+        },
+        Parameter { name: "If-None-Match", what: "`*` if the key must be absent.", schema: String::schema },
+    ],
+    takes: &[("*/*", String::schema)],
+    success: (&[200], produce::RecordPositionDocument::schema),
+    error_statuses: &[404, 412],
+    by: || put(keys::write),
+};
+
+const KEY_ROUTES: &[Route] = &[
+    Route {
+        method: "get",
+        summary: "The latest committed record of a key, with its offset as the ETag. `Accept: application/octet-stream` gives only the value.",
+        headers: &[],
+        takes: &[],
+        success: (&[200], RecordDocument::schema),
+        error_statuses: &[404],
+        by: || get(keys::read),
+        ..PUT_KEY
+    },
+    PUT_KEY,
+    Route {
+        method: "delete",
+        summary: "Writes a tombstone for a key, which also cancels a schedule.",
+        takes: &[],
+        by: || delete(keys::write),
+        ..PUT_KEY
+    },
+];
 
 /// The public API. Routes may be added but never removed.
 const ROUTES: &[Route] = &[
@@ -324,7 +364,7 @@ const ROUTES: &[Route] = &[
 
 /// Returns all routes of the public API.
 pub(super) fn all() -> impl Iterator<Item = &'static Route> {
-    ROUTES.iter().chain(super::messages::keys::ROUTES).chain(admin::ROUTES.iter().copied().flatten())
+    ROUTES.iter().chain(KEY_ROUTES).chain(admin::ROUTES.iter().copied().flatten())
 }
 
 /// Returns the router for the API routes, the monitoring endpoints and the console.

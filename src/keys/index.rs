@@ -145,9 +145,10 @@ impl Index {
         found.map_or(self.tombstones_end, |entry| entry.offset.plus(1)).max(self.markers_end)
     }
 
-    /// Returns whether an open transaction has written a key.
-    pub fn is_locked(&self, key: &[u8]) -> bool {
-        !self.pending.is_empty() && self.pending_of(Digest::new(self.rules.secret, key)).next().is_some()
+    /// Returns the first offset of the oldest open transaction that has written a key.
+    pub fn locked_since(&self, key: &[u8]) -> Option<Offset> {
+        self.pending.first_key_value()?;
+        self.pending_of(Digest::new(self.rules.secret, key)).next().map(|(first, _)| first)
     }
 
     /// Returns the changes since the last call.
@@ -155,9 +156,10 @@ impl Index {
         core::mem::take(&mut self.changes)
     }
 
-    /// Returns whether a batch has a value for a key that takes no memory yet.
-    pub fn has_new_keys(&self, scan: &Scan) -> bool {
-        scan.writes.iter().any(|write| !write.is_tombstone && self.table.get(write.digest).is_none())
+    /// Returns whether a batch needs memory for a key that takes none yet. A tombstone does while its transaction is open.
+    pub fn has_new_keys(&self, scan: &Scan, header: &BatchHeader) -> bool {
+        let mut kept = scan.writes.iter().filter(|write| !write.is_tombstone || header.is_transactional());
+        kept.any(|write| self.table.get(write.digest).is_none())
     }
 
     /// Returns the first key condition that would not hold if the batch were appended now. The index must cover the whole log.
@@ -220,8 +222,12 @@ impl Index {
             }
             check.check_whole(batch, DECOMPRESSED_BYTES_MAX, |_, record| {
                 if let Some(key) = record.key.filter(|_| !header.is_control() && record.offset >= self.next) {
-                    self.misplaced += u64::from(self.rules.other_partition(key).is_some());
-                    writes.push(self.rules.write(key, record.offset, record));
+                    let mut write = self.rules.write(key, record.offset, record);
+                    if self.rules.other_partition(key).is_some() {
+                        // As a schedule, it could neither be cancelled nor get its tombstone.
+                        (self.misplaced, write.entry.due) = (self.misplaced + 1, Entry::NEVER);
+                    }
+                    writes.push(write);
                 }
             })?;
             (records, bytes) = (records + header.records, bytes + check.decompressed_bytes());

@@ -9,10 +9,8 @@ use ringmain_wire::ids::{Offset, TimestampMs};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// As milliseconds these are before 1973, so they are meant as seconds, and would be delivered early.
-const LIKELY_SECONDS: core::ops::Range<i64> = 100_000_000..100_000_000_000;
-/// The year 10000. Larger numbers are meant as microseconds or nanoseconds.
-const TIME_MAX: i64 = 253_402_300_800_000;
+/// From 1973 to the year 10000. Smaller numbers are meant as seconds or as delays, and larger ones as microseconds or nanoseconds.
+const PLAUSIBLE_MS: core::ops::Range<i64> = 100_000_000_000..253_402_300_800_000;
 /// A larger record stays compressed, or it might not fit into a response.
 const UNCOMPRESSED_BYTES_MAX: usize = 1 << 20;
 
@@ -21,19 +19,28 @@ pub fn due_time(record: &Record<'_>) -> Option<TimestampMs> {
     let (_, value) = record.headers.clone().filter(|(name, _)| *name == DELIVER_AT.as_bytes()).last()?;
     let text = str::from_utf8(value?).ok()?;
     if let Ok(ms) = text.parse() {
-        return ((0..TIME_MAX).contains(&ms) && !LIKELY_SECONDS.contains(&ms)).then_some(TimestampMs(ms));
+        return (ms == 0 || PLAUSIBLE_MS.contains(&ms)).then_some(TimestampMs(ms));
     }
     let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     Some(TimestampMs(at.unix_timestamp() * 1_000 + i64::from(at.nanosecond().div_ceil(1_000_000))))
 }
 
-/// Returns a batch with only the record at `offset`, or `None` if the first of `batches` does not have it.
+/// Returns a batch with only the record at `offset`, or `None` if the first of `batches` does not have it. Adds the bytes that it has
+/// read and decompressed to `cost`.
 ///
 /// # Errors
 /// Returns an error if that batch cannot be read.
-pub fn extract(batches: &[u8], offset: Offset) -> Result<Option<Bytes>, BatchError> {
-    let Some((header, batch)) = Batches::new(batches).next().transpose()? else { return Ok(None) };
-    let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?;
+pub fn extract(batches: &[u8], offset: Offset, cost: &mut usize) -> Result<Option<Bytes>, BatchError> {
+    let Some((_, batch)) = Batches::new(batches).next().transpose()? else { return Ok(None) };
+    let mut decompressed = Vec::new();
+    let record = RecordReader::in_buffer(batch, DECOMPRESSED_BYTES_MAX, &mut decompressed)
+        .and_then(|it| copy_record(&it, offset));
+    *cost += batch.len() + decompressed.len();
+    record
+}
+
+fn copy_record(reader: &RecordReader<'_>, offset: Offset) -> Result<Option<Bytes>, BatchError> {
+    let header = reader.header();
     let found = reader.records().find(|record| !record.as_ref().is_ok_and(|it| it.offset != offset));
     let Some(Record { timestamp, key, value, headers, .. }) = found.transpose()? else { return Ok(None) };
     let headers = Vec::from_iter(headers);

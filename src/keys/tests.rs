@@ -209,7 +209,7 @@ fn malformed_headers_and_misplaced_keys_are_rejected() {
         check(KeySettings { has_index: false, ..SETTINGS }, Some((EXPECT_KEY_OFFSET, "1"))),
         Some(Invalid::NoIndex)
     );
-    for text in ["soon", "1800000000", "1800000000000000", "-5", "2027-01-05T09:00:00"] {
+    for text in ["soon", "+7200", "1800000000", "1800000000000000", "-5", "2027-01-05T09:00:00"] {
         assert_eq!(
             check(KeySettings { has_schedules: true, ..SETTINGS }, Some((DELIVER_AT, text))),
             Some(Invalid::Time)

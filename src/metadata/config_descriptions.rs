@@ -390,8 +390,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len() - 6,
-            "one more of another version, and none of the seven that are listed only when set"
+            TOPIC_SETTINGS.len() - 9,
+            "one more of another version, and none of the ten that are listed only when set"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

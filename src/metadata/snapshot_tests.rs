@@ -80,7 +80,7 @@ fn a_snapshot_has_the_whole_catalog_in_a_fixed_format() {
     let encoded = catalog.encode();
     assert_eq!(Catalog::decode(&encoded), Some(catalog));
     assert!((0..encoded.len()).all(|length| Catalog::decode(&encoded[..length]).is_none()));
-    assert_eq!((encoded.len(), crc::checksum(&encoded)), (2_029, 3_435_239_342));
+    assert_eq!((encoded.len(), crc::checksum(&encoded)), (2_025, 844_029_740));
 }
 
 #[test]

@@ -438,6 +438,9 @@ impl Service<'_> {
         }
         if mirror.scratch.is_some() {
             originals::inherit(&mut settings, &[&*mirror.options.prefix, name].concat());
+            // A drill delivers nothing, and writes its own records to every partition.
+            keyed::remove_target(&mut settings);
+            settings.retain(|key, _| !keyed::KEYS.contains(&&**key));
         }
         if let Some(target) = keyed::target(&settings) {
             let local_target = local_name(mirror, target);
@@ -446,12 +449,12 @@ impl Service<'_> {
                 Some(topic) => mirror.options.is_on_origin || of_source(&catalog, mirror, topic).is_some(),
                 None => Filter::of_topics(mirror)?.matches(target),
             };
-            if is_copied && mirror.scratch.is_none() {
+            if is_copied {
                 settings.insert(keyed::SCHEDULE_TARGET.to_owned(), local_target);
             } else {
                 keyed::remove_target(&mut settings);
                 let note = "schedule.target is not copied, since that topic is not; set it after a promotion";
-                notes.extend(mirror.scratch.is_none().then(|| note.to_owned()));
+                notes.push(note.to_owned());
             }
         }
         let in_force = SettingsInForce::of(&settings);

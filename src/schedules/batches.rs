@@ -122,16 +122,17 @@ impl Route<'_> {
     ) -> Option<Bytes> {
         let mut batch = BatchBuilder::new(Codec::None);
         for Schedule { entry, key, .. } in schedules {
-            if !batch.is_empty()
-                && batch.size_estimate_bytes() + key.len() + RECORD_OVERHEAD_BYTES > self.source_bytes_max
-            {
-                break;
+            if batch.size_estimate_bytes() + key.len() + RECORD_OVERHEAD_BYTES > self.source_bytes_max {
+                if !batch.is_empty() {
+                    break;
+                }
+                batch = BatchBuilder::new(Codec::Gzip);
             }
             let offset = self.requires_conditions.then(|| entry.offset.to_string());
             let condition =
                 offset.as_ref().map(|offset| (EXPECT_KEY_OFFSET.as_bytes(), Some(offset.as_bytes())));
             batch.append(now, Some(key), None, condition.as_slice());
         }
-        batch.finish().ok()
+        batch.finish_smallest().ok()
     }
 }

@@ -178,6 +178,8 @@ impl Scheduler {
 
     /// Handles the rejection of [`Effect::Tombstones`]. Their records are not delivered again meanwhile.
     pub fn handle_tombstones_refused(&mut self, now: Mono, cause: &str) {
+        // If the first is too large, it must not hold up the others.
+        self.delivered.rotate_left(self.delivered.len().min(1));
         self.tombstones_at = now + RETRY_DELAY;
         self.problem = Some(format!("delivered schedules cannot be removed: {cause}"));
     }
@@ -193,7 +195,7 @@ impl Scheduler {
             is_latest
         });
         // A tombstone would also remove what an open transaction has scheduled.
-        let unlocked = self.delivered.iter().filter(|it| !cx.index.is_locked(&it.key));
+        let unlocked = self.delivered.iter().filter(|it| cx.index.locked_since(&it.key).is_none());
         match cx.route.tombstones(unlocked.take(4 * ROUND_RECORDS), cx.now.wall) {
             Some(batch) => effects.push(Effect::Tombstones(batch)),
             None => self.tombstones_at = cx.now.mono + RETRY_DELAY,
@@ -278,7 +280,9 @@ impl Scheduler {
         let removed = round.extract_if(.., |it| !self.begun.contains(&it.schedule.entry));
         self.in_flight_bytes -= removed.map(|it| it.schedule.bytes).sum::<usize>();
         let locked = Vec::from_iter(
-            round.extract_if(.., |it| cx.index.is_locked(&it.schedule.key)).map(|it| it.schedule),
+            round
+                .extract_if(.., |it| cx.index.locked_since(&it.schedule.key).is_some())
+                .map(|it| it.schedule),
         );
         if let Some(first) = locked.first() {
             let problem = format!(

@@ -11,6 +11,8 @@ use ringmain_wire::ids::{
 
 use super::*;
 
+/// The wall clock at the start of a test.
+const START: i64 = 1_800_000_000_000;
 const ROUTE: Route<'_> = Route {
     source: "later",
     source_partition: PartitionIndex(0),
@@ -71,7 +73,7 @@ impl Leader {
 
     /// Without a time, it cancels.
     fn schedule(&mut self, key: &str, at: Option<i64>, is_transactional: bool) {
-        let (mut batch, at) = (BatchBuilder::new(Codec::None), at.map(|at| at.to_string()));
+        let (mut batch, at) = (BatchBuilder::new(Codec::None), at.map(|at| (START + at).to_string()));
         if is_transactional {
             batch.set_producer(ProducerId(1), ProducerEpoch(0), ProducerSequence(0));
             batch.set_transactional();
@@ -84,7 +86,7 @@ impl Leader {
     /// Returns the keys that are delivered at this time. `before` sees each effect before it is executed.
     fn run_with(&mut self, ms: u64, mut before: impl FnMut(&mut Self, &Effect)) -> String {
         let (now, mut keys) =
-            (Now { mono: Mono(ms * 1_000_000), wall: TimestampMs(ms as i64) }, String::new());
+            (Now { mono: Mono(ms * 1_000_000), wall: TimestampMs(START + ms as i64) }, String::new());
         loop {
             self.index.advance(&self.log);
             self.index.take_changes().into_iter().for_each(|change| self.scheduler.handle_change(change));
@@ -100,7 +102,7 @@ impl Leader {
                 before(self, &effect);
                 match effect {
                     Effect::Read(offset) => {
-                        self.scheduler.handle_read(now, Ok(&self.log.0[offset.get() as usize]))
+                        self.scheduler.handle_read(now, Ok(&self.log.0[offset.get() as usize]));
                     }
                     Effect::Confirm(_) => self.scheduler.handle_confirmed(now.mono, self.is_confirmed),
                     Effect::Deliver(number, _, batch) if batch.len() > ROUTE.target_bytes_max => {
@@ -114,7 +116,7 @@ impl Leader {
                         self.scheduler.handle_delivered(now.mono, number, Ok(()));
                     }
                     Effect::Tombstones(_) if self.is_full => {
-                        self.scheduler.handle_tombstones_refused(now.mono, "full")
+                        self.scheduler.handle_tombstones_refused(now.mono, "full");
                     }
                     Effect::Tombstones(batch) => self.append(batch.into()),
                 }
@@ -179,10 +181,10 @@ fn a_rejected_schedule_stays_pending_and_is_reported_while_others_pass_it() {
     let (mut leader, large) = (Leader::new(), "x".repeat(1_000));
     ["a", &large, "b"].into_iter().for_each(|key| leader.schedule(key, Some(10), false));
     assert_eq!([10, 6_000].map(|ms| leader.run(ms)), ["ab", ""]);
-    assert!(leader.scheduler.problem(TimestampMs(6_000)).unwrap().ends_with("offset 1: too large"));
+    assert!(leader.scheduler.problem(TimestampMs(START + 6_000)).unwrap().ends_with("offset 1: too large"));
     leader.schedule(&large, None, false);
     leader.run(7_000);
-    assert_eq!(leader.scheduler.problem(TimestampMs(7_000)), None);
+    assert_eq!(leader.scheduler.problem(TimestampMs(START + 7_000)), None);
     leader.assert_empty();
 }
 

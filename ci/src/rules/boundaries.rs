@@ -58,7 +58,7 @@ const OUTSIDE: &[&str] = &[
 ];
 
 /// Files that may use hash tables, because their order is never observed and their hasher is deterministic.
-const TABLES: &[&str] = &["shard/src/compaction/keys.rs"];
+const TABLES: &[&str] = &["shard/src/compaction/keys.rs", "src/keys/table.rs"];
 
 /// APIs that only the listed folders may use.
 const SEAMS: &[(&str, &[&str])] = &[

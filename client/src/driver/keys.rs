@@ -137,6 +137,22 @@ impl Client {
         topic: &str,
         records: &[ProduceRecord<'_>],
     ) -> Result<Delivered, ClientError> {
+        match self.append_to_known_topic(topic, records).await {
+            Err(error)
+                if error.code() == ErrorCode::UnknownTopicOrPartition && !error.may_have_happened() =>
+            {
+                self.refreshed_topic(topic).await?;
+                self.append_to_known_topic(topic, records).await
+            }
+            result => result,
+        }
+    }
+
+    async fn append_to_known_topic(
+        &self,
+        topic: &str,
+        records: &[ProduceRecord<'_>],
+    ) -> Result<Delivered, ClientError> {
         let headers = || records.iter().flat_map(|record| record.headers);
         let needed = KeyFeatures::needed_by(headers().map(|header| header.0));
         let mut producer = BatchProducer::take(self.shared());
@@ -149,10 +165,6 @@ impl Client {
             }
         };
         let result = delivery.await;
-        if result.as_ref().is_err_and(|error| error.code() == ErrorCode::UnknownTopicOrPartition) {
-            // The next call finds the topic that has this name now.
-            self.shared().lock().keys.features.clear();
-        }
         producer.is_reusable = !result.as_ref().is_err_and(ClientError::may_have_happened);
         result.map_err(|error| {
             let ClientError::Refused { message, .. } = &error else { return error };

@@ -178,6 +178,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write the dead letters of a queue"
           description: "They stay pending, and stop their partition once they reach its limit of record locks. `ringmain group explain GROUP` shows the cause."
+      - alert: RingmainKeyIndexFull
+        expr: sum by (instance) (ringmain_key_index_full) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} rejects new keys and schedules"
+          description: "Delete keys, or raise --key-index-memory."
+      - alert: RingmainKeyIndexFailed
+        expr: sum by (instance) (ringmain_key_indexes_failed) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot load a key index"
+          description: "Its lookups, key conditions and schedules fail. The broker's log says why."
+      - alert: RingmainSchedulesStuck
+        expr: sum by (instance) (ringmain_schedule_partitions_stuck) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot deliver due schedules"
+          description: "They stay pending. The broker's log names the topic, and `ringmain topic describe TOPIC` the cause."
       - alert: RingmainDiskFull
         expr: max by (instance) (ringmain_disk_full) > 0
         labels:

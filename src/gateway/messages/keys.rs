@@ -6,65 +6,23 @@ use axum::extract::{Request, State};
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, put};
 use percent_encoding::percent_decode_str;
-use ringmain_admin::documents::{RecordDocument, Schema};
+use ringmain_admin::documents::RecordDocument;
 use ringmain_client::{Expect, Offset, ProduceRecord};
 use ringmain_wire::native::keys::KeyFeatures;
 
-use super::produce::{BODY_BYTES_MAX, RecordPositionDocument};
+use super::produce::{BODY_BYTES_MAX, IDEMPOTENCY_KEY, RecordPositionDocument};
 use crate::App;
 use crate::callers::RequestCaller;
 use crate::problem::Problem;
-use crate::query::{Parameter, Query};
+use crate::query::Query;
 use crate::response::json;
-use crate::routes::Route;
 
 pub(crate) const PATH: &str = "/v1/topics/{topic}/keys/{key}";
 /// The media type of a bare value.
 pub(crate) const RAW: &str = "application/octet-stream";
 
-const PUT: Route = Route {
-    method: "put",
-    path: PATH,
-    summary: "Stores the body as the value of a key, in a topic with a key index.",
-    query: &[],
-    headers: &[
-        Parameter {
-            name: "If-Match",
-            what: "The ETag that the key must still have.",
-            schema: String::schema,
-        },
-        Parameter { name: "If-None-Match", what: "`*` if the key must be absent.", schema: String::schema },
-    ],
-    takes: &[("*/*", String::schema)],
-    success: (&[200], RecordPositionDocument::schema),
-    error_statuses: &[404, 412],
-    by: || put(write),
-};
-
-pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        method: "get",
-        summary: "The latest committed record of a key, with its offset as the ETag. `Accept: application/octet-stream` gives only the value.",
-        headers: &[],
-        takes: &[],
-        success: (&[200], RecordDocument::schema),
-        error_statuses: &[404],
-        by: || get(read),
-        ..PUT
-    },
-    PUT,
-    Route {
-        method: "delete",
-        summary: "Writes a tombstone for a key, which also cancels a schedule.",
-        takes: &[],
-        by: || delete(write),
-        ..PUT
-    },
-];
-
-async fn read(
+pub(crate) async fn read(
     RequestCaller(caller): RequestCaller,
     uri: Uri,
     headers: HeaderMap,
@@ -81,12 +39,17 @@ async fn read(
     Ok(([(ETAG, entity_tag(record.offset))], [(CACHE_CONTROL, "no-store")], body).into_response())
 }
 
-async fn write(
+pub(crate) async fn write(
     State(app): State<Arc<App>>,
     RequestCaller(caller): RequestCaller,
     request: Request,
 ) -> Result<Response, Problem> {
     let ((topic, key), expect) = (parse_uri(request.uri())?, parse_condition(request.headers())?);
+    if expect.is_none() && request.headers().contains_key(IDEMPOTENCY_KEY) {
+        return Err(Problem::invalid(
+            "a key takes no Idempotency-Key; If-Match keeps a request from being carried out twice",
+        ));
+    }
     let body = if request.method() == Method::PUT {
         Some(app.body_budget.read(request, BODY_BYTES_MAX).await?)
     } else {

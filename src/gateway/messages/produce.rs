@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use ringmain_admin::documents::{Schema, responses};
@@ -68,7 +68,7 @@ impl RecordPositionDocument {
 }
 
 /// Identifies a request, so that it is executed once however often it is sent.
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// Produces the records and responds once all are durable, as their topic defines it.
 pub(crate) async fn produce(
@@ -83,6 +83,15 @@ pub(crate) async fn produce(
     let (key, partition) = (query.text("key"), query.number("partition", 0..=u32::MAX)?);
     let key = key.map(|key| key.as_bytes().to_vec());
     let once = idempotency_key(request.headers())?;
+    if [IF_MATCH, IF_NONE_MATCH].iter().any(|name| request.headers().contains_key(name)) {
+        let conditions = KeyFeatures { has_conditions: true, ..KeyFeatures::default() };
+        // Other topics have always ignored these headers.
+        if caller.broker.client().await?.require_features(&topic, &conditions).await.is_ok() {
+            return Err(Problem::invalid(
+                "If-Match and If-None-Match apply to a key's own route; here, give the record an expect_key_offset",
+            ));
+        }
+    }
     // The query is part of the fingerprint, because it affects the records.
     let address = request.uri().query().unwrap_or_default().as_bytes().to_vec();
     // Produce in a separate task, so that a client's disconnect cannot cancel it halfway.

@@ -58,7 +58,7 @@ impl KeySettings {
 }
 
 /// Returns whether any of [`KEYS`] is among these settings.
-pub(crate) fn are_in(configs: &[ConfigEntry]) -> bool {
+pub fn are_in(configs: &[ConfigEntry]) -> bool {
     configs.iter().any(|entry| KEYS.contains(&&*entry.key))
 }
 

@@ -71,9 +71,9 @@ fn unknown_key_gets_a_suggestion() {
     assert!(message("message.max.bytes").ends_with("did you mean max.message.bytes?"));
     assert!(message("max_message_bytes").ends_with("did you mean max.message.bytes?"));
     assert!(message("cleanup.polcy").ends_with("did you mean cleanup.policy?"));
-    let reported = "\"nope\" is not a topic setting; this version has acl.inherit.from, cleanup.policy, ";
+    let reported = "\"nope\" is not a topic setting; this version has acl.inherit.from, append.conditions, ";
     assert!(message("nope").starts_with(reported), "{}", message("nope"));
-    assert!(message(&"\u{e4}".repeat(1 << 20)).len() < 800);
+    assert!(message(&"\u{e4}".repeat(1 << 20)).len() < message("nope").len() + 200);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn values_in_force_are_those_that_would_be_read() {
         assert_eq!(SettingsInForce::of(&values.collect()), settings);
         assert_eq!(
             settings.values().count(),
-            SETTINGS.len() - 6,
+            SETTINGS.len() - 9,
             "those that Kafka 4.3 lacks are listed only if set"
         );
     }

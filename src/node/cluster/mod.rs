@@ -260,7 +260,7 @@ impl ShardHost {
             Kind::ShardPorts => self.state.handle_shard_ports(from, frame),
             Kind::PeerGroupRequest => self.handle_forwarded_group_request(now, from, frame, effects),
             Kind::PeerGroupResponse => self.handle_group_response_frame(frame),
-            Kind::PeerTransactionRequest => self.handle_peer_transaction_request(from, frame),
+            Kind::PeerTransactionRequest => self.transactions.handle_peer_transaction_request(from, frame),
             Kind::PeerTransactionResponse => self.handle_peer_transaction_response(frame),
             Kind::ShareRequest => crate::queues::handle_peer_request(&mut self.data.queues, from, frame),
             Kind::ShareResponse => crate::queues::handle_peer_response(self, frame),

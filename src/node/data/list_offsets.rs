@@ -368,9 +368,14 @@ impl ShardHost {
                     effects.push(Effect::Mail { to: shard, mail: Mail::ListedOffsets { request, parts } });
                 }
                 RequestSender::Queue(number) => {
-                    parts
-                        .into_iter()
-                        .for_each(|(_, listed)| crate::queues::handle_found_time(self, number, listed));
+                    parts.into_iter().for_each(|(_, listed)| {
+                        crate::queues::handle_found_time(
+                            &mut self.data.queues,
+                            &mut self.requests,
+                            number,
+                            listed,
+                        );
+                    });
                 }
                 RequestSender::Peer(peer, request) => {
                     parts.into_iter().for_each(|(_, listed)| {

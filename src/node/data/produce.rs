@@ -474,8 +474,15 @@ impl ShardHost {
         } else {
             (header, batch.into())
         };
-        let verdict = is_keyed
-            .then(|| self.data.keys.check(now.mono, &mut self.state, partition, (&header, &terms, ticket)));
+        let verdict = is_keyed.then(|| {
+            self.data.keys.check(
+                now.mono,
+                &mut self.state,
+                &self.requests,
+                partition,
+                (&header, &terms, ticket),
+            )
+        });
         let base = match verdict {
             None => None,
             Some(Verdict::Pass(base)) => Some(base),

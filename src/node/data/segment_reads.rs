@@ -116,7 +116,7 @@ impl ShardHost {
             Some(Waiting::Truncation { .. }) => self.handle_batch_found(number, result, effects),
             Some(&mut Waiting::GroupsRead(partition)) => {
                 self.requests.remove(number);
-                self.handle_groups_read(partition, result);
+                self.groups.handle_groups_read(partition, result);
             }
             Some(Waiting::ForTransaction(_)) => self.handle_read_for_transaction(number, result),
             other => unreachable!("a read ended that nobody waits for: {other:?}"),

@@ -178,7 +178,9 @@ impl ShardHost {
             Mail::Queues { letter } => {
                 self.data.queues.handle_messages(self.peers.queue_outbox.open(from, letter));
             }
-            Mail::Transactions { letter: envelope } => self.handle_transaction_messages(from, envelope),
+            Mail::Transactions { letter: envelope } => {
+                self.transactions.handle_transaction_messages(from, envelope);
+            }
             Mail::Quotas { letter: envelope } => self.throttling.handle_messages(now.mono, from, envelope),
             Mail::FormerLogsSettled => self.handle_old_logs_released(effects),
             Mail::Drained => self.peers.handle_drained(from),

@@ -7,6 +7,7 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{PartitionIndex, ShardId};
 
+use super::Groups;
 use super::RequestSender;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
@@ -36,14 +37,16 @@ pub enum GroupPost {
     },
 }
 
-impl ShardHost {
+impl Groups {
     /// Sends the queued messages.
     pub(super) fn poll_group_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, envelope) in self.groups.group_outbox.poll_envelopes() {
+        for (to, envelope) in self.group_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Groups { letter: envelope } });
         }
     }
+}
 
+impl ShardHost {
     /// Handles an envelope from another shard.
     pub(crate) fn handle_group_messages(
         &mut self,

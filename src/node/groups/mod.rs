@@ -378,7 +378,7 @@ impl ShardHost {
             }
         }
         self.poll_held_offsets(now.mono);
-        self.poll_group_outbox(effects);
+        self.groups.poll_group_outbox(effects);
     }
 
     /// Passes append results and topic changes to the coordinators.

@@ -16,6 +16,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 
+use super::Groups;
 use super::refusal;
 use super::scheduling::GroupScheduler;
 use crate::coordinator_runtime::{self, LoadStep, Log, Phase, RETRY_AFTER, SlotId, StateMachine};
@@ -137,6 +138,16 @@ impl Slot {
     }
 }
 
+impl Groups {
+    /// Handles a completed segment read for a slot that is loading.
+    pub(crate) fn handle_groups_read(&mut self, id: SlotId, result: Result<Found, Reason>) {
+        self.touched.insert(id.partition);
+        if let Some(slot) = self.slots.get(id) {
+            slot.handle_read(result);
+        }
+    }
+}
+
 impl ShardHost {
     /// Drives the coordinator of a partition, or its loading.
     pub(super) fn poll_slot(&mut self, now: Now, index: PartitionIndex, effects: &mut Effects<Mail>) {
@@ -179,14 +190,6 @@ impl ShardHost {
         }
         self.groups.scheduler.note(index, &slot);
         self.groups.slots.open.insert(index, slot);
-    }
-
-    /// Handles a completed segment read for a slot that is loading.
-    pub(crate) fn handle_groups_read(&mut self, id: SlotId, result: Result<Found, Reason>) {
-        self.groups.touched.insert(id.partition);
-        if let Some(slot) = self.groups.slots.get(id) {
-            slot.handle_read(result);
-        }
     }
 
     /// Continues loading a partition, and starts its coordinator after the last record.

@@ -291,7 +291,7 @@ fn loading_groups_is_retried_after_running_out_of_descriptors() {
     let mut read = |code| {
         let slot = Slot::new(id.number, partition, LeaderEpoch(3), GroupState::default(), None);
         host.groups.slots.open.insert(id.partition, slot);
-        host.handle_groups_read(id, Err(code));
+        host.groups.handle_groups_read(id, Err(code));
         host.groups.slots.open[&id.partition].is_loading()
     };
     assert!(read(Reason::OverBudget));

@@ -91,7 +91,6 @@ pub struct Clients {
     pub(crate) incremental_responses: IncrementalResponses,
     /// Requests that wait for the leader elections they have asked for.
     pub pending_elections: Vec<Box<dyn PendingResponse>>,
-    pub(crate) timers: Timers,
 }
 
 /// Authentication, and the audit log.

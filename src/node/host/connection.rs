@@ -206,6 +206,11 @@ impl Connection {
         self.responses.len()
     }
 
+    /// Returns the size of the responses that are complete and not sent yet.
+    pub(crate) const fn ready_bytes(&self) -> usize {
+        self.ready_bytes
+    }
+
     /// Whether the connection may accept another request.
     pub fn has_credit(&self) -> bool {
         self.phase != Phase::Closing

@@ -248,12 +248,11 @@ impl ShardHost {
                 frame_memory_budget: FrameBudget::new(
                     Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max),
                 ),
-                slow_clients: SlowClients::default(),
+                slow_clients: SlowClients::new(timers.clone()),
                 wrong_ports: WrongPorts::default(),
                 turns: Iterations::default(),
                 incremental_responses: IncrementalResponses::default(),
                 pending_elections: Vec::new(),
-                timers: timers.clone(),
                 touched: Vec::new(),
                 resumed: Vec::new(),
             },
@@ -367,7 +366,9 @@ impl ShardHost {
                 self.groups.note_appended(partition, append, result.map_err(PartError::for_broker));
             }
             Some(Waiting::Tombstones) => drop(self.requests.remove(request)),
-            Some(Waiting::QueueAppend(_)) => crate::queues::handle_appended(self, request, result),
+            Some(Waiting::QueueAppend(_)) => {
+                crate::queues::handle_appended(&mut self.data.queues, &mut self.requests, request, result);
+            }
             Some(Waiting::ForTransaction(_)) => self.handle_stored_for_transaction(request, result),
             other => unreachable!("a batch was taken that nobody waits for: {other:?}"),
         }

@@ -138,8 +138,8 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Returns an original of a topic that forbids the operation on its copy, and the deny ACL if there is one. Reading must be allowed on
-    /// every original. Describing, which producers need too, must only not be denied. For writing, the target of a schedule topic counts
-    /// as its original.
+    /// every original. Describing, which producers need too, must only not be denied. The target of a schedule topic must allow
+    /// writing, and not deny reading.
     fn denied_original(
         self,
         caller: Caller<'_>,
@@ -147,12 +147,15 @@ impl<'a> AclEvaluator<'a> {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<(Resource<'a>, Option<&'a Acl>)> {
-        if resource.kind == Kind::Topic && operation == Operation::Write {
-            let topic =
-                self.catalog.by_name(resource.name).filter(|it| it.settings_in_force().keys.has_schedules)?;
-            let target = Resource::topic(keyed::target(&topic.configs)?);
-            let (is_allowed, by) = self.evaluate(caller, roles, operation, target);
-            return (!is_allowed).then_some((target, by));
+        if resource.kind == Kind::Topic
+            && matches!(operation, Operation::Read | Operation::Write)
+            && let Some(topic) =
+                self.catalog.by_name(resource.name).filter(|it| it.settings_in_force().keys.has_schedules)
+            && let Some(target) = keyed::target(&topic.configs).map(Resource::topic)
+            && let (false, by) = self.evaluate(caller, roles, operation, target)
+            && (operation == Operation::Write || by.is_some())
+        {
+            return Some((target, by));
         }
         if resource.kind != Kind::Topic
             || !matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
@@ -179,13 +182,15 @@ impl<'a> AclEvaluator<'a> {
 
     /// Returns the error message for a denied operation. It does not name an original, which the client may not be allowed to see.
     pub fn explain(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
-        if self.blocking_original(from, operation, resource).is_none() {
+        let Some(original) = self.blocking_original(from, operation, resource) else {
             return message(from, operation, resource);
-        }
+        };
         let action = Action::new(from.user.as_deref(), operation, resource);
-        if operation == Operation::Write {
+        if self.catalog.by_name(resource.name).and_then(|it| keyed::target(&it.configs))
+            == Some(original.name)
+        {
             return format!(
-                "{NOT_PERMITTED}{action}; this also needs `write` on its {}",
+                "{NOT_PERMITTED}{action}; this also needs that right on its {}",
                 keyed::SCHEDULE_TARGET
             );
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ringmain_scheduling::stages::Stages;
-use ringmain_scheduling::timers::Task;
+use ringmain_scheduling::timers::{Task, Timers};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::host::Transport;
@@ -27,9 +27,14 @@ pub struct SlowClients {
     logged_at: Option<Mono>,
     /// Oversized requests since then that were not logged.
     unreported: u64,
+    timers: Timers,
 }
 
 impl SlowClients {
+    pub(crate) fn new(timers: Timers) -> Self {
+        Self { timers, ..Self::default() }
+    }
+
     /// Returns the number of connections closed.
     pub(crate) fn disconnected(&self) -> u64 {
         self.disconnected
@@ -87,7 +92,7 @@ impl Clients {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.poll(now, &mut self.frame_memory_budget, &mut self.turns.traffic, effects);
         if connection.is_sending() {
-            self.timers.schedule(Task::SlowClients, now + CHECK_INTERVAL);
+            self.slow_clients.timers.schedule(Task::SlowClients, now + CHECK_INTERVAL);
         }
     }
 
@@ -111,7 +116,7 @@ impl Clients {
                 self.slow_clients.disconnected += 1;
             }
             if connection.is_sending() {
-                self.timers.schedule(Task::SlowClients, now + CHECK_INTERVAL);
+                self.slow_clients.timers.schedule(Task::SlowClients, now + CHECK_INTERVAL);
             }
         }
     }

@@ -16,6 +16,7 @@ use crate::data::{PartError, RefusedRecord};
 use crate::host::components::ShardState;
 use crate::host::permissions::AclEvaluator;
 use crate::host::requester::Requester;
+use crate::host::requests::{Requests, Waiting, split_ticket};
 
 /// What becomes of a batch.
 pub(crate) enum Verdict {
@@ -33,15 +34,21 @@ impl Keys {
         &mut self,
         now: Mono,
         state: &mut ShardState,
+        requests: &Requests,
         id: PartitionId,
         (header, terms, ticket): (&BatchHeader, &Terms, Ticket),
     ) -> Verdict {
         let end = state.store.partition(id).map_or(Offset::ZERO, |log| log.end());
-        let Mismatch { position, cause, current } = match self.find_mismatch(state, id, header, terms) {
-            Ok(Some(mismatch)) => mismatch,
-            Ok(None) => return Verdict::Pass(end),
-            Err(error) => return Verdict::Refused(error),
-        };
+        // A delivery may exceed the limit, because it frees the memory of its schedules.
+        let is_delivery = || matches!(requests.get(split_ticket(ticket).0), Some(Waiting::QueueAppend(_)));
+        let excess = self.slots.bytes.checked_sub(self.slots.bytes_max);
+        let is_full = excess.is_some_and(|excess| excess >= self.slots.bytes_max / 2 || !is_delivery());
+        let Mismatch { position, cause, current } =
+            match self.find_mismatch(state, id, header, terms, is_full) {
+                Ok(Some(mismatch)) => mismatch,
+                Ok(None) => return Verdict::Pass(end),
+                Err(error) => return Verdict::Refused(error),
+            };
         self.conflicts += 1;
         let topic = state.catalog.topic_of(id).map_or("", |topic| &topic.name);
         let reason = Conflict { topic, cause: &cause, current: Some(current) }.to_string();
@@ -57,8 +64,9 @@ impl Keys {
         id: PartitionId,
         header: &BatchHeader,
         terms: &Terms,
+        is_full: bool,
     ) -> Result<Option<Mismatch>, PartError> {
-        let (scan, is_full) = (&self.scan, self.slots.bytes >= self.slots.bytes_max);
+        let scan = &self.scan;
         if !scan.has_conditions() && !is_full {
             return Ok(None);
         }
@@ -76,7 +84,7 @@ impl Keys {
         let Some((slot, _)) = self.slots.open(state, id).filter(|_| mismatch.is_none()) else {
             return Ok(mismatch);
         };
-        let lacks_memory = is_full && slot.index.has_new_keys(scan);
+        let lacks_memory = is_full && slot.index.has_new_keys(scan, header);
         if !slot.index.covers(log.end()) && (lacks_memory || scan.has_key_conditions()) {
             let error = match &slot.load_error {
                 Some(error) => refuse(Reason::InvalidBatch, error),

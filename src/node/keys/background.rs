@@ -21,9 +21,11 @@ use super::slots::Slots;
 use super::{SlotId, lookups};
 use crate::data::{Acks, FetchPart, Order};
 use crate::host::ShardHost;
+use crate::host::components::DataPath;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::requests::{LocalFetch, RequestSender, Waiting, ticket};
+use crate::keys::Keys;
 use crate::queues::Origin;
 
 /// The slots that one iteration polls. One that has work counts as [`WORK_STEPS`].
@@ -58,9 +60,9 @@ pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
         steps += WORK_STEPS * due.len();
         due.drain(..).for_each(|effect| execute(host, now, slot, effect, effects));
     }
-    for _ in host.data.keys.slots.loads..LOADS_MAX {
+    for _ in 0..LOADS_MAX {
         let slots = &mut host.data.keys.slots;
-        let Some(id) = slots.load_queue.pop_front() else { break };
+        let Some(id) = slots.pop_load() else { break };
         let from = slots.open(&host.state, id.partition).map_or(Offset::ZERO, |(slot, _)| slot.index.next());
         slots.loads += 1;
         read(host, now.mono, (id.partition, from), Read::Load(id), effects);
@@ -69,10 +71,23 @@ pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
 }
 
 impl Slots {
+    /// Returns the slot that reads next. A loading index holds keys that later tombstones remove. Unless memory is plentiful, one load
+    /// therefore ends before the others continue, and their peaks do not add up.
+    fn pop_load(&mut self) -> Option<SlotId> {
+        let loads_max = if self.is_memory_short() { 1 } else { LOADS_MAX };
+        self.load_queue.pop_front_if(|_| self.loads < loads_max)
+    }
+
+    const fn is_memory_short(&self) -> bool {
+        self.bytes > self.bytes_max / 4
+    }
+
     /// Has an index follow its log. Returns whether that was much work.
     fn poll_index(&mut self, state: &ShardState, id: PartitionId) -> bool {
         let now = self.now.mono;
-        let Some((slot, log)) = self.open(state, id) else { return false };
+        let Some((slot, log)) = self.open(state, id).filter(|(_, log)| !log.is_damaged()) else {
+            return false;
+        };
         slot.index.advance(log);
         let (is_busy, next, slot_id) = (slot.index.sweep(log), slot.index.next(), slot.id);
         if next >= log.high_watermark() && log.is_leading() {
@@ -110,14 +125,14 @@ impl Slots {
         let (now, wall, has_room) = (self.now, self.wall, self.in_flight_bytes < IN_FLIGHT_BYTES_MAX);
         let topic =
             state.catalog.visible_topic_of(id).filter(|it| it.settings_in_force().keys.has_schedules)?;
-        let (slot, log) = self.open(state, id)?;
+        let (slot, log) = self.open(state, id).filter(|(slot, _)| slot.load_error.is_none())?;
         let is_restoring = matches!(state.catalog.storage().restore, ClusterRestore::Running(_));
         slot.is_paused = is_restoring || state.catalog.refuse_writes(topic).is_some();
         let target = state.catalog.schedule_target(topic);
         let clock = (now.wall < wall)
             .then(|| "the clock has jumped ahead, and is not trusted for an hour".to_owned());
         slot.delivery_error = target.as_ref().err().cloned().or(clock);
-        let problem = slot.status(wall).problem.filter(|_| slot.load_error.is_none());
+        let problem = slot.status(wall).problem;
         if !core::mem::replace(&mut slot.has_warned, problem.is_some())
             && let Some(problem) = problem
         {
@@ -141,6 +156,7 @@ impl Slots {
         state.timers.wake(Task::Keys);
         // The limit may be exceeded, so that a shard can take over the partitions of a lost node.
         let (now, is_too_large) = (self.now.mono, self.bytes / 2 > self.bytes_max);
+        let is_memory_short = self.is_memory_short();
         let Some((slot, log)) = self.resume(state, id) else { return };
         slot.is_reading = false;
         let error = match result {
@@ -148,7 +164,13 @@ impl Slots {
                 "its shard's indexes need over twice --key-index-memory; raise that".to_owned()
             }
             Ok(batches @ [_, ..]) => match slot.index.load(batches.iter().map(|it| &**it), log) {
-                Ok(()) => return self.handle_changed(id.partition),
+                Ok(()) => {
+                    if is_memory_short && !slot.has_loaded && slot.index.next() < log.high_watermark() {
+                        slot.is_reading = true;
+                        self.load_queue.push_front(id);
+                    }
+                    return self.handle_changed(id.partition);
+                }
                 Err(error) => error.to_string(),
             },
             Err(reason) if !reason.may_pass() && reason != Reason::OffsetOutOfRange => reason.to_string(),
@@ -241,31 +263,36 @@ pub(super) fn read(
     host.fetch_local(now, fetch, effects);
 }
 
-pub(crate) fn handle_read(host: &mut ShardHost, purpose: Read, result: Result<&[Bytes], Reason>) {
+pub(crate) fn handle_read(
+    data: &mut DataPath,
+    state: &ShardState,
+    purpose: Read,
+    result: Result<&[Bytes], Reason>,
+) {
     let (slots, first) =
-        (&mut host.data.keys.slots, result.map(|batches| batches.first().map_or(&[][..], |it| it)));
+        (&mut data.keys.slots, result.map(|batches| batches.first().map_or(&[][..], |it| it)));
     match purpose {
-        Read::Load(id) => slots.handle_loaded(&host.state, id, result),
+        Read::Load(id) => slots.handle_loaded(state, id, result),
         Read::Schedules(id) => {
             let now = slots.now;
-            if let Some((slot, _)) = slots.resume(&host.state, id) {
+            if let Some((slot, _)) = slots.resume(state, id) {
                 slot.scheduler.handle_read(now, first.map_err(|reason| reason.to_string()));
             }
         }
-        Read::Lookup(ticket, offset) => lookups::handle_read(host, ticket, offset, first),
+        Read::Lookup(ticket, offset) => lookups::handle_read(data, ticket, offset, first),
     }
 }
 
 /// Handles the response of a target's leader.
 pub(crate) fn handle_delivered(
-    host: &mut ShardHost,
+    keys: &mut Keys,
+    state: &ShardState,
     now: Mono,
     id: SlotId,
     number: u64,
     response: ShareReply,
 ) {
-    let keys = &mut host.data.keys;
-    let Some((slot, _)) = keys.slots.resume(&host.state, id) else { return };
+    let Some((slot, _)) = keys.slots.resume(state, id) else { return };
     let result = match response {
         ShareReply::Done => Ok(()),
         ShareReply::Refused(cause) => Err(cause),

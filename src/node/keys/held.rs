@@ -21,6 +21,8 @@ use crate::host::mail::Mail;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Acknowledgements and completed writes have the results checked. This is for their timeouts.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Further lookups wait for the next iteration.
+const READ_BYTES_MAX: usize = 2 << 20;
 
 /// What waits.
 #[derive(Debug)]
@@ -49,6 +51,8 @@ pub(super) struct Held {
 pub(super) struct HeldResults {
     unconfirmed: AwaitingConfirmation<Held>,
     uncommitted: Vec<Released<Held>>,
+    /// The bytes that lookups have read in this iteration.
+    pub(super) read_bytes: usize,
 }
 
 impl HeldResults {
@@ -82,6 +86,7 @@ impl HeldResults {
 
 pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     let (held, is_serving) = (&mut host.data.keys.held, host.life.is_serving());
+    held.read_bytes = 0;
     let confirmed =
         held.unconfirmed.release(now.mono, host.state.cluster.as_ref(), &host.state.store, !is_serving);
     for Released { response, holds } in core::mem::take(&mut held.uncommitted).into_iter().chain(confirmed) {
@@ -104,7 +109,7 @@ fn advance(
     let is_certain = log.is_some_and(|log| log.high_watermark() >= end);
     match held.then {
         Then::Search(lookup) if log.is_some() => {
-            match lookups::search(host, &lookup, end, now.since(since)) {
+            match lookups::search(&mut host.data.keys, &host.state, &lookup, end, now.since(since)) {
                 Ok(Some((offset, end))) => {
                     return advance(
                         host,
@@ -119,6 +124,10 @@ fn advance(
             }
         }
         _ if !is_certain && log.is_some() && now < since + TIMEOUT => return Some(held),
+        Then::Found(_, Some(_)) if is_certain && host.data.keys.held.read_bytes > READ_BYTES_MAX => {
+            host.state.timers.schedule(Task::Keys, Mono(now.0 + 1));
+            return Some(held);
+        }
         Then::Found(lookup, offset) if is_certain => lookups::read(host, now, lookup, offset, effects),
         Then::Search(lookup) | Then::Found(lookup, _) => {
             host.data.queues.respond(lookup.ticket, QueueError::NotLeader);

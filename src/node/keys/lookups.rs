@@ -19,17 +19,23 @@ use super::held::Then;
 use crate::data::PartError;
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
+use crate::host::components::Clients;
+use crate::host::components::DataPath;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::protocol::Flow;
 use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
+use crate::keys::Keys;
 use crate::queues::Origin;
 
 pub(super) const LOADING: &str = "the partition's leader is still loading its key index; try again";
-/// How long a lookup waits for the index. Later responses on its connection wait too.
+/// How long a lookup waits for the index, or for the end of a transaction. Later responses on its connection wait too.
 const INDEX_WAIT_MAX: Duration = Duration::from_millis(50);
 /// The most lookups of one connection at a time. Their records take memory before the connection accounts for them.
 const CONNECTION_LOOKUPS_MAX: usize = 64;
+/// A client that leaves more than this unread has to repeat its further lookups.
+const UNSENT_BYTES_MAX: usize = 16 << 20;
 
 /// A lookup on the leader.
 #[derive(Debug)]
@@ -41,14 +47,15 @@ pub(crate) struct Lookup {
 
 /// Sends an authorized client's request to a partition's leader: a lookup of `key`, or without one a query of the status.
 pub fn request(
-    host: &mut ShardHost,
+    data: &mut DataPath,
+    clients: &mut Clients,
     from: &Requester,
     context: ResponseContext,
     partition: PartitionId,
     key: Option<Bytes>,
 ) -> Flow {
-    let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-    let keys = &mut host.data.keys;
+    let Some(connection) = clients.connections.get_mut(&from.connection) else { return Flow::Next };
+    let keys = &mut data.keys;
     if connection.outstanding() >= CONNECTION_LOOKUPS_MAX
         && keys.requests_of(from.connection) >= CONNECTION_LOOKUPS_MAX
     {
@@ -58,12 +65,7 @@ pub fn request(
     let id = (from.connection, keys.last_request);
     keys.requests.insert(id, (Reply { key: connection.reserve_response(), context }, partition));
     let operation = if key.is_some() { ShareOperation::LookupKey } else { ShareOperation::KeyStatus };
-    host.data.queues.send_without_group(
-        Origin::KeyRequest(id),
-        partition,
-        operation,
-        key.unwrap_or_default(),
-    );
+    data.queues.send_without_group(Origin::KeyRequest(id), partition, operation, key.unwrap_or_default());
     Flow::Next
 }
 
@@ -82,6 +84,7 @@ pub(crate) fn respond(
     let Some(connection) = host.clients.connections.get(&id.0) else { return };
     let error = match response {
         ShareReply::KeyStatus(status) => return reply.respond(host, Response::KeyStatus(*status)),
+        ShareReply::Done if connection.ready_bytes() > UNSENT_BYTES_MAX => Some(Reason::OverBudget.into()),
         // The client may have lost its rights meanwhile.
         ShareReply::Done if !connection.admission.is_over(now) => refuse_records(
             host.authorizer(),
@@ -106,38 +109,37 @@ pub(crate) fn respond(
 
 /// Starts a lookup in a partition that this shard leads.
 pub(crate) fn handle_lookup(
-    host: &mut ShardHost,
+    keys: &mut Keys,
+    state: &mut ShardState,
     now: Mono,
     ticket: u64,
     partition: PartitionId,
     key: Bytes,
 ) {
-    let end = host.state.store.partition(partition).map_or(Offset::ZERO, |log| log.end());
-    host.data.keys.held.hold(
-        now,
-        &mut host.state,
-        partition,
-        end,
-        Then::Search(Lookup { ticket, partition, key }),
-    );
+    let end = state.store.partition(partition).map_or(Offset::ZERO, |log| log.end());
+    keys.held.hold(now, state, partition, end, Then::Search(Lookup { ticket, partition, key }));
 }
 
 /// Returns the key's offset, and how far the log must be committed for that to be certain. Returns `None` until the index covers `end`.
 pub(super) fn search(
-    host: &mut ShardHost,
+    keys: &mut Keys,
+    state: &ShardState,
     lookup: &Lookup,
     end: Offset,
     waited: Duration,
 ) -> Result<Option<(Option<Offset>, Offset)>, ShareReply> {
-    let keys = &mut host.data.keys;
-    let (slot, log) = keys.slots.open(&host.state, lookup.partition).ok_or(QueueError::NotLeader)?;
+    let (slot, log) = keys.slots.open(state, lookup.partition).ok_or(QueueError::NotLeader)?;
+    if let Some(error) = &slot.load_error {
+        return Err(ShareReply::Refused(error.clone()));
+    }
     if slot.index.covers(end) {
+        // A commit is acknowledged a moment before its markers arrive.
+        if waited < INDEX_WAIT_MAX && slot.index.locked_since(&lookup.key).is_some_and(|first| first < end) {
+            return Ok(None);
+        }
         keys.lookups += 1;
         let found = slot.index.get(&lookup.key, log);
         return Ok(Some((found.map(|entry| entry.offset), slot.index.visible_at(found))));
-    }
-    if let Some(error) = &slot.load_error {
-        return Err(ShareReply::Refused(error.clone()));
     }
     keys.slots.wake(lookup.partition);
     if waited < INDEX_WAIT_MAX { Ok(None) } else { Err(QueueError::Loading.into()) }
@@ -155,15 +157,16 @@ pub(super) fn read(
     background::read(host, now, (lookup.partition, offset), Read::Lookup(lookup.ticket, offset), effects);
 }
 
-pub(super) fn handle_read(host: &mut ShardHost, ticket: u64, offset: Offset, batch: Result<&[u8], Reason>) {
-    let cause = match batch.map(|batch| ringmain_keys::extract(batch, offset)) {
-        Ok(Ok(Some(record))) => return host.data.queues.respond_with_batch(ticket, record),
+pub(super) fn handle_read(data: &mut DataPath, ticket: u64, offset: Offset, batch: Result<&[u8], Reason>) {
+    let record = batch.map(|batch| ringmain_keys::extract(batch, offset, &mut data.keys.held.read_bytes));
+    let cause = match record {
+        Ok(Ok(Some(record))) => return data.queues.respond_with_batch(ticket, record),
         Ok(Err(error)) => error.to_string(),
         Err(reason) if !reason.may_pass() && reason != Reason::OffsetOutOfRange => reason.to_string(),
         // If compaction or retention has just removed the record, the client's retry finds what has replaced it.
-        _ => return host.data.queues.respond(ticket, QueueError::Unavailable),
+        _ => return data.queues.respond(ticket, QueueError::Unavailable),
     };
-    host.data.queues.respond(
+    data.queues.respond(
         ticket,
         ShareReply::Refused(format!("the key's record at offset {offset} cannot be read: {cause}")),
     );

@@ -95,10 +95,11 @@ pub fn set_memory_limit(host: &mut ShardHost, bytes: usize) {
 
 /// Does the work of an iteration of the control plane.
 pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+    let is_due = host.state.timers.take_due(Task::Keys, now.mono);
     if host.data.keys.is_waiting() {
         held::poll(host, now, effects);
     }
-    if host.state.timers.take_due(Task::Keys, now.mono) && host.life.is_serving() {
+    if is_due && host.life.is_serving() {
         background::poll(host, now, effects);
     }
     host.data.keys.held.set_timer(now.mono, &host.state.timers);

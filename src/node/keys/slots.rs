@@ -31,8 +31,8 @@ pub(crate) struct SlotId {
 #[derive(Debug)]
 pub(super) struct Slot {
     pub(super) id: SlotId,
-    /// The leader epoch, and the partition's number of truncations.
-    term: (LeaderEpoch, u64),
+    /// The leader epoch, the partition's number of truncations, and whether it is damaged.
+    term: (LeaderEpoch, u64, bool),
     pub(super) index: Index,
     pub(super) scheduler: Scheduler,
     /// A read for the index is queued or in flight.
@@ -118,7 +118,7 @@ impl Slots {
             self.close(id);
             return None;
         };
-        let term = (log.leader_epoch(), log.truncations());
+        let term = (log.leader_epoch(), log.truncations(), log.is_damaged());
         if !self.slots.get(&id).is_some_and(|slot| slot.term == term && slot.index.is_valid(&rules)) {
             self.close(id);
             self.last_number += 1;
@@ -130,7 +130,7 @@ impl Slots {
                 is_reading: false,
                 next_read_at: Mono(0),
                 has_loaded: log.log_start() == log.end(),
-                load_error: None,
+                load_error: log.is_damaged().then(|| format!("{} is damaged, so its keys may lack their latest records; see `ringmain cluster health`", state.catalog.name_of(id))),
                 delivery_error: None,
                 is_paused: false,
                 has_warned: false,

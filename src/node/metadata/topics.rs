@@ -112,7 +112,7 @@ impl ShardHost {
                     .iter_mut()
                     .for_each(|it| it.snapshots.handle_decision(decision.is_ok()));
             }
-            Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
+            Some(Waiting::Purge(line)) => trash::handle_purged(&mut self.metadata_work, &line, &decision),
             Some(Waiting::FirstUser(name)) => super::first_user::handle_decision(&name, &decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),

@@ -10,6 +10,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::ShardId;
 
 use crate::host::ShardHost;
+use crate::host::components::MetadataWork;
 use crate::host::mail::Mail;
 use crate::host::peers::RequestKind;
 use crate::host::requests::Waiting;
@@ -59,8 +60,8 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
 }
 
 /// Handles the decision on a purge. A failed one is submitted again if the next check still finds it due.
-pub(super) fn handle_purged(host: &mut ShardHost, line: &str, decision: &Decision) {
-    host.metadata_work.purger.pending -= 1;
+pub(super) fn handle_purged(work: &mut MetadataWork, line: &str, decision: &Decision) {
+    work.purger.pending -= 1;
     if decision.is_ok() {
         Description::new(line.to_owned()).log_as("(trash)", "changed");
     }

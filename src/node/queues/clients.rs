@@ -253,7 +253,7 @@ impl PendingGroups {
 
 /// Handles a coordinator's reply. For a description, it asks the partitions' leaders for their progress.
 pub(super) fn handle_group_reply(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
-    let mut pending = take_pending(host, ticket);
+    let mut pending = take_pending(&mut host.data.queues, ticket);
     match reply {
         ShareReply::Client(response, states) => {
             if let QueueGroupResponse::Described(description) = &response {
@@ -273,7 +273,7 @@ pub(super) fn handle_group_reply(host: &mut ShardHost, ticket: u64, index: usize
 
 /// Handles a leader's part of a description. If it has failed, the coordinator's figures remain, without a lag, and a seek fails.
 pub(super) fn handle_progress(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
-    let mut pending = take_pending(host, ticket);
+    let mut pending = take_pending(&mut host.data.queues, ticket);
     let has_timers = matches!(reply, ShareReply::Progress(_));
     if let Some(QueueAction::AlterOffsets(offsets)) = pending.actions.get_mut(&index) {
         if let ShareReply::Progress(progress) | ShareReply::Truncated(progress) = reply {
@@ -301,9 +301,8 @@ pub(super) fn handle_progress(host: &mut ShardHost, ticket: u64, index: usize, r
 }
 
 /// Takes a request for which a reply has arrived, and counts that reply.
-fn take_pending(host: &mut ShardHost, ticket: u64) -> PendingGroups {
-    let pending =
-        host.data.queues.clients.groups.remove(&ticket).expect("it is kept until all replies have arrived");
+fn take_pending(queues: &mut Queues, ticket: u64) -> PendingGroups {
+    let pending = queues.clients.groups.remove(&ticket).expect("it is kept until all replies have arrived");
     PendingGroups { missing: pending.missing - 1, ..pending }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_access::login::Demand;
+use ringmain_metadata::config::keyed;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_queues::{Effect, Environment, Event, Handle, Key, LogState, ReadResult};
@@ -26,6 +27,7 @@ use crate::host::components::ShardState;
 use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
+use crate::host::requests::Requests;
 use crate::host::requests::{self, LocalFetch, RequestSender, Waiting};
 
 /// How long a read waits at the end of the log before it is started again.
@@ -85,6 +87,8 @@ impl Environment for Partitions<'_> {
             refuse("needs the setting errors.deadletterqueue.group.enable=true")
         } else if topic.id == source.topic {
             refuse("is read by the group itself; name another one")
+        } else if settings.keys.has_index || settings.keys.conditions == keyed::Conditions::Required {
+            refuse("has a key index or requires conditions; name another one")
         } else if !settings.is_encrypted
             && catalog.topic_of(source).is_some_and(|source| source.settings_in_force().is_encrypted)
         {
@@ -210,7 +214,12 @@ pub(crate) fn handle_read(
     let (handle, from) = match host.requests.remove(number) {
         Some(Waiting::QueueRead(handle, from)) => (handle, from),
         Some(Waiting::KeyRead(purpose)) => {
-            return crate::keys::handle_read(host, purpose, part.error.map_or(Ok(batches), Err));
+            return crate::keys::handle_read(
+                &mut host.data,
+                &host.state,
+                purpose,
+                part.error.map_or(Ok(batches), Err),
+            );
         }
         _ => unreachable!("a read ends once"),
     };
@@ -224,8 +233,13 @@ pub(crate) fn handle_read(
     host.data.queues.tasks.push_back(Task::Event(handle, Event::Read(from, result)));
 }
 
-pub(crate) fn handle_found_time(host: &mut ShardHost, number: RequestNumber, listed: Listed) {
-    let Some(Waiting::QueueLookup(handle)) = host.requests.remove(number) else {
+pub(crate) fn handle_found_time(
+    queues: &mut Queues,
+    requests: &mut Requests,
+    number: RequestNumber,
+    listed: Listed,
+) {
+    let Some(Waiting::QueueLookup(handle)) = requests.remove(number) else {
         unreachable!("a lookup ends once")
     };
     let found = match listed {
@@ -233,7 +247,7 @@ pub(crate) fn handle_found_time(host: &mut ShardHost, number: RequestNumber, lis
         Err(reason) if reason.may_pass() => Err(QueueError::NotLeader),
         Err(_) => Err(QueueError::Unreadable),
     };
-    host.data.queues.tasks.push_back(Task::Event(handle, Event::FoundTime(found)));
+    queues.tasks.push_back(Task::Event(handle, Event::FoundTime(found)));
 }
 
 /// Appends dead letters or due schedules to a partition that this shard leads.
@@ -249,19 +263,20 @@ pub(super) fn append(host: &mut ShardHost, now: Now, ticket: u64, partition: Par
         requests::ticket(number, 0),
     );
     if let Some(result) = begun.result {
-        handle_appended(host, number, result);
+        handle_appended(&mut host.data.queues, &mut host.requests, number, result);
     }
 }
 
 pub(crate) fn handle_appended(
-    host: &mut ShardHost,
+    queues: &mut Queues,
+    requests: &mut Requests,
     number: RequestNumber,
     result: Result<Appended, PartError>,
 ) {
-    let Some(Waiting::QueueAppend(ticket)) = host.requests.remove(number) else {
+    let Some(Waiting::QueueAppend(ticket)) = requests.remove(number) else {
         unreachable!("an append ends once")
     };
     let refusal =
         |error: PartError| ShareReply::Refused(error.message.unwrap_or_else(|| error.reason.to_string()));
-    host.data.queues.respond(ticket, result.map_or_else(refusal, |_| ShareReply::Done));
+    queues.respond(ticket, result.map_or_else(refusal, |_| ShareReply::Done));
 }

@@ -121,7 +121,14 @@ fn dispatch(
             let reply = crate::groups::submit_share_operation(host, now, ticket, &key, operation, effects);
             host.data.queues.uncommitted.insert(ticket, reply.map_err(|error| queue_error(&error))?);
         }
-        ShareOperation::LookupKey => crate::keys::handle_lookup(host, now.mono, ticket, partition, batch),
+        ShareOperation::LookupKey => crate::keys::handle_lookup(
+            &mut host.data.keys,
+            &mut host.state,
+            now.mono,
+            ticket,
+            partition,
+            batch,
+        ),
         ShareOperation::KeyStatus => {
             let status = host.data.keys.slots.status(&host.state, partition, now.wall);
             host.data.queues.respond(ticket, ShareReply::KeyStatus(Box::new(status)));
@@ -172,7 +179,9 @@ pub(super) fn route_response(
         Origin::Store(handle) => queues.tasks.push_back(Task::Event(handle, Event::Stored(reply))),
         Origin::Append(handle) => queues.tasks.push_back(Task::Event(handle, Event::Appended(reply))),
         Origin::KeyRequest(id) => crate::keys::respond(host, now, id, reply, &batches),
-        Origin::Delivery(slot, number) => crate::keys::handle_delivered(host, now, slot, number, reply),
+        Origin::Delivery(slot, number) => {
+            crate::keys::handle_delivered(&mut host.data.keys, &host.state, now, slot, number, reply);
+        }
         Origin::Shard(shard, ticket) => run_on(host, shard, Task::Respond(ticket, reply, batches)),
         Origin::Peer(peer, request, fetch) => {
             let Some(links) = &mut host.state.links else { return };

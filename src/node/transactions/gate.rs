@@ -87,7 +87,9 @@ impl ShardHost {
         };
         self.clients.turns.control.note(Input::Control);
         self.create_queued_partitions([partition]);
-        if self.state.interrupted_transaction(partition, header.producer).is_some() {
+        if super::interrupted::find(&self.state.catalog, &self.state.store, partition, header.producer)
+            .is_some()
+        {
             self.data.refusals.record_partition_refusal(now.mono, partition, batch);
             return Begun {
                 result: Some(Err(Reason::NotEnrolled.into())),

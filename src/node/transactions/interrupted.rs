@@ -2,10 +2,12 @@
 //!
 //! The marker of such a transaction may be lost. Its coordinator would never send another, and the producer's next marker would decide on it.
 //! So the producer's batches wait, and the leader aborts the transaction unless a coordinator that still owes its marker sends that soon.
+//! A coordinator that has the transaction as ongoing refuses to commit it, because the metadata has the loss.
 
 use core::time::Duration;
 
-use ringmain_shard::partition::Partition;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_shard::store::Store;
 use ringmain_shard::time::Mono;
 use ringmain_wal::state::OpenTransaction;
 use ringmain_wire::batch::Marker;
@@ -17,25 +19,19 @@ use crate::host::components::ShardState;
 
 const MARKER_WAIT: Duration = Duration::from_secs(10);
 
-impl ShardState {
-    /// Returns a producer's open transaction if that is older than a loss of records.
-    pub(super) fn interrupted_transaction(
-        &self,
-        id: PartitionId,
-        producer: ProducerId,
-    ) -> Option<&OpenTransaction> {
-        let log = self.store.partition(id)?;
-        log.transactions().open_of(producer).filter(|open| self.is_interrupted(log, open))
-    }
-
-    fn is_interrupted(&self, log: &Partition, open: &OpenTransaction) -> bool {
-        self.catalog.restores().precedes_loss(
-            log.id(),
-            open.first,
-            log.epochs().at(open.first).unwrap_or_default(),
-        ) && self.cluster.is_some()
-            && self.catalog.mirrors().unpromoted(log.id().topic).is_none()
-    }
+/// Returns a producer's open transaction if that is older than a loss of records.
+pub(super) fn find<'a>(
+    catalog: &Catalog,
+    store: &'a Store,
+    id: PartitionId,
+    producer: ProducerId,
+) -> Option<&'a OpenTransaction> {
+    let log = store.partition(id)?;
+    log.transactions().open_of(producer).filter(|open| {
+        catalog.restores().precedes_loss(id, open.first, log.epochs().at(open.first).unwrap_or_default())
+            && catalog.cluster().is_some()
+            && catalog.mirrors().unpromoted(id.topic).is_none()
+    })
 }
 
 impl Transactions {
@@ -46,7 +42,8 @@ impl Transactions {
             state.catalog.restores().partitions_with_losses().filter_map(|id| state.store.partition(id))
         {
             let is_ours = |open: &&OpenTransaction| {
-                state.is_interrupted(log, open) && state.remote_leader(log.id()) == Ok(None)
+                find(&state.catalog, &state.store, log.id(), open.producer).is_some()
+                    && state.remote_leader(log.id()) == Ok(None)
             };
             for &OpenTransaction { producer, epoch, first } in log.transactions().open().filter(is_ours) {
                 let since = known.get(&log.id()).copied().unwrap_or(now);

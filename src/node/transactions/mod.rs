@@ -241,7 +241,7 @@ impl ShardHost {
             self.transactions.due = self.transactions.slots.open.values().filter_map(Slot::deadline).min();
         }
         self.poll_transactions_topic(now.mono, effects);
-        self.poll_transaction_outbox(effects);
+        self.transactions.poll_transaction_outbox(effects);
     }
 
     fn run_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {

@@ -51,7 +51,8 @@ impl ShardHost {
             return self.transactions.respond(origin, TransactionReply::Marked);
         }
         // A commit raises the epoch by one at most, so this is that of a later transaction, whose records here are lost.
-        let interrupted = self.state.interrupted_transaction(partition, marker.producer);
+        let interrupted =
+            super::interrupted::find(&self.state.catalog, &self.state.store, partition, marker.producer);
         let is_of_later =
             interrupted.is_some_and(|open| marker.epoch.get() > open.epoch.get().saturating_add(1));
         let marker = Marker { commits: marker.commits && !is_of_later, ..marker };

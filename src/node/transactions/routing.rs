@@ -15,6 +15,7 @@ use ringmain_wire::peer::{
     TransactionOperation, TransactionReply, TransactionalIdAction as Action,
 };
 
+use super::Transactions;
 use super::{ForwardScope, LeaderRequest, Origin, Slot, Task};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
@@ -30,6 +31,48 @@ pub enum TransactionPost {
     Ask(u64, LeaderRequest),
     /// The owner's response.
     Answer(u64, TransactionReply),
+}
+
+impl Transactions {
+    /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
+    pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(PeerTransactionRequest { request, partition, operation }) = frame::decode(frame.body) else {
+            return;
+        };
+        let leader_request = LeaderRequest {
+            is_epoch_bumped: false,
+            partition,
+            reach: ForwardScope::Node,
+            operation,
+            batch: frame.keep(frame.payload),
+        };
+        self.tasks.push_back(Task::Request(Origin::Peer(from, request), leader_request));
+    }
+
+    /// Handles an envelope from another shard.
+    pub(crate) fn handle_transaction_messages(
+        &mut self,
+        from: ShardId,
+        envelope: MailEnvelope<TransactionPost>,
+    ) {
+        for message in self.shard_outbox.open(from, envelope) {
+            match message {
+                TransactionPost::Ask(number, leader_request) => {
+                    self.tasks.push_back(Task::Request(Origin::Shard(from, number), leader_request));
+                }
+                TransactionPost::Answer(number, response) => {
+                    self.respond_by_number(number, response);
+                }
+            }
+        }
+    }
+
+    /// Sends the queued messages.
+    pub(super) fn poll_transaction_outbox(&mut self, effects: &mut Effects<Mail>) {
+        for (to, envelope) in self.shard_outbox.poll_envelopes() {
+            effects.push(Effect::Mail { to, mail: Mail::Transactions { letter: envelope } });
+        }
+    }
 }
 
 impl ShardHost {
@@ -150,48 +193,6 @@ impl ShardHost {
                 }
             }
         }
-    }
-
-    /// Sends the queued messages.
-    pub(super) fn poll_transaction_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, envelope) in self.transactions.shard_outbox.poll_envelopes() {
-            effects.push(Effect::Mail { to, mail: Mail::Transactions { letter: envelope } });
-        }
-    }
-
-    /// Handles an envelope from another shard.
-    pub(crate) fn handle_transaction_messages(
-        &mut self,
-        from: ShardId,
-        envelope: MailEnvelope<TransactionPost>,
-    ) {
-        for message in self.transactions.shard_outbox.open(from, envelope) {
-            match message {
-                TransactionPost::Ask(number, leader_request) => {
-                    self.transactions
-                        .tasks
-                        .push_back(Task::Request(Origin::Shard(from, number), leader_request));
-                }
-                TransactionPost::Answer(number, response) => {
-                    self.transactions.respond_by_number(number, response);
-                }
-            }
-        }
-    }
-
-    /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
-    pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(PeerTransactionRequest { request, partition, operation }) = frame::decode(frame.body) else {
-            return;
-        };
-        let leader_request = LeaderRequest {
-            is_epoch_bumped: false,
-            partition,
-            reach: ForwardScope::Node,
-            operation,
-            batch: frame.keep(frame.payload),
-        };
-        self.transactions.tasks.push_back(Task::Request(Origin::Peer(from, request), leader_request));
     }
 
     /// Handles the response of another node.

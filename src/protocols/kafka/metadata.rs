@@ -67,7 +67,7 @@ pub(super) fn kafka_metadata(
             let is_creatable = |name: &&String| {
                 check_name(name).is_ok()
                     && (may_create_any || may_create(Resource::topic(name)))
-                    && !awaits_mirror(&host.state.catalog, name)
+                    && !needs_explicit_creation(&host.state.catalog, name)
             };
             wanted.created = others.into_iter().filter(is_creatable).cloned().collect();
             if own.iter().any(|name| *name == OFFSETS_TOPIC) {
@@ -152,8 +152,9 @@ pub(super) fn missing_topic(host: &ShardHost, name: &str, refused: Option<Reason
     }
 }
 
-/// Returns whether a deleted topic is about to be copied again, by a mirror or a reversal. Its clients must not take the name first.
-fn awaits_mirror(catalog: &Catalog, name: &str) -> bool {
+/// Returns whether clients must not bring back a deleted topic: a mirror or a reversal is about to copy it again, or a new one would
+/// ignore their conditions and delivery times.
+fn needs_explicit_creation(catalog: &Catalog, name: &str) -> bool {
     let selects = |mirror: &Mirror| {
         let is_selected = |name| Filter::of_topics(mirror).is_ok_and(|filter| filter.matches(name));
         !mirror.is_promoted
@@ -162,7 +163,8 @@ fn awaits_mirror(catalog: &Catalog, name: &str) -> bool {
     };
     let deleted = catalog.trashed().filter(|(_, topic)| topic.name == name).max_by_key(|&(at, _)| at);
     deleted.is_some_and(|(_, topic)| {
-        topic.settings_in_force().is_read_only || catalog.mirrors().by_name.values().any(selects)
+        let settings = topic.settings_in_force();
+        settings.is_read_only || settings.keys.is_used() || catalog.mirrors().by_name.values().any(selects)
     })
 }
 

@@ -45,7 +45,8 @@ fn handle(host: &mut ShardHost, call: &Call<'_>, partition: PartitionId, key: Op
             reply(&mut host.clients, from, frame, &features)
         }
         Ok(_) => ringmain_node::keys::request(
-            host,
+            &mut host.data,
+            &mut host.clients,
             from,
             response_context(NativeHeader::of(frame)),
             partition,

@@ -12,6 +12,7 @@ use ringmain_metadata::controller::{
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::layout::assignment::Assignment;
 use ringmain_node::host::ShardHost;
+use ringmain_node::host::components::Clients;
 use ringmain_node::host::components::ShardState;
 use ringmain_node::host::error_codes::code_of;
 use ringmain_node::host::mail::Mail;
@@ -114,7 +115,7 @@ fn native_create_topic(
     }
     let assignment = match take_assignment(&host.state, &mut request) {
         Ok(assignment) => assignment,
-        Err(refusal) => return reject(host, from, frame, &refusal),
+        Err(refusal) => return reject(&mut host.clients, from, frame, &refusal),
     };
     // Clients that predate clusters send 1 when no replication factor was specified, so it means the cluster's default.
     let is_default =
@@ -141,9 +142,8 @@ fn take_assignment(
         .map_err(|error| state.refuse_if_metadata_stale().unwrap_or_else(|| error.into()))
 }
 
-fn reject(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, refusal: &Refusal) -> Flow {
-    host.clients
-        .respond_immediately(from.connection, super::encode_refusal(NativeHeader::of(frame), refusal));
+fn reject(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, refusal: &Refusal) -> Flow {
+    clients.respond_immediately(from.connection, super::encode_refusal(NativeHeader::of(frame), refusal));
     Flow::Next
 }
 

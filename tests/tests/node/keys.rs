@@ -95,6 +95,11 @@ fn entity_tags_survive_a_kill_and_only_readers_learn_the_current_one() {
     assert_eq!((conflict.status, &conflict.json()["current_offset"]), (412, &json!(0)));
     assert_eq!(send(&node, "PUT", path, ("if-match", "soon"), "90").status, 400);
     assert_eq!(send(&node, "PUT", path, ("if-match", "\"0\""), "90").status, 200);
+    assert_eq!(send(&node, "PUT", path, ("idempotency-key", "k"), "80").status, 400);
+    assert_eq!(
+        send(&node, "POST", "accounts/messages", ("if-match", "\"0\""), r#"{"value": "80"}"#).status,
+        400
+    );
     let found = send(&node, "GET", path, ("accept", "application/octet-stream"), "");
     assert_eq!((found.text(), found.header("etag")), ("90", Some("\"1\"")));
     assert_eq!(send(&node, "DELETE", path, ("if-match", "\"1\""), "").status, 200);
@@ -143,6 +148,9 @@ fn schedules_need_the_rights_of_their_target_and_wait_for_it() {
     assert_eq!(record["key"], "ann");
     assert_eq!(record["headers"], json!([{ "name": "ringmain.scheduled.from", "value": "copy.later/0/0" }]));
     wait_for_output(&node, "topic get copy.later a", "has no key");
+    node.run_as("ann", "topic consume copy.later -e").unwrap();
+    node.run("acl deny --user ann --operation read --topic mails");
+    assert_denied(&node, "ann", "topic consume copy.later -e");
 }
 
 #[test]
@@ -166,4 +174,31 @@ fn of_the_copies_of_a_schedule_topic_only_a_promoted_mirror_delivers() {
         assert!(source.run(&format!("topic get {copy} a")).contains("pencil"));
     }
     assert_eq!(source.run("topic consume mails -e"), "");
+}
+
+#[test]
+fn a_damaged_partition_returns_no_superseded_record() {
+    let mut node = Served::start("");
+    node.run(&format!("topic create accounts {KEYED}"));
+    for value in ["old", "DAMAGED", "new", "newer"] {
+        node.post("accounts", &json!({ "key": "a", "value": value }));
+    }
+    wait_for_output(&node, "topic get accounts a", "newer");
+    node.restart_after("export LC_ALL=C; grep -rl DAMAGED . | xargs sed -i s/DAMAGED/damaged/", "");
+    assert!(node.run_as("root", "topic get accounts a").unwrap_err().contains("is damaged"));
+}
+
+#[test]
+fn schedules_that_fill_the_index_are_delivered_to_an_indexed_target() {
+    let node = Served::start("--key-index-memory 800");
+    node.run("topic create later --config schedule.target=accounts");
+    let records = (0..10).map(|key| json!({ "key": key.to_string(), "value": "due", "deliver_at": 0 }));
+    records.for_each(|record| node.post("later", &record));
+    assert!(
+        node.run_as("root", "topic produce later password -k more --deliver-at 0")
+            .unwrap_err()
+            .contains("full")
+    );
+    node.run(&format!("topic create accounts {KEYED}"));
+    wait_for_output(&node, "topic get accounts 9", "due");
 }

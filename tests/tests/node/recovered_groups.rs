@@ -45,10 +45,9 @@ fn a_transaction_that_is_open_in_a_recovered_partition_does_not_hold_up_its_read
     let mut transaction = producer.begin().unwrap();
     transaction.send("orders", &ProduceRecord::new("undecided")).unwrap();
     transaction.flush().unwrap();
-    // Dropping it would abort it.
-    core::mem::forget(transaction);
     (0..3).for_each(|node| cluster.wait_for(node));
     (1..3).for_each(|node| cluster.stop_node(node));
+    wait(|| run(Some(cluster.native(0)), "cluster recover").1.to_string(), |loss| loss.contains("orders"));
     (1..3).for_each(|node| empty_disk(&cluster, node));
     (1..3).for_each(|node| cluster.start_node(node));
     recover(&cluster);
@@ -60,4 +59,5 @@ fn a_transaction_that_is_open_in_a_recovered_partition_does_not_hold_up_its_read
         .unwrap();
     let read = || super::mirror::read(&client, "orders");
     wait(read, |read| matches!(read.as_deref(), Some([only]) if only.ends_with(":later")));
+    assert!(transaction.commit().is_err(), "its other partitions would commit without this one");
 }

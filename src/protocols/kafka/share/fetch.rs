@@ -3,6 +3,7 @@
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_node::host::ShardHost;
+use ringmain_node::host::components::Clients;
 use ringmain_node::host::connection::{ResponseKey, Segment};
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
@@ -55,7 +56,7 @@ pub(in crate::kafka) fn kafka_share_fetch(
     }
     let mut request: ShareFetchRequest<'_> = incoming.decode()?;
     let Some((error_code, error_message)) = refusal(host, incoming, &request) else {
-        retry_denied(host, incoming.from, &mut request);
+        retry_denied(&mut host.clients, incoming.from, &mut request);
         return Ok(start(host, incoming, &request));
     };
     Ok(respond(
@@ -122,8 +123,8 @@ fn forgotten(request: &ShareFetchRequest<'_>) -> impl Iterator<Item = PartitionI
 }
 
 /// Adds the partitions that were denied to the member's previous fetch. Clients assume that the session has them, and do not name them again.
-fn retry_denied(host: &mut ShardHost, from: &Requester, request: &mut ShareFetchRequest<'_>) {
-    let denied = host.clients.connections.get_mut(&from.connection).and_then(|connection| {
+fn retry_denied(clients: &mut Clients, from: &Requester, request: &mut ShareFetchRequest<'_>) {
+    let denied = clients.connections.get_mut(&from.connection).and_then(|connection| {
         connection
             .denied_shares
             .take_if(|it| (request.group_id, request.member_id) == (Some(&*it.0), Some(&*it.1)))

@@ -54,7 +54,8 @@ impl World {
             Purpose::Lookup(latest),
         );
         let now = WALL_BEGINS + (self.now / MILLISECOND) as i64;
-        let (name, due) = (self.now.to_be_bytes(), now + self.random.below(1_500) as i64);
+        // The nodes' clocks are up to an hour behind, and every schedule must become due within the run.
+        let (name, due) = (self.now.to_be_bytes(), now - 3_600_000);
         let write = (partition, KEY, EXPECT_KEY_OFFSET, latest.get());
         for (id, key, header, number) in [write, write, (schedules, &name, DELIVER_AT, due)] {
             let (mut batch, number) = (BatchBuilder::new(Codec::None), number.to_string());
