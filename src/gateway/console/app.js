@@ -42,7 +42,7 @@ const SECTIONS = {
 
 /** The pages about one resource: the address pattern, the kind of resource and the function. */
 const DETAILS = [
-  [/^\/topics\/([^/]+)(?:\/(records|partitions|groups|settings))?$/, "topic", topic],
+  [/^\/topics\/([^/]+)(?:\/(records|keys|partitions|groups|settings))?$/, "topic", topic],
   [/^\/groups\/([^/]+)$/, "group", group],
 ];
 
