@@ -27,7 +27,7 @@ use crate::scope::{Limits, Scope, for_each_of, with_prefix};
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
 use crate::topics::Plan;
-use crate::{Result, Service, namesakes, quotas};
+use crate::{Result, Service, gate, namesakes, quotas};
 
 /// Kafka's codes for a filter that matches anything, a prefixed resource, and an ACL that allows.
 const ANY: i8 = 1;
@@ -208,14 +208,15 @@ impl Service<'_> {
         Ok(commands)
     }
 
-    /// Submits the commands of [`Self::plan_access`]. Before any of them allows more, topics inherit what they did when the ACLs were read.
+    /// Submits the commands of [`Self::plan_access`]. Before any of them allows more, topics inherit what they did when the ACLs were read,
+    /// and the logins end that had ended by then. If those cannot be copied, only revocations are, and the reason is returned.
     pub(crate) async fn apply_access(
         &self,
         client: &mut Client,
         (mirror, metadata): (&Mirror, &Metadata),
-        plan: &mut Plan,
+        (plan, memory): (&mut Plan, &mut AclMemory),
         commands: Vec<Command>,
-    ) -> Result<()> {
+    ) -> Result<Option<String>> {
         let mut has_inherited = false;
         for command in commands {
             let allows_more = matches!(&command, Command::AlterAcls(it)
@@ -228,10 +229,22 @@ impl Service<'_> {
                         plan.commands.retain(|(name, it)| *name != topic || !matches!(it, Command::Alter(_)));
                     }
                 }
+                if gate::has_users(&self.host.catalog(), mirror)
+                    && let Err(problem) = self.copy_users(client, mirror, metadata, &[]).await
+                {
+                    memory.has_stale_users = true;
+                    let revocations =
+                        self.plan_access(client, mirror, (metadata, plan), memory, &mut Vec::new()).await;
+                    memory.has_stale_users = false;
+                    for command in revocations? {
+                        self.submit_audited(mirror, command).await?;
+                    }
+                    return Ok(Some(problem));
+                }
             }
             self.submit_audited(mirror, command).await?;
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Returns the source's groups that have offsets in `topics`, which are local names.

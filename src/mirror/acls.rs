@@ -36,6 +36,8 @@ pub(crate) struct AclMemory {
     pub(crate) accepts_tokens: bool,
     /// Describes a deny ACL of the source that cannot be copied. The other ACLs could grant what it denies, so only revocations are copied.
     pub(crate) unsupported_denial: Option<String>,
+    /// Logins that the source has ended may still work here, so only revocations are copied.
+    pub(crate) has_stale_users: bool,
     /// See [`Service::find_uncompared`](crate::Service::find_uncompared).
     pub(crate) uncompared: SortedSet<String>,
     /// This cluster's grants to roles and to everybody that would open a new topic of a reversed mirror, and that no deny ACL can make up for.
@@ -199,7 +201,7 @@ impl AclMemory {
             .filter(|acl| !wanted.contains(acl) && !tracked.contains_key(acl));
         let (orphans, further): (Vec<&Acl>, Vec<&Acl>) = further.partition(|acl| is_orphan(acl));
         changes.remove.extend(orphans.into_iter().cloned());
-        if self.unsupported_denial.is_some() {
+        if self.unsupported_denial.is_some() || self.has_stale_users {
             changes.add.retain(|acl| !acl.is_allowed);
             changes.remove.retain(|acl| acl.is_allowed);
         }

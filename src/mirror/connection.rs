@@ -84,6 +84,7 @@ impl Connection {
             Some((endpoint, client)) => Some(host.token(endpoint, client).await?),
             None => None,
         };
+        let mut sent_token = None;
         let open = async {
             if settings.is_disconnected {
                 core::future::pending::<()>().await;
@@ -99,13 +100,18 @@ impl Connection {
             })?;
             connection.versions = reply.decode::<ApiVersionsResponse<'_>>()?.api_keys;
             if let Some(login) = &source.login {
+                sent_token.clone_from(&token);
                 connection.authenticate(host, login, token).await?;
             }
             Ok(connection)
         };
-        within(host, CONNECT_TIMEOUT, open)
-            .await
-            .map_err(|error| format!("cannot connect to {address}: {error}"))
+        within(host, CONNECT_TIMEOUT, open).await.map_err(|error| match &sent_token {
+            Some(token) => {
+                host.handle_token_refused(token);
+                format!("cannot log in to {address} with a token: {error}")
+            }
+            None => format!("cannot connect to {address}: {error}"),
+        })
     }
 
     /// Returns the latest version of an API that both sides have.

@@ -24,7 +24,7 @@ use crate::promotion::GroupWait;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Leader, Metadata, Name};
 use crate::topics::Plan;
-use crate::{Result, Service, gate, namesakes, revocations};
+use crate::{Result, Service, gate, namesakes, revocations, users};
 
 const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
@@ -248,6 +248,8 @@ impl Service<'_> {
         let (mut problems, mut notes) = (Vec::new(), Vec::new());
         let survey = async {
             let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
+            // Read first, so that the settings and ACLs include all that was meant to restrict a new user.
+            let users = self.plan_users(client, mirror, &metadata, &mut notes).await;
             let mut plan = self.plan_topics(client, mirror, &metadata).await?;
             acls.uncompared.retain(|_| mirror.spec.copies_access);
             let mut has_revocations = true;
@@ -257,21 +259,26 @@ impl Service<'_> {
                 let copy = async {
                     let commands =
                         self.plan_access(client, mirror, (&metadata, &plan), acls, &mut notes).await?;
-                    self.apply_access(client, (mirror, &metadata), &mut plan, commands).await?;
+                    let problem =
+                        self.apply_access(client, (mirror, &metadata), (&mut plan, acls), commands).await?;
                     has_revocations = true;
                     acls.unsupported_denial.clone().map_or(Ok(()), Err)?;
-                    acls.has_new_scope = false;
-                    Ok(())
+                    acls.has_new_scope &= problem.is_some();
+                    Ok(problem)
                 };
-                problems.extend(copy.await.err().map(|error: String| crate::admin::access_problem(&error)));
+                problems.extend(
+                    copy.await.unwrap_or_else(|error: String| Some(crate::admin::access_problem(&error))),
+                );
             } else if revocations::are_copied(mirror) {
                 let copied = self.copy_revocations(client, (mirror, &metadata.origin), &mut plan).await;
                 problems.extend(copied.err().map(|error| format!("revocations are not copied: {error}")));
             }
             let lacks_acls = !problems.is_empty();
             // A new user's deny ACLs must be here before it can log in.
-            if !lacks_acls {
-                problems.extend(self.copy_users(client, mirror, &metadata, &mut notes).await.err());
+            let users = if lacks_acls { Ok(users::Plan::default()) } else { users };
+            let users = users.inspect_err(|error| problems.push(users::problem(error))).unwrap_or_default();
+            if users.changes_existing() {
+                problems.extend(self.copy_users(client, mirror, &metadata, &[]).await.err());
             }
             has_revocations &= problems.is_empty() || !gate::has_users(&self.host.catalog(), mirror);
             session.lacks_revocations.set(!has_revocations);
@@ -279,6 +286,7 @@ impl Service<'_> {
                 session.access_copied_at.set(Some(began));
             }
             for (topic, command) in core::mem::take(&mut plan.commands) {
+                let inherits = matches!(&command, Command::Alter(alter) if alter.changes_originals());
                 let result = match self.check_access(
                     mirror,
                     &local_name(mirror, &topic),
@@ -289,11 +297,16 @@ impl Service<'_> {
                     Ok(false) => self.submit_for(mirror, command).await,
                     Err(problem) => Err(problem),
                 };
+                plan.outdated.extend((inherits && result.is_err()).then(|| local_name(mirror, &topic)));
                 plan.problems.extend(result.err().map(|problem| (topic, problem)));
             }
             for (topic, command) in core::mem::take(&mut plan.renames) {
                 plan.problems
                     .extend(self.submit_audited(mirror, command).await.err().map(|problem| (topic, problem)));
+            }
+            let new_users = users.new_users(&self.host.catalog(), &plan.outdated, &mut notes);
+            if !new_users.is_empty() {
+                problems.extend(self.copy_users(client, mirror, &metadata, &new_users).await.err());
             }
             for topics in plan.left_out.chunks(NAMES_PER_COMMAND) {
                 let update =

@@ -34,6 +34,7 @@ const FENCED_GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long the offsets of a committed transaction may stay unstable after its records. Those that are unstable for longer belong to an
 /// application that keeps retrying at a read-only source, whose transactions cannot commit.
 const MARKER_DELAY_MAX: Duration = Duration::from_secs(15);
+const STALE_ACCESS: &str = "the source's latest revocations are not copied";
 const FINISH_ATTEMPTS: usize = 40;
 const FINISH_PAUSE: Duration = Duration::from_millis(50);
 
@@ -108,6 +109,12 @@ impl Service<'_> {
                     .iter()
                     .filter(|(topic, _)| is_selected(topic))
                     .map(|(topic, problem)| format!("topic {topic:?} was not copied: {problem}")),
+            );
+            notes.extend(
+                session
+                    .lacks_revocations
+                    .get()
+                    .then(|| format!("{STALE_ACCESS}; compare the users and ACLs of both clusters")),
             );
             begin().await?;
         } else if mirror.is_paused {
@@ -198,6 +205,9 @@ impl Service<'_> {
         let (metadata, plan) = self.survey(session, copier, mirror).await?;
         if let Some((topic, problem)) = plan.problems.iter().find(|(topic, _)| is_selected(topic)) {
             return Err(format!("topic {topic:?} is not copied: {problem}"));
+        }
+        if session.lacks_revocations.get() && self.host.node.role().await.enforces_acls {
+            return Err(format!("{STALE_ACCESS}; see `ringmain mirror status {}`", mirror.spec.name));
         }
         let mut partitions = self.copied_partitions(mirror);
         partitions.retain(|(topic, _), _| is_selected(topic) && !plan.deleted.contains(topic));

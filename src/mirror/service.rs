@@ -73,6 +73,11 @@ impl<'s> Service<'s> {
         request: Box<MirrorRequest>,
     ) -> LocalBoxFuture<'s, Result<StorageResponse, Refusal>> {
         Box::pin(async move {
+            // An older controller would not check this.
+            if matches!(*request, MirrorRequest::CreateScratch { .. }) {
+                let level = self.host.node.role().await.level;
+                self.host.catalog().check_may_copy(level)?;
+            }
             let forwarded = Rpc::Admin(StorageRequest::Mirror(request.clone()));
             if let Some(result) = rpc::forward_to_controller(&self.host.node, &forwarded).await {
                 return result;

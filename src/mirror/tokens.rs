@@ -12,6 +12,8 @@ use crate::host::Host;
 /// The lifetime that is assumed if the provider states none, and the longest that is believed.
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(60);
 const LIFETIME_MAX: Duration = Duration::from_secs(60 * 60);
+/// How soon a token is replaced after a login with it has failed.
+const REFUSED_RENEWAL_DELAY: Duration = Duration::from_secs(3);
 
 /// A node's tokens.
 #[derive(Default)]
@@ -27,6 +29,13 @@ struct Token {
 }
 
 impl Host {
+    /// Has a token replaced. It may have expired early, or its key may be withdrawn.
+    pub(crate) fn handle_token_refused(&self, text: &Secret) {
+        for token in self.tokens.0.borrow_mut().iter_mut().filter(|token| token.text == *text) {
+            token.renew_at = token.renew_at.min(self.now().mono + REFUSED_RENEWAL_DELAY);
+        }
+    }
+
     /// Returns a token that has not expired.
     pub(crate) async fn token(&self, endpoint: &TokenEndpoint, client: &SourceLogin) -> Result<Secret> {
         let (now, tokens) = (self.now().mono, &self.tokens.0);

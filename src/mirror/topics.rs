@@ -78,6 +78,8 @@ pub(crate) struct Plan {
     pub(crate) read_only: SortedSet<Rc<str>>,
     /// The mirrored topics that the source has deleted.
     pub(crate) deleted: SortedSet<Rc<str>>,
+    /// The local names of the mirrored topics that may inherit less here than at the source.
+    pub(crate) outdated: SortedSet<String>,
     /// The source's topics that are copies of this cluster's, and are left out.
     cycles: SortedSet<Rc<str>>,
     /// Those among them that the metadata does not have yet.
@@ -350,6 +352,10 @@ impl Service<'_> {
         for result in &results {
             let found = names.binary_search_by(|name| (***name).cmp(&*result.resource_name));
             let Ok(name) = found.map(|index| names[index]) else { continue };
+            let is_unreadable =
+                ![ErrorCode::None, ErrorCode::UnknownTopicOrPartition].contains(&result.error_code);
+            let local = is_unreadable.then(|| local_name(mirror, name));
+            plan.outdated.extend(local.filter(|name| self.host.catalog().by_name(name).is_some()));
             if !metadata.topics.contains_key(name) {
                 // It may also be hidden from the mirror's user. Its partitions report either.
                 plan.deleted.extend(

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use ringmain_access::permissions::USER;
+use ringmain_access::permissions::{ANY, USER};
 use ringmain_access::user_export::{
     self, CREDENTIALS, FINGERPRINT, IS_SUPER, NAMES, PASSWORDLESS, fingerprint,
 };
@@ -34,6 +34,7 @@ use crate::topics::value_of;
 use crate::{Result, Service};
 
 const USERS_PER_REQUEST: usize = 500;
+const WAITING: &str = "these new users are not copied while they could read topics whose settings are not";
 const REVIVED: &str = "these users are not copied, because the source has returned to passwords that were changed or deleted; set new ones there";
 
 /// The changes that bring a mirror's users up to date.
@@ -44,6 +45,34 @@ pub(crate) struct Plan {
     delete: Vec<String>,
     /// The users that stay as they are, with the fingerprints to record.
     track: Vec<(String, Vec<String>)>,
+}
+
+impl Plan {
+    /// Returns whether it does more than create users.
+    pub(crate) fn changes_existing(&self) -> bool {
+        !self.delete.is_empty() || !self.track.is_empty() || self.copy.values().any(|local| !local.is_empty())
+    }
+
+    /// Returns the users to create, but for those that ACLs may let read one of the `closed` topics. Adds a note on these.
+    pub(crate) fn new_users(
+        &self,
+        catalog: &Catalog,
+        closed: &SortedSet<String>,
+        notes: &mut Vec<String>,
+    ) -> Vec<&str> {
+        let opening = catalog.permissions().iter().filter(|acl| acl.is_allowed && acl.is_for_reading());
+        let opening =
+            Vec::from_iter(opening.filter(|acl| closed.iter().any(|topic| acl.is_for_topic(topic))));
+        let may_read = |name: &&str| {
+            opening
+                .iter()
+                .any(|acl| acl.principal.strip_prefix(USER).is_none_or(|user| [ANY, *name].contains(&user)))
+        };
+        let new = self.copy.iter().filter(|(_, local)| local.is_empty()).map(|(name, _)| &**name);
+        let (waiting, new): (Vec<_>, _) = new.partition(may_read);
+        notes.extend((!waiting.is_empty()).then(|| format!("{WAITING}: {}", some_of(&waiting))));
+        new
+    }
 }
 
 pub(crate) fn problem(error: &str) -> String {
@@ -235,16 +264,19 @@ impl Service<'_> {
         Ok(plan)
     }
 
-    /// Brings the users up to date. One that fails does not hold up the others.
+    /// Brings the existing users up to date, and creates those among `new`, which is sorted. One that fails does not hold up the others.
     pub(crate) async fn copy_users(
         &self,
         client: &mut Client,
         mirror: &Mirror,
         metadata: &Metadata,
-        notes: &mut Vec<String>,
+        new: &[&str],
     ) -> Result<()> {
-        let Plan { copy, delete, track } =
-            self.plan_users(client, mirror, metadata, notes).await.map_err(|error| problem(&error))?;
+        let Plan { mut copy, delete, track } = self
+            .plan_users(client, mirror, metadata, &mut Vec::new())
+            .await
+            .map_err(|error| problem(&error))?;
+        copy.retain(|name, local| !local.is_empty() || new.binary_search(&&**name).is_ok());
         let names: Vec<&str> = copy.keys().map(String::as_str).collect();
         let import = |settings: &[DescribeConfigsResourceResult<'_>]| {
             user_export::import(value_of(settings, CREDENTIALS)?)

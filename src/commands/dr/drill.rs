@@ -19,6 +19,7 @@ use crate::clock::{instant, now};
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
+use crate::mirror::preconditions::require_inheritance;
 use crate::mirror::promote::promote;
 use crate::mirror::request;
 use crate::mirror::reverse::{Reversal, group_filter};
@@ -217,7 +218,10 @@ impl<'a> Drill<'a> {
         let scratch = Scratch { prefix: self.prefix.clone(), since: self.since };
         let (of, name) = (self.mirror.name.clone(), self.scratch.clone());
         // This is not interrupted: a request that is still under way could take effect after the cleanup.
-        let created = request(&standby, MirrorRequest::CreateScratch { of, name, scratch }).await;
+        let created = match require_inheritance(&standby, "the standby", |acl| !acl.is_allowed).await {
+            Ok(()) => request(&standby, MirrorRequest::CreateScratch { of, name, scratch }).await,
+            Err(failure) => Err(failure),
+        };
         let mut rpo = None;
         let copy = async {
             created?;

@@ -7,7 +7,7 @@ mod fence;
 mod gap;
 pub(crate) mod groups;
 mod members;
-mod preconditions;
+pub(crate) mod preconditions;
 pub mod promote;
 pub(crate) mod read;
 mod replace;

@@ -194,3 +194,16 @@ fn a_deleted_user_stays_deleted_when_the_source_returns_to_an_older_disk() {
     wait_for_status(&node, "returned to passwords");
     assert!(!has_bob());
 }
+
+#[test]
+fn a_login_ends_before_a_later_grant_and_begins_after_an_earlier_inheritance() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run("topic create copy");
+    node.run(&format!("{} --users bob,eve", mirror_of(&source)));
+    node.run("topic consume payroll -n 1");
+    let find = |part| wait(|| node.log().find(part), Option::is_some);
+    source.run("user delete bob\nacl allow --user * --operation read --topic later");
+    assert!(find("user deleted") < find("later"), "{}", node.log());
+    source.run("topic alter copy --set acl.inherit.from=payroll\nuser create eve --password-file password");
+    assert!(find("acl.inherit.from=") < find("\"eve\""), "{}", node.log());
+}
