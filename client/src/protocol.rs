@@ -35,6 +35,8 @@ pub use ringmain_wire::native::permissions::{
     AclEntry, AclsResponse, AlterAclsRequest, AuthorizedOperationsRequest, AuthorizedOperationsResponse,
 };
 pub use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject, QuotasResponse};
+#[doc(hidden)]
+pub use ringmain_wire::native::schemas::{RegistryRequest, RegistryResponse};
 pub use ringmain_wire::native::settings::{SettingOverride, SettingsResponse};
 #[doc(hidden)]
 pub use ringmain_wire::native::status::{

@@ -10,6 +10,9 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The internal topic that stores the transactional ids.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// The topic that stores the schema registry. Unlike the internal ones, it is written by a client of the node, and can be mirrored.
+pub const SCHEMAS_TOPIC: &str = "__schemas";
+
 /// The names of the topics that store the broker's own state.
 const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
 
@@ -45,6 +48,12 @@ impl GrantedBy {
             }
             // A reader would see the keys of all users and topics, and a writer could mark their requests as done.
             (Kind::Topic, _) if resource.name == KEYS_TOPIC => Self::Nothing,
+            // A mirror reads the schemas of all topics, and makes them read-only for its promotion.
+            (Kind::Topic, _) if resource.name == SCHEMAS_TOPIC => match operation {
+                Operation::Describe | Operation::DescribeConfigs | Operation::AlterConfigs => Self::Any,
+                Operation::Read => Self::Literal,
+                _ => Self::Nothing,
+            },
             // Lag monitors read `__consumer_offsets`, so an administrator can permit that. No client can change these topics.
             (Kind::Topic, Operation::Read) if is_internal(resource.name) => Self::Literal,
             (Kind::Topic, Operation::Read) if resource.name.ends_with(PURGED_SUFFIX) => Self::Literal,

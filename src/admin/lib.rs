@@ -9,6 +9,7 @@ pub mod queues;
 pub mod quotas;
 pub mod readiness;
 pub mod record_input;
+pub mod schemas;
 pub mod time;
 pub mod transactions;
 pub mod users;

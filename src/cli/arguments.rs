@@ -13,6 +13,7 @@ use ringmain_commands::mirror::MirrorVerb;
 use ringmain_commands::plan::PlanVerb;
 use ringmain_commands::quota::QuotaVerb;
 use ringmain_commands::role::RoleVerb;
+use ringmain_commands::schema::SchemaVerb;
 use ringmain_commands::tier::TierVerb;
 use ringmain_commands::topic::TopicVerb;
 use ringmain_commands::txn::TxnVerb;
@@ -94,6 +95,12 @@ pub(super) enum Command {
     Acl {
         #[command(subcommand)]
         verb: AclVerb,
+    },
+    /// Subjects and versions of the schema registry.
+    #[command(arg_required_else_help = true)]
+    Schema {
+        #[command(subcommand)]
+        verb: SchemaVerb,
     },
     /// Quotas for users, clients and addresses.
     #[command(arg_required_else_help = true)]

@@ -53,6 +53,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::User { verb } => user::run(&verb, output.format),
         Command::Role { verb } => ringmain_commands::role::run(&verb, output.format),
         Command::Acl { verb } => acl::run(&verb, output.format),
+        Command::Schema { verb } => ringmain_commands::schema::run(&verb, output.format),
         Command::Quota { verb } => quota::run(&verb, output.format),
         Command::Apply(arguments) => apply::apply(&arguments, output.format),
         Command::Export(arguments) => apply::export(&arguments, output.format),

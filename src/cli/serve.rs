@@ -122,6 +122,9 @@ pub(super) struct ServeArguments {
     /// Maximum HTTP requests per second from each address [default: off, any number].
     #[arg(long, value_name = "N|off", value_parser = checked("listen.http_rate"))]
     http_rate: Option<String>,
+    /// Where clients of the schema registry connect, usually on port 8081 [default: off].
+    #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.schema_registry"))]
+    schema_registry: Option<String>,
 
     /// How long a shard polls for work before it sleeps, in microseconds; trades idle CPU for latency [default: off].
     #[arg(long, value_name = "MICROS|off", value_parser = checked("node.spin"))]
@@ -213,14 +216,15 @@ pub(super) fn run(arguments: &ServeArguments, format: Format, log_level: &str) -
     let made = CreatedDirectories::expect(&options.data_dir);
     let mut setup = arguments.cluster.setup(options, &values)?;
     if let Some(http) = http(&values)? {
-        let names = http_names(&values);
         let Http { address, or_any_port } = http;
         setup = if or_any_port { setup.with_http_preferably(address) } else { setup.with_http(address) };
-        setup = setup.with_http_names(names);
         if let Some(rate) = values.get("listen.http_rate", parse_rate)? {
             setup = setup.with_http_rate(rate);
         }
     }
+    setup = setup
+        .with_http_names(http_names(&values))
+        .with_schema_registry(values.get("listen.schema_registry", parse_address_or_off)?);
     if let Some(settings) = tls::of(&values)? {
         setup = setup.with_tls(settings);
     }
@@ -336,6 +340,7 @@ impl ServeArguments {
             ("listen.http", &self.http),
             ("listen.http_names", &self.http_names),
             ("listen.http_rate", &self.http_rate),
+            ("listen.schema_registry", &self.schema_registry),
             ("cluster.catch_up_rate", &self.catch_up_rate),
             ("storage.memory", &self.memory),
             ("storage.log_size", &self.log_size),
@@ -477,6 +482,7 @@ fn warnings(
         ("listen.kafka", address("listen.kafka")),
         ("listen.kafka_tls", address("listen.kafka_tls").filter(|_| !guarded.kafka_tls)),
         ("listen.http", address("listen.http").filter(|_| !guarded.clients)),
+        ("listen.schema_registry", address("listen.schema_registry").filter(|_| !guarded.clients)),
     ];
     let needs_login =
         values.get("listen.auth", parse_demand).is_ok_and(|auth_mode| auth_mode == Demand::Required);

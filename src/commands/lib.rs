@@ -19,6 +19,7 @@ pub mod password;
 pub mod plan;
 pub mod quota;
 pub mod role;
+pub mod schema;
 pub mod session;
 pub mod size;
 pub mod suggest;

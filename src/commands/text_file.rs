@@ -1,8 +1,26 @@
 //! Decodes the configuration files that users write.
 
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 
 use crate::failure::Failure;
+
+/// Reads a text file of at most `bytes_max`, or stdin for `-`.
+pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<String, Failure> {
+    let unreadable =
+        |error: io::Error| Failure::failed("input", format!("cannot read {}: {error}", path.display()));
+    let input: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path).map_err(unreadable)?)
+    };
+    let mut bytes = Vec::new();
+    if input.take(bytes_max + 1).read_to_end(&mut bytes).map_err(unreadable)? as u64 > bytes_max {
+        return Err(unreadable(io::Error::other(format!("it is larger than {} MiB", bytes_max >> 20))));
+    }
+    text_of(path, bytes)
+}
 
 /// Decodes a file as UTF-8, without the byte order mark that some editors add.
 pub fn text_of(path: &Path, bytes: Vec<u8>) -> Result<String, Failure> {

@@ -14,7 +14,7 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One caller's client to the shards.
 #[derive(Debug)]
-pub(super) struct Broker {
+pub struct Broker {
     address: SocketAddr,
     /// Identifies the caller that the connections impersonate.
     security: Security,
@@ -36,7 +36,7 @@ impl Broker {
     ///
     /// # Errors
     /// Returns an error if the broker is unreachable or rejects the caller. The next call retries.
-    pub(super) async fn client(&self) -> Result<&Client, ClientError> {
+    pub async fn client(&self) -> Result<&Client, ClientError> {
         let connect = async || {
             let config = ClientConfig {
                 client_name: GATEWAY_NAME.to_owned(),

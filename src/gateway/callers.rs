@@ -73,6 +73,8 @@ pub(super) struct Caller {
     /// Separate connections for requests that the node serves locally. Responses arrive in request order, and requests that involve other
     /// nodes take longer.
     pub(super) here: Broker,
+    /// For the schema registry. The second is for ids, which must not wait behind changes.
+    pub(super) registry: [Broker; 2],
     pub(super) producers: Producers,
     pub(super) dedicated: DedicatedConnections,
     is_rejected: watch::Sender<bool>,
@@ -119,6 +121,7 @@ impl ShardConnector {
             user: user.clone(),
             party: ConnectionOwner::of(user.as_ref(), *address),
             broker: Broker::at(self.native, security.clone()),
+            registry: [(); 2].map(|()| Broker::at(self.native, security.clone())),
             here: Broker::at(self.native, security),
             producers: Producers::default(),
             dedicated: DedicatedConnections::default(),

@@ -31,6 +31,7 @@ mod protocol_detection;
 mod query;
 mod queues;
 mod rate;
+mod registry;
 mod response;
 mod response_budget;
 mod routes;
@@ -53,6 +54,7 @@ use std::thread::{Builder, JoinHandle};
 use tokio::sync::{mpsc, watch};
 
 use self::body::BodyBudget;
+pub use self::broker::Broker;
 use self::callers::{Caller, Callers, ShardConnector};
 use self::guard::HostNames;
 use self::logins::Logins;
@@ -152,9 +154,7 @@ impl App {
             provider,
             ..
         } = options;
-        let tls =
-            tls.filter(|tls| tls.is_required()).map(|tls| ringmain_client::Tls::from_rustls(tls.itself()));
-        let door = ShardConnector { native: reachable(native), tls, impersonation: impersonation.clone() };
+        let door = shard_connector(native, tls.as_deref(), &impersonation);
         Self {
             node: door.open_for_node(),
             auth_caller: door.open_for_node(),
@@ -181,6 +181,22 @@ impl Gateway {
     /// # Errors
     /// Returns an error if the operating system refuses the port, a thread or descriptors.
     pub fn start(port: Port, options: GatewayOptions) -> io::Result<(Self, SocketAddr)> {
+        Self::start_with(port, options, routes::router)
+    }
+
+    /// Like [`Self::start`], but serves only the schema registry.
+    ///
+    /// # Errors
+    /// As for that.
+    pub fn start_registry(port: Port, options: GatewayOptions) -> io::Result<(Self, SocketAddr)> {
+        Self::start_with(port, options, registry::router)
+    }
+
+    fn start_with(
+        port: Port,
+        options: GatewayOptions,
+        router: fn(Arc<App>) -> axum::Router,
+    ) -> io::Result<(Self, SocketAddr)> {
         let connections_max = options.connections_max;
         let entrance = Acceptor::new(WrongPorts::new(options.ports), options.tls.clone())
             .with_user_rules(options.user_rules.clone());
@@ -199,7 +215,7 @@ impl Gateway {
                 Err(error) => return drop(refused.send(error)),
             };
             drop(refused);
-            let router = routes::router(Arc::clone(&app));
+            let router = router(Arc::clone(&app));
             runtime.block_on(async {
                 tokio::select! {
                     () = server::serve(listener, router, is_closing, connections_max, entrance) => {}
@@ -235,6 +251,20 @@ impl Drop for Gateway {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+/// Returns a handle with which another part of the node reaches the shards in the node's own name.
+pub fn node_broker(native: SocketAddr, tls: Option<&Tls>, impersonation: &ImpersonationAuth) -> Broker {
+    shard_connector(native, tls, impersonation).open_for_node().broker
+}
+
+fn shard_connector(
+    native: SocketAddr,
+    tls: Option<&Tls>,
+    impersonation: &ImpersonationAuth,
+) -> ShardConnector {
+    let tls = tls.filter(|tls| tls.is_required()).map(|tls| ringmain_client::Tls::from_rustls(tls.itself()));
+    ShardConnector { native: reachable(native), tls, impersonation: impersonation.clone() }
 }
 
 /// Returns the address at which this host can reach a listener bound to `address`.

@@ -206,6 +206,7 @@ impl IntoResponse for Problem {
         if let Some(after) = self.retry_after {
             response.headers_mut().insert(RETRY_AFTER, after.as_secs().max(1).into());
         }
+        response.extensions_mut().insert(self);
         response
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
-use axum::routing::{MethodRouter, delete, get, patch, post, put};
+use axum::routing::{MethodRouter, any, delete, get, patch, post, put};
 use ringmain_admin::documents::{
     ClusterStatusDocument, DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument,
     GroupsDocument, HealthDocument, HotDocument, InfoDocument, RecordDocument, Schema, SeekDocument,
@@ -23,7 +23,7 @@ use super::problem::Problem;
 use super::query::Parameter;
 use super::queues::{self, AcknowledgedDocument, Acknowledgements, JobsDocument};
 use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
-use super::{App, admin, cluster, console, health, metrics, middleware, openapi};
+use super::{App, admin, cluster, console, health, metrics, middleware, openapi, registry};
 
 /// The media type of most bodies.
 pub(super) const JSON: &str = "application/json";
@@ -71,6 +71,7 @@ const KEY_ROUTES: &[Route] = &[
     Route {
         method: "get",
         summary: "The latest committed record of a key, with its offset as the ETag. `Accept: application/octet-stream` gives only the value.",
+        query: &[read::DECODE],
         headers: &[],
         takes: &[],
         success: (&[200], RecordDocument::schema),
@@ -374,6 +375,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route("/readyz", get(health::ready))
         .route("/metrics", get(metrics::scrape))
         .route("/openapi.json", get(openapi::document))
+        .route(&format!("{}/{{*path}}", registry::CONSOLE_PREFIX), any(registry::forward))
         .merge(console::router())
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)

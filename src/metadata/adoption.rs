@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
-use ringmain_access::internal_topics::PURGED_SUFFIX;
+use ringmain_access::internal_topics::{PURGED_SUFFIX, SCHEMAS_TOPIC};
 use ringmain_access::permissions::{ANY, Acl, AlterAcls, USER, denials_to_keep, without_memberships};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{TimestampMs, TopicId};
@@ -126,7 +126,7 @@ impl<'a> Branch<'a> {
 
 /// Returns the name that closes a topic whose ACLs the backup of `at` does not show, if ACLs decide who reads it.
 pub fn name_for_unknown_acls(catalog: &Catalog, topic: &Topic, at: TimestampMs) -> Option<String> {
-    (catalog.has_acls() && !topic.is_internal() && topic.name != KEYS_TOPIC)
+    (catalog.has_acls() && !topic.is_internal() && ![KEYS_TOPIC, SCHEMAS_TOPIC].contains(&&*topic.name))
         .then(|| format!("{}.{}.{}{PURGED_SUFFIX}", topic.name, topic.id, at.get()))
 }
 

@@ -16,7 +16,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 use super::auth::AuthSettings;
 pub use super::record::{Record, UnreadableChange};
 use super::share_values::ShareSettings;
-use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
+use ringmain_access::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, is_internal};
 use ringmain_access::permissions::Permissions;
 use ringmain_access::quotas::Quotas;
 use ringmain_access::users::Users;
@@ -93,6 +93,11 @@ impl Topic {
     /// Returns whether this is an internal topic, which clients may only read.
     pub fn is_internal(&self) -> bool {
         is_internal(&self.name)
+    }
+
+    /// Returns whether tools and subscriptions by pattern should leave it out.
+    pub fn is_listed_as_internal(&self) -> bool {
+        self.is_internal() || self.name == SCHEMAS_TOPIC
     }
 
     /// Returns the parsed settings that apply to records.

@@ -6,6 +6,7 @@ mod known_keys;
 pub mod originals;
 mod suggestions;
 mod tier;
+pub mod validation;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -64,6 +65,9 @@ pub struct SettingsInForce {
     /// The settings for conditions, the key index and schedules.
     #[doc(hidden)]
     pub keys: keyed::KeySettings,
+    /// The settings for schema validation.
+    #[doc(hidden)]
+    pub validation: validation::Validation,
 }
 
 /// How old records are cleaned up (`cleanup.policy`).
@@ -161,6 +165,7 @@ impl Default for SettingsInForce {
             is_encrypted: false,
             accepts_dead_letters: false,
             keys: keyed::KeySettings::default(),
+            validation: validation::Validation::default(),
         }
     }
 }
@@ -255,6 +260,7 @@ impl SettingsInForce {
             keyed::APPEND_CONDITIONS => self.keys.conditions != keyed::Conditions::Off,
             keyed::KEY_INDEX => self.keys.has_index,
             ACL_INHERIT_FROM | COPY_LAG_BYTES | COPY_LAG_MS | keyed::SCHEDULE_TARGET => false,
+            key if validation::KEYS.contains(&key) => false,
             _ => true,
         });
         listed.map(|setting| (setting.key, (setting.show)(self)))
@@ -339,6 +345,7 @@ pub(crate) fn has_encryption(configs: &[ConfigEntry]) -> bool {
 pub fn check_together(configs: &BTreeMap<String, String>) -> Result<(), String> {
     let settings = SettingsInForce::of(configs);
     keyed::check(&settings)?;
+    validation::check(configs, &settings)?;
     let CompactionLimits { lag_ms, lag_max_ms, .. } = settings.compaction;
     if lag_ms <= lag_max_ms {
         return Ok(());

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::config::{
     self, ACL_INHERIT_FROM, COPY_LAG_BYTES, COPY_LAG_MS, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES,
-    READ_ONLY, keyed,
+    READ_ONLY, keyed, validation,
 };
 use crate::coordinator_settings::GroupSettings;
 use crate::group_settings::GroupSetting;
@@ -148,6 +148,14 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known(keyed::APPEND_CONDITIONS, Kind::Text, "off", None, "Whether the conditions in record headers are checked."),
     known(keyed::KEY_INDEX, Kind::Boolean, "false", None, "Whether the latest record of each key can be looked up."),
     known(keyed::SCHEDULE_TARGET, Kind::Text, "", None, "The topic to which records are delivered when they are due."),
+    known(validation::KEY, Kind::Boolean, "false", None, "Whether keys must have a registered schema."),
+    known(validation::VALUE, Kind::Boolean, "false", None, "Whether values must have a registered schema."),
+    known(validation::KEY_ALIAS, Kind::Boolean, "false", None, "Whether keys must have a registered schema."),
+    known(validation::VALUE_ALIAS, Kind::Boolean, "false", None, "Whether values must have a registered schema."),
+    known(validation::KEY_STRATEGY, Kind::Text, "TopicNameStrategy", None, "What the subject of a key is named after."),
+    known(validation::VALUE_STRATEGY, Kind::Text, "TopicNameStrategy", None, "What the subject of a value is named after."),
+    known(validation::PAYLOAD, Kind::Boolean, "false", None, "Whether records must also decode with their schema."),
+    known(validation::TRIAL, Kind::Boolean, "false", None, "Whether invalid records are only counted."),
     known(DEAD_LETTERS, Kind::Boolean, "false", None, "Whether share groups may write dead letters to the topic."),
     known(COPY_LAG_MS, Kind::Long, "0", None, "Age at which a closed segment is copied to remote storage."),
     known(COPY_LAG_BYTES, Kind::Long, "-1", None, "Bytes that follow a closed segment when it is copied to remote storage."),
@@ -221,7 +229,7 @@ pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSettin
             READ_ONLY,
         ]
         .contains(&known.key)
-            && !keyed::KEYS.contains(&known.key)
+            && !keyed::is_record_check(known.key)
             || value(known.key).is_some()
     };
     let known = TOPIC_SETTINGS.iter().filter(is_listed).map(|known| known.report(value(known.key)));
@@ -390,8 +398,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len() - 9,
-            "one more of another version, and none of the ten that are listed only when set"
+            TOPIC_SETTINGS.len() - 17,
+            "one more of another version, and none of the 18 that are listed only when set"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

@@ -25,8 +25,8 @@ pub use self::settings::check_alter;
 pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
 pub use crate::decision::{Decided, Refusal};
 use ringmain_access::gateway_auth::KEYS_TOPIC;
-use ringmain_access::internal_topics::PURGED_SUFFIX;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
+use ringmain_access::internal_topics::{PURGED_SUFFIX, SCHEMAS_TOPIC};
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
@@ -455,7 +455,10 @@ impl Controller {
             );
             return Err(Refusal { reason: Reason::InvalidPartitions, message });
         }
-        if catalog.encrypts_new_topics() && !is_internal(&name) && name != KEYS_TOPIC {
+        if catalog.encrypts_new_topics()
+            && !is_internal(&name)
+            && ![KEYS_TOPIC, SCHEMAS_TOPIC].contains(&&*name)
+        {
             settings::require_encryption(&mut configs)?;
         }
         settings::keep_letters_encrypted(catalog, &name, &mut configs);

@@ -69,7 +69,7 @@ impl Level {
     pub const SNAPSHOTS: Self = Self(11);
     /// Adds the hosts of nodes, and even placement within racks.
     pub const HOSTS: Self = Self(11);
-    /// Adds conditional appends, key indexes and schedules.
+    /// Adds conditional appends, key indexes, schedules and schemas.
     pub const KEYS: Self = Self(11);
     /// The highest level that this release reads.
     pub const NEWEST: Self = Self::RESTORES;

@@ -29,6 +29,8 @@ const TRUNCATION_DELAY: Duration = Duration::from_secs(5);
 pub struct Schedule {
     /// The size of the changes after which a snapshot is due. With zero, none is taken.
     pub bytes: u64,
+    /// The start of the log's last corrupt segment. A later snapshot replaces it.
+    pub corrupt_segment: Option<Offset>,
     /// The rest of the snapshot that is being written.
     parts: VecDeque<Part>,
     is_part_pending: bool,
@@ -62,7 +64,8 @@ impl Schedule {
         let is_long =
             (history.logged_bytes - covered) * divisor >= self.bytes.max(size.saturating_sub(PART_BYTES_MAX));
         let has_secret = history.secret_replaced_at > covered && age >= SECRETS_INTERVAL;
-        (is_long || has_secret) && (!self.has_failed || age >= RETRY_DELAY)
+        let is_damaged = self.corrupt_segment.is_some() && self.corrupt_segment >= history.latest_snapshot();
+        (is_long || has_secret || is_damaged) && (!self.has_failed || age >= RETRY_DELAY)
     }
 
     /// Handles the decision on the last part.

@@ -33,6 +33,7 @@ mod namesakes;
 mod offsets;
 mod promotion;
 mod quotas;
+mod record_checks;
 mod renames;
 mod revocations;
 mod scope;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
-use ringmain_access::internal_topics::is_internal;
+use ringmain_access::internal_topics::{SCHEMAS_TOPIC, is_internal};
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::config::originals;
 use ringmain_metadata::config::{
-    self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce, keyed,
+    self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
 };
 use ringmain_metadata::controller::{AlterTopic, Command, check_name, default_replication_factor};
 use ringmain_metadata::level::Level;
@@ -30,7 +30,7 @@ use crate::fetcher::{FIRST_COPY_TIME_MIN, tombstone_lifetime};
 use crate::namesakes::of_source;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata};
-use crate::{Result, Service};
+use crate::{Result, Service, record_checks};
 
 /// The problem of a plaintext copy of an encrypted topic.
 const NOT_ENCRYPTED: &str =
@@ -39,6 +39,7 @@ const NOT_ENCRYPTED: &str =
 /// The problem of a source's topic that has taken the name of a promoted one.
 pub(crate) const RECREATED: &str = "the source has created it again since its promotion; delete it on one cluster, or leave it out with --exclude-topics";
 
+const NO_SCHEMAS: &str = "schemas are copied only by a mirror without --prefix whose --topics select their topic; or use `ringmain schema import`";
 const HAS_GAPS: &str = "it was restored without some of its records";
 const UNMATCHED: &str = "the mirror's pattern no longer matches these topics; they are copied until they are promoted, or deleted here";
 const RESERVED: &str =
@@ -315,7 +316,10 @@ impl Service<'_> {
             .keys()
             .filter(|name| filter.matches(name) && !is_internal(name) && ***name != *KEYS_TOPIC)
         {
-            if name.starts_with("__") && !filter.spells_out(name) {
+            if **name == *SCHEMAS_TOPIC {
+                // Under another name, it would be neither a registry nor protected like one.
+                names.extend((local_name(mirror, name) == SCHEMAS_TOPIC).then(|| Rc::clone(name)));
+            } else if name.starts_with("__") && !filter.spells_out(name) {
                 plan.notes.entry(RESERVED.to_owned()).or_default().push(Rc::clone(name));
             } else if !Scratch::is_topic(name) || filter.spells_out(name) {
                 names.insert(Rc::clone(name));
@@ -330,6 +334,12 @@ impl Service<'_> {
                 plan.notes.entry(UNMATCHED.to_owned()).or_default().push(Rc::clone(&name));
             }
             names.insert(name);
+        }
+        if metadata.topics.contains_key(SCHEMAS_TOPIC)
+            && !names.contains(SCHEMAS_TOPIC)
+            && mirror.scratch.is_none()
+        {
+            plan.notes.entry(NO_SCHEMAS.to_owned()).or_default().push(SCHEMAS_TOPIC.into());
         }
         let names: Vec<&Rc<str>> = names.iter().collect();
         let replies = self.describe_topics(client, metadata, &names, None).await?;
@@ -444,25 +454,8 @@ impl Service<'_> {
         }
         if mirror.scratch.is_some() {
             originals::inherit(&mut settings, &[&*mirror.options.prefix, name].concat());
-            // A drill delivers nothing, and writes its own records to every partition.
-            keyed::remove_target(&mut settings);
-            settings.retain(|key, _| !keyed::KEYS.contains(&&**key));
         }
-        if let Some(target) = keyed::target(&settings) {
-            let local_target = local_name(mirror, target);
-            // The source must not choose one of this cluster's own topics.
-            let is_copied = match catalog.by_name(&local_target) {
-                Some(topic) => mirror.options.is_on_origin || of_source(&catalog, mirror, topic).is_some(),
-                None => Filter::of_topics(mirror)?.matches(target),
-            };
-            if is_copied {
-                settings.insert(keyed::SCHEDULE_TARGET.to_owned(), local_target);
-            } else {
-                keyed::remove_target(&mut settings);
-                let note = "schedule.target is not copied, since that topic is not; set it after a promotion";
-                notes.push(note.to_owned());
-            }
-        }
+        record_checks::translate(&catalog, mirror, local, &mut settings, &mut notes)?;
         let in_force = SettingsInForce::of(&settings);
         let is_first_copy =
             local.is_none_or(|it| catalog.mirrors().topics.get(&it.id).is_some_and(|it| it.is_first_copy));

@@ -127,9 +127,15 @@ pub(crate) fn stopping() -> Refusal {
 fn complete_admin_request(host: &mut ShardHost, number: u64, result: Result<AdminResponse, Refusal>) {
     let Some(services) = &mut host.state.services else { return };
     let Some((key, header, change)) = services.admin_requests.remove(&number) else { return };
-    host.access.audit.finish(change, Outcome::of(result.as_ref().err().map(|refusal| refusal.reason)));
+    let outcome = match &result {
+        Ok(AdminResponse::Schemas(response)) if response.status >= 500 => Outcome::Unknown,
+        Ok(AdminResponse::Schemas(response)) if !response.has_changed => Outcome::Rejected,
+        result => Outcome::of(result.as_ref().err().map(|refusal| refusal.reason)),
+    };
+    host.access.audit.finish(change, outcome);
     let frame = match result {
         Ok(AdminResponse::Storage(response)) => header.encode(&response),
+        Ok(AdminResponse::Schemas(response)) => header.encode(&response),
         Ok(AdminResponse::Backup(response)) => header.encode(&response),
         Err(Refusal { reason, message }) => {
             frame::encode_error(header.api, header.correlation, code_of(reason), &message)

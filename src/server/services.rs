@@ -1,11 +1,11 @@
-//! Joins a node's background services, the tier and the mirrors, into one future. No IO: the server gives it a thread, and the simulator
-//! polls it.
+//! Joins a node's background services, the tier, the mirrors and the schema registry, into one future. The server gives it a thread. The
+//! simulator polls it, without the registry, which alone does its own IO.
 
 use core::pin::pin;
 use std::rc::Rc;
 
 use futures_util::FutureExt;
-use futures_util::future::{LocalBoxFuture, select};
+use futures_util::future::{LocalBoxFuture, OptionFuture, join, select};
 use ringmain_mirror::Tokens;
 use ringmain_mirror::host::{Connector, Host};
 use ringmain_node::services::Ports;
@@ -19,6 +19,7 @@ use ringmain_wire::native::storage::StorageRequest;
 pub struct Services {
     node: NodePort,
     tier: ServicePort,
+    pub(crate) registry: Option<crate::registry::Service>,
 }
 
 impl Services {
@@ -26,7 +27,7 @@ impl Services {
     pub fn new(settings: Settings, wakers: Vec<Wake>, cache_bytes: usize) -> (Self, Vec<Ports>) {
         let (tier, tier_ports) = ServicePort::new(settings, wakers.len(), cache_bytes);
         let (node, ports) = NodePort::new(wakers);
-        (Self { node, tier }, ports.into_iter().zip(tier_ports).collect())
+        (Self { node, tier, registry: None }, ports.into_iter().zip(tier_ports).collect())
     }
 
     /// Runs the services. Calls `ready` once the node may serve. Completes only if the node must not run, with a message for the operator.
@@ -67,6 +68,9 @@ impl Services {
                 AdminRequest::CreateMirror(request) => {
                     mirrors.handle_create(request).await.map(AdminResponse::Storage)
                 }
+                AdminRequest::Schemas(request, filter) if let Some(registry) = &self.registry => {
+                    Ok(AdminResponse::Schemas(Box::pin(registry.handle(&node, request, filter)).await))
+                }
                 request => tier.handle_admin(request).await,
             };
             let respond = async |request| match mirrors.respond(request).await {
@@ -77,7 +81,8 @@ impl Services {
             let checked = Rc::new(Notify::default());
             let mirroring = pin!(async {
                 checked.notified().await;
-                match mirrors.run().await {}
+                let registry = OptionFuture::from(self.registry.as_ref().map(|registry| registry.run(&node)));
+                match join(mirrors.run(), registry).await.0 {}
             });
             let notify = Rc::clone(&checked);
             let tasks = select(tier.run(calls, Box::new(move || notify.notify()), ready), mirroring);

@@ -15,6 +15,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::backups::{BackupRequest, BackupResponse};
 use ringmain_wire::native::mirror::CreateMirrorRequest;
+use ringmain_wire::native::schemas::{RegistryRequest, RegistryResponse};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply};
 
@@ -73,6 +74,19 @@ pub enum AdminRequest {
     Storage(StorageRequest),
     Backup(BackupRequest),
     CreateMirror(Box<CreateMirrorRequest>),
+    /// With a filter if ACLs restrict its sender.
+    Schemas(RegistryRequest, Option<TopicFilter>),
+}
+
+/// Says whether a client may see a topic of some name.
+pub struct TopicFilter(pub Box<TopicPredicate>);
+
+type TopicPredicate = dyn Fn(&Catalog, &str) -> bool + Send;
+
+impl core::fmt::Debug for TopicFilter {
+    fn fmt(&self, out: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        out.write_str("TopicFilter")
+    }
 }
 
 /// The response to an [`AdminRequest`].
@@ -80,6 +94,7 @@ pub enum AdminRequest {
 pub enum AdminResponse {
     Storage(StorageResponse),
     Backup(BackupResponse),
+    Schemas(RegistryResponse),
 }
 
 /// A change of the catalog, from shard 0.

@@ -218,7 +218,7 @@ impl Service {
                         None => admin::carry_out(self, request).await?,
                     }))
                 }
-                AdminRequest::CreateMirror(_) => {
+                AdminRequest::CreateMirror(_) | AdminRequest::Schemas(..) => {
                     Err(Error::Invalid("this is no request for the tier".to_owned()).into())
                 }
                 AdminRequest::Backup(request) => {

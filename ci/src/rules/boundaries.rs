@@ -25,6 +25,7 @@ const LOGIC: &[&str] = &[
     "src/queues/",
     "src/keys/",
     "src/schedules/",
+    "src/schemas/",
     "src/scheduling/",
     "src/service/",
     "src/mirror/",

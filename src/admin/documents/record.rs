@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{JsonBytes, Schema};
+use crate::schemas::Decoded;
 
 /// A record in machine-readable form.
 #[derive(Serialize)]
@@ -17,6 +18,8 @@ pub struct RecordDocument<'a> {
     key: JsonBytes<'a>,
     value: JsonBytes<'a>,
     headers: Vec<HeaderDocument<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decoded: Option<Decoded>,
 }
 
 #[derive(Serialize)]
@@ -40,7 +43,14 @@ impl<'a> RecordDocument<'a> {
             key: JsonBytes(record.key.as_deref()),
             value: JsonBytes(record.value.as_deref()),
             headers: record.headers.iter().map(header).collect(),
+            decoded: None,
         }
+    }
+
+    /// Adds what the record's schemas make of it.
+    #[must_use]
+    pub fn with_decoded(self, decoded: Option<Decoded>) -> Self {
+        Self { decoded, ..self }
     }
 }
 
@@ -59,6 +69,7 @@ impl Schema for RecordDocument<'_> {
                 "key": bytes,
                 "value": bytes,
                 "headers": { "type": "array", "items": header },
+                "decoded": { "type": "object", "description": "With `decode`: `key` and `value` if they name a schema, each with `schema`, and `json` or `error`." },
             },
             "required": ["topic", "partition", "offset", "timestamp_ms", "key", "value", "headers"],
         })

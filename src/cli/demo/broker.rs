@@ -20,7 +20,7 @@ const SYNCED: &str = "synced before acknowledged";
 /// The broker or cluster that receives the orders.
 pub(super) enum Broker {
     /// A single in-process broker and its number of shards.
-    Single(Beside, u16),
+    Single(Box<Beside>, u16),
     /// A cluster of child processes.
     Nodes(Nodes),
 }
@@ -41,7 +41,7 @@ impl Broker {
         let options = ServeOptions { native, native_shards, ..small };
         let driver = parse_auto(driver, parse_driver).map_err(Failure::usage)?;
         let started = Setup::new(options).with_driver(driver).start();
-        started.map(|broker| Self::Single(broker, shards)).map_err(|error| failure_of(&error))
+        started.map(|broker| Self::Single(Box::new(broker), shards)).map_err(|error| failure_of(&error))
     }
 
     /// Returns the addresses that clients connect to.

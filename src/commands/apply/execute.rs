@@ -51,6 +51,7 @@ async fn send(client: &Client, changes: &[Change]) -> Result<(), Failure> {
             Change::AddPartitions { topic, to, .. } => client.add_partitions(topic, *to).await.map(drop)?,
             Change::Configure(owner, edits) => configure(client, owner, edits).await?,
             Change::DeleteTopic(name) => client.delete_topic(name).await.map(drop)?,
+            Change::Subject(name, change) => change.send(client, name).await?,
             Change::AddAcl(acl) => acls.add.push(acl.entry()),
             Change::RemoveAcl(acl) => acls.remove.push(acl.entry()),
         }

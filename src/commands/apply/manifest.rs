@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::state::{Section, Settings, State, Topic, is_operational, quota_settings};
+use super::subjects::SubjectEntry;
 use crate::size::parse_byte_rate;
 
 /// A file. An absent section differs from an empty one: only the latter lets `--delete` remove everything of its kind.
@@ -28,6 +29,8 @@ pub(super) struct Manifest {
     quotas: Option<Vec<QuotaEntry>>,
     roles: Option<Vec<RoleEntry>>,
     acls: Option<Vec<AclEntry>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) subjects: Option<Vec<SubjectEntry>>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -104,6 +107,7 @@ impl Manifest {
             self.quotas.is_some().then_some(Section::Quotas),
             self.roles.is_some().then_some(Section::Roles),
             self.acls.is_some().then_some(Section::Acls),
+            self.subjects.is_some().then_some(Section::Subjects),
         ];
         sections.into_iter().flatten().collect()
     }
@@ -163,6 +167,7 @@ impl Manifest {
         }
         Ok(Self {
             scope: None,
+            subjects: None,
             topics: non_empty(topics.collect()),
             groups: non_empty(groups.collect()),
             quotas: non_empty(quotas),

@@ -8,11 +8,10 @@ mod plan;
 mod report;
 mod scope;
 mod state;
+mod subjects;
 mod warnings;
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use ringmain_access::permissions::Acl;
@@ -26,7 +25,7 @@ use crate::common::{BrokerArguments, Format};
 use crate::failure::{EXIT_FAILED, Failure, note};
 use crate::output::{write_document, write_text};
 use crate::session::with_client;
-use crate::text_file::text_of;
+use crate::text_file::read;
 
 const EXIT_DRIFT: u8 = 10;
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -80,9 +79,10 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
     let invalid = |problem| {
         Failure::from_message(EXIT_FAILED, "config_invalid", &format!("{}: {problem}", file.display()))
     };
-    let manifest = Manifest::parse(&read(file)?).map_err(invalid)?;
+    let mut manifest = Manifest::parse(&read(file, FILE_BYTES_MAX)?).map_err(invalid)?;
     let declared = manifest.sections();
     let scope = manifest.scope.clone().map(Scope::new).transpose().map_err(invalid)?.unwrap_or_default();
+    let subjects = manifest.subjects.take();
     let desired = manifest.into_state().map_err(invalid)?;
     let removals =
         Removals { sections: delete, declared: &declared, scope: &scope, settings: *reset_settings };
@@ -91,6 +91,15 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let actual = State::read(&client, &sections).await?;
         actual.check_complete(&client, &desired, format).await?;
         let mut plan = Plan::new(&desired, &actual, &removals);
+        match &subjects {
+            Some(entries) => subjects::plan(&client, (entries, file), &removals, &mut plan).await?,
+            None if delete.contains(&Section::Subjects) => {
+                plan.conflicts.push(
+                    "the file has no subjects; to delete them all, begin it with `subjects = []`".to_owned(),
+                );
+            }
+            None => {}
+        }
         let mut has_drift = false;
         if plan.removes_denials() {
             let acls = State::read(&client, &[Section::Acls]).await?.acls;
@@ -163,35 +172,26 @@ pub fn export(arguments: &ExportArguments, format: Format) -> Result<(), Failure
     let sections = if arguments.only.is_empty() { Section::value_variants() } else { &arguments.only };
     let scope =
         arguments.scope.clone().map(Scope::new).transpose().map_err(Failure::usage)?.unwrap_or_default();
-    let state = with_client(&arguments.broker, async |client| {
+    let (state, subjects) = with_client(&arguments.broker, async |client| {
         let mut state = State::read(&client, sections)
             .await
             .map_err(|failure| failure.hint("--only exports fewer sections"))?;
         scope.restrict(&mut state);
-        state.check_complete(&client, &state, format).await.map(|()| state)
+        let subjects = if sections.contains(&Section::Subjects) {
+            subjects::export(&client, &scope).await?
+        } else {
+            None
+        };
+        state.check_complete(&client, &state, format).await.map(|()| (state, subjects))
     })?;
     let mut manifest =
         Manifest::of(&state).map_err(|problem| Failure::from_message(EXIT_FAILED, "export", &problem))?;
+    manifest.subjects = subjects;
     manifest.scope.clone_from(&arguments.scope);
     match format {
         Format::Json => write_document(&manifest),
         Format::Text => write_text(&manifest.to_toml()),
     }
-}
-
-fn read(path: &Path) -> Result<String, Failure> {
-    let unreadable =
-        |error: io::Error| Failure::failed("input", format!("cannot read {}: {error}", path.display()));
-    let input: Box<dyn Read> = if path == Path::new("-") {
-        Box::new(io::stdin())
-    } else {
-        Box::new(File::open(path).map_err(unreadable)?)
-    };
-    let mut bytes = Vec::new();
-    if input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(unreadable)? as u64 > FILE_BYTES_MAX {
-        return Err(unreadable(io::Error::other(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20))));
-    }
-    text_of(path, bytes)
 }
 
 #[cfg(test)]

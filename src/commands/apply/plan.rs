@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::scope::Scope;
 use super::state::{Section, Settings, State, Topic, is_operational};
+use super::subjects::SubjectChange;
 
 /// What the user has allowed to be removed.
 pub(super) struct Removals<'a> {
@@ -49,6 +50,7 @@ pub(super) enum Change {
     DeleteTopic(String),
     AddAcl(Acl),
     RemoveAcl(Acl),
+    Subject(String, SubjectChange),
 }
 
 /// Something that has settings.
@@ -223,11 +225,11 @@ impl Plan {
         }
     }
 
-    fn remove(&mut self, change: Change, removals: &Removals<'_>) {
+    pub(super) fn remove(&mut self, change: Change, removals: &Removals<'_>) {
         let is_owned = match &change {
-            Change::DeleteTopic(name) | Change::Configure(Owner::Group(name), _) => {
-                removals.scope.has_name(name)
-            }
+            Change::DeleteTopic(name)
+            | Change::Subject(name, _)
+            | Change::Configure(Owner::Group(name), _) => removals.scope.has_name(name),
             Change::Configure(Owner::Quota(entity), _) => removals.scope.has_quota(entity),
             Change::RemoveAcl(acl) => removals.scope.has_acl(acl),
             _ => true,
@@ -250,6 +252,7 @@ impl Change {
             Self::Configure(Owner::Group(_), _) => Section::Groups,
             Self::Configure(Owner::Quota(_), _) => Section::Quotas,
             Self::AddAcl(acl) | Self::RemoveAcl(acl) => Section::of_acl(acl),
+            Self::Subject(..) => Section::Subjects,
         }
     }
 }

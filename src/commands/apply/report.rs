@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::plan::{Change, Edit, Owner, Plan, edits};
 use super::state::{Section, Settings};
+use super::subjects::SubjectChange;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::{write_document, write_text};
@@ -102,6 +103,7 @@ impl Change {
                 format!("topic {topic:?}")
             }
             Self::Configure(owner, _) => owner.to_string(),
+            Self::Subject(name, _) => format!("subject {name:?}"),
             Self::AddAcl(acl) | Self::RemoveAcl(acl) => acl.to_string(),
         }
     }
@@ -114,9 +116,15 @@ impl Change {
             {
                 ('-', "delete")
             }
-            Self::CreateTopic(..) | Self::AddAcl(_) => ('+', "create"),
-            Self::AddPartitions { .. } | Self::Configure(..) => ('~', "update"),
-            Self::DeleteTopic(_) | Self::RemoveAcl(_) => ('-', "delete"),
+            Self::CreateTopic(..) | Self::AddAcl(_) | Self::Subject(_, SubjectChange::Register(..)) => {
+                ('+', "create")
+            }
+            Self::AddPartitions { .. }
+            | Self::Configure(..)
+            | Self::Subject(_, SubjectChange::Compatibility(_)) => ('~', "update"),
+            Self::DeleteTopic(_) | Self::RemoveAcl(_) | Self::Subject(_, SubjectChange::Delete) => {
+                ('-', "delete")
+            }
         }
     }
 
@@ -135,7 +143,13 @@ impl Change {
             }
             Self::AddPartitions { from, to, .. } => vec![number("partitions", Some(*from), *to)],
             Self::Configure(_, edits) => edits.clone(),
-            Self::DeleteTopic(_) | Self::AddAcl(_) | Self::RemoveAcl(_) => Vec::new(),
+            Self::Subject(_, SubjectChange::Compatibility(edit) | SubjectChange::Register(edit, _)) => {
+                vec![edit.clone()]
+            }
+            Self::DeleteTopic(_)
+            | Self::AddAcl(_)
+            | Self::RemoveAcl(_)
+            | Self::Subject(_, SubjectChange::Delete) => Vec::new(),
         }
     }
 }

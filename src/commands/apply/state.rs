@@ -28,6 +28,7 @@ pub(super) enum Section {
     Quotas,
     Roles,
     Acls,
+    Subjects,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

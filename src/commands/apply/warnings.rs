@@ -80,7 +80,10 @@ impl State {
                         settings.extend(edit.to.clone().map(|value| (edit.key.clone(), value)));
                     }
                 }
-                Change::AddPartitions { .. } | Change::AddAcl(_) | Change::RemoveAcl(_) => {}
+                Change::AddPartitions { .. }
+                | Change::AddAcl(_)
+                | Change::RemoveAcl(_)
+                | Change::Subject(..) => {}
             }
         }
         deleted

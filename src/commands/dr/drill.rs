@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringmain_access::internal_topics::SCHEMAS_TOPIC;
 use ringmain_client::{Client, CreateTopicRequest, GroupOffset};
 use ringmain_metadata::controller::check_name;
 use ringmain_wire::ids::TimestampMs;
@@ -213,7 +214,9 @@ impl<'a> Drill<'a> {
         for note in self.mirror.notes.iter().filter(|note| note.starts_with(GROUPS_IN_USE)) {
             self.recorder.report.advise(&format!("on the standby, {note}; the drill does not check those"));
         }
-        self.mirror.topics.retain(|topic| topic.state == TopicState::Mirroring);
+        self.mirror
+            .topics
+            .retain(|topic| topic.state == TopicState::Mirroring && topic.name != SCHEMAS_TOPIC);
         let baseline = self.baseline(&standby, false).await?;
         let scratch = Scratch { prefix: self.prefix.clone(), since: self.since };
         let (of, name) = (self.mirror.name.clone(), self.scratch.clone());

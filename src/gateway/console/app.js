@@ -10,6 +10,7 @@ import { mirrors } from "./mirrors.js";
 import { nodes } from "./nodes.js";
 import { overview } from "./overview.js";
 import { quotas } from "./quotas.js";
+import { schemas, subject } from "./schemas.js";
 import { topic } from "./topic.js";
 import { topics } from "./topics.js";
 import { transactions } from "./transactions.js";
@@ -25,6 +26,7 @@ const SECTIONS = {
   ],
   Data: [
     ["/topics", "Topics", topics, () => true],
+    ["/schemas", "Schemas", schemas, () => true],
     ["/groups", "Consumer groups", groups, () => seesCluster() || may("describe", "group")],
     ["/transactions", "Transactions", transactions, () => seesCluster() || may("describe", "transactional_id")],
   ],
@@ -40,10 +42,11 @@ const SECTIONS = {
   ],
 };
 
-/** The pages about one resource: the address pattern, the kind of resource and the function. */
+/** The pages about one resource: the address pattern, the kind of resource, the function, and the name in ACLs if that differs. */
 const DETAILS = [
   [/^\/topics\/([^/]+)(?:\/(records|keys|partitions|groups|settings))?$/, "topic", topic],
   [/^\/groups\/([^/]+)$/, "group", group],
+  [/^\/schemas\/([^/]+)(?:\/(\d+))?$/, "topic", subject, (name) => name.replace(/-(key|value)$/, "")],
 ];
 
 const [main, navigation, menu] = ["main", "pages", "menu"].map((id) => document.getElementById(id));
@@ -67,12 +70,12 @@ async function route(content, signal) {
   if (location.hash.length <= 2 && !seesCluster()) history.replaceState(null, "", "#/topics");
   const address = location.hash.slice(1) || "/";
   showNavigation(address);
-  for (const [pattern, kind, page] of DETAILS) {
+  for (const [pattern, kind, page, resource = (name) => name] of DETAILS) {
     const [, encoded, tab] = pattern.exec(address) ?? [];
     if (!encoded) continue;
     const name = decodeURIComponent(encoded);
     entitle(name);
-    await loadPermissions({ [kind]: name }, signal);
+    await loadPermissions({ [kind]: resource(name) }, signal);
     return may("describe", kind) ? page(content, signal, name, tab) : deny(name, `You do not have permission to see a ${kind} with this name.`);
   }
   const [, title = "Not found", page, isUsable] = Object.values(SECTIONS).flat().find(([target]) => target === address) ?? [];

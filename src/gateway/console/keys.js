@@ -1,7 +1,7 @@
 // A topic's key index and schedules, and the latest record of a key.
 
 import { ask, button, dialog, duration, empty, field, h, may, notice, number, path, poll, tiles, time, update } from "./lib.js";
-import { laidOut, line } from "./records.js";
+import { contentOf, laidOut, line } from "./records.js";
 
 function summary({ keys, incomplete_partitions, pending_schedules, late_ms, problems }) {
   const count = (value) => `${incomplete_partitions ? "≥ " : ""}${number(value)}`;
@@ -18,7 +18,7 @@ export function keys(body, signal, topic, address) {
   const show = async (key) => {
     let record;
     try {
-      record = await ask(address + path`/keys/${key}`, "GET", undefined, signal);
+      record = await ask(address + path`/keys/${key}?decode=true`, "GET", undefined, signal);
     } catch (error) {
       return result.replaceChildren(empty(error.code === "key_not_found" ? "This key has no record." : error.message));
     }
@@ -31,7 +31,7 @@ export function keys(body, signal, topic, address) {
     const headers = record.headers.map(({ name, value }) => `${line(name)}: ${line(value)}`).join("\n");
     result.replaceChildren(h("div", {},
       h("p", {}, `Partition ${record.partition}, offset ${record.offset}, written at ${time(record.timestamp_ms)} UTC`),
-      h("pre", { tabindex: 0 }, laidOut(record.value)), headers && h("pre", { tabindex: 0 }, headers),
+      h("pre", { tabindex: 0 }, laidOut(contentOf(record, "value"))), headers && h("pre", { tabindex: 0 }, headers),
       may("write", "topic") && h("p", {}, button(action, remove, "danger"))));
   };
   const submit = (event) => {

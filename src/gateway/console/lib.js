@@ -81,7 +81,7 @@ export async function ask(address, method = "GET", body = undefined, signal = un
   const document = await response.json().catch(() => undefined);
   // A failed login attempt is reported in the login form itself.
   if (response.status === 401 && !(["/session", "/oidc"].includes(address) && method === "POST")) dispatchEvent(new Event("login"));
-  if (!response.ok) throw Object.assign(new Error(document?.detail ?? `the broker responded with ${response.status}`), { status: response.status, code: document?.code });
+  if (!response.ok) throw Object.assign(new Error(document?.detail ?? document?.message ?? `the broker responded with ${response.status}`), { status: response.status, code: document?.code });
   if (document === undefined) throw new Error("the response was incomplete");
   return document;
 }

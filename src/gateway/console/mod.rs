@@ -43,6 +43,7 @@ const FILES: &[File] = &[
     File("/console/quotas.js", SCRIPT, include_str!("quotas.js")),
     File("/console/records.js", SCRIPT, include_str!("records.js")),
     File("/console/keys.js", SCRIPT, include_str!("keys.js")),
+    File("/console/schemas.js", SCRIPT, include_str!("schemas.js")),
     File("/console/search.js", SCRIPT, include_str!("search.js")),
     File("/console/topic.js", SCRIPT, include_str!("topic.js")),
     File("/console/topics.js", SCRIPT, include_str!("topics.js")),

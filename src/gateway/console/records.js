@@ -16,6 +16,11 @@ export function line(content) {
   return isBinary(content) ? `base64 ${content.base64}` : content;
 }
 
+/** Returns a record's key or value, decoded if that was possible. */
+export const contentOf = (record, part) => record.decoded?.[part]?.json ?? record[part];
+
+const origin = (decoded) => (decoded ? ` (${decoded.error ? `not decoded: ${decoded.error}` : `schema ${decoded.schema}`})` : "");
+
 /** Pretty-prints content if it is JSON. Only whitespace changes, so number formats and duplicate keys are preserved. */
 export function laidOut(content) {
   if (content === null || isBinary(content)) return line(content);
@@ -95,13 +100,13 @@ function recordRows(topic, record) {
     const headers = record.headers.map(({ name, value }) => `${line(name)}: ${line(value)}`).join("\n");
     const part = (title, text) => [h("h3", {}, title), h("pre", { tabindex: 0 }, text)];
     section.append(h("tr", { class: "open" }, h("td", { colspan: 5 },
-      part("Key", laidOut(record.key)), part("Value", laidOut(record.value)), headers && part("Headers", headers),
+      part(`Key${origin(record.decoded?.key)}`, laidOut(contentOf(record, "key"))), part(`Value${origin(record.decoded?.value)}`, laidOut(contentOf(record, "value"))), headers && part("Headers", headers),
       may("write", "topic") && h("p", {}, button("Produce a copy", () => produce(topic, record))))));
   };
   const section = h("tbody", {}, h("tr", {},
     h("td", {}, time(record.timestamp_ms)), h("td", { class: "number" }, record.partition), h("td", { class: "number" }, record.offset),
-    h("td", { class: "mono" }, line(record.key).slice(0, 200)),
-    h("td", { class: "mono" }, h("button", { class: "plain mono", "aria-expanded": "false", click: toggle }, line(record.value).slice(0, 300) || "(empty)"))));
+    h("td", { class: "mono" }, line(contentOf(record, "key")).slice(0, 200)),
+    h("td", { class: "mono" }, h("button", { class: "plain mono", "aria-expanded": "false", click: toggle }, line(contentOf(record, "value")).slice(0, 300) || "(empty)"))));
   return section;
 }
 
@@ -186,7 +191,7 @@ export function records(body, pageSignal, topic, topicAddress) {
           button("Search all partitions", searchAll, "link")),
         readable.length < wanted.length && h("p", { class: "banner warn" }, `Results are incomplete: ${counted(wanted.length - readable.length, "partition")} cannot be read now.`));
       const filter = { [by]: term };
-      if (from === "live" && readable.length > 0) return tail(readable, readable.length === all.length, filter, signal);
+      if (from === "live" && readable.length > 0) return tail(readable, readable.length === all.length, { ...filter, decode: true }, signal);
       const start = from === "time" ? { time_ms: utc(since) } : { offset: Number(offset ?? 0) };
       const isNewest = from === "newest";
       const cursor = isNewest ? backward(address, readable) : forward(address, readable, start, filter);

@@ -35,7 +35,7 @@ export function forward(address, partitions, start, filter) {
   return {
     remaining: () => sum(open().map(({ offset, end }) => end - offset)),
     async step(limit, budget, signal) {
-      const parameters = { ...filter, limit, scan_limit: Math.min(SCAN, budget) };
+      const parameters = { ...filter, decode: true, limit, scan_limit: Math.min(SCAN, budget) };
       const page = await (unresolved.length > 0
         ? ask(address + query({ ...parameters, ...start, partition: unresolved[0].join() }), "GET", undefined, signal)
         : read(address, open().slice(0, PARTITIONS), parameters, signal));

@@ -1,11 +1,13 @@
 //! Filters records by their contents.
 
-use ringmain_client::Record;
+use ringmain_admin::documents::RecordDocument;
+use ringmain_admin::schemas::Decoder;
+use ringmain_client::{ClientError, Record};
 
 use crate::query::Query;
 
 /// The conditions that a record must meet. An empty filter matches every record.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Filter {
     key: Option<Vec<u8>>,
     /// The whole key.
@@ -15,6 +17,8 @@ pub(super) struct Filter {
     text: Option<Vec<u8>>,
     /// A header's name, and a substring that its value must contain.
     header: Option<(Vec<u8>, Vec<u8>)>,
+    /// If it is set, the conditions apply to the decoded record.
+    pub(super) decoder: Option<Decoder>,
 }
 
 impl Filter {
@@ -31,11 +35,31 @@ impl Filter {
             value: bytes("value"),
             text: bytes("text"),
             header,
+            decoder: None,
         }
     }
 
+    /// Returns the document of a record that matches.
+    pub(super) async fn select<'a>(
+        &mut self,
+        record: &'a Record,
+    ) -> Result<Option<RecordDocument<'a>>, ClientError> {
+        let Some(decoder) = &mut self.decoder else {
+            return Ok(self.takes(record).then(|| RecordDocument::new(record)));
+        };
+        // A search must not miss records for lack of their schema.
+        let is_search = [&self.key, &self.key_equals, &self.value, &self.text]
+            .iter()
+            .any(|it| it.as_ref().is_some_and(|it| !it.is_empty()));
+        let decoded =
+            if is_search { decoder.decode(record).await? } else { decoder.decode_if_possible(record).await };
+        Ok(self
+            .takes(&decoded.apply_to(record))
+            .then(|| RecordDocument::new(record).with_decoded(Some(decoded))))
+    }
+
     /// Returns whether a record matches all conditions.
-    pub(super) fn takes(&self, record: &Record) -> bool {
+    fn takes(&self, record: &Record) -> bool {
         let holds = |field: Option<&[u8]>, wanted: &Option<Vec<u8>>| {
             wanted.as_ref().is_none_or(|wanted| field.is_some_and(|field| contains(field, wanted)))
         };

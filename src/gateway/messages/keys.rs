@@ -12,6 +12,7 @@ use ringmain_client::{Expect, Offset, ProduceRecord};
 use ringmain_wire::native::keys::KeyFeatures;
 
 use super::produce::{BODY_BYTES_MAX, IDEMPOTENCY_KEY, RecordPositionDocument};
+use super::read::{DECODE, decoder};
 use crate::App;
 use crate::callers::RequestCaller;
 use crate::problem::Problem;
@@ -27,13 +28,16 @@ pub(crate) async fn read(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (topic, key) = parse_uri(&uri)?;
+    let ((topic, key), query) = (parse_uri(&uri)?, Query::parse(&uri, &[DECODE])?);
     let record = caller.broker.client().await?.get(&topic, key).await?;
     let record = record.ok_or_else(|| {
         Problem::new(StatusCode::NOT_FOUND, "key_not_found", format!("topic {topic:?} has no such key"))
     })?;
     let body = match headers.get(ACCEPT).is_some_and(|accepted| accepted == RAW) {
         true => ([(CONTENT_TYPE, RAW)], record.value.unwrap_or_default()).into_response(),
+        false if let Some(mut decoder) = decoder(&caller, &query).await? => {
+            json(&RecordDocument::new(&record).with_decoded(Some(decoder.decode_if_possible(&record).await)))
+        }
         false => json(&RecordDocument::new(&record)),
     };
     Ok(([(ETAG, entity_tag(record.offset))], [(CACHE_CONTROL, "no-store")], body).into_response())
@@ -44,6 +48,7 @@ pub(crate) async fn write(
     RequestCaller(caller): RequestCaller,
     request: Request,
 ) -> Result<Response, Problem> {
+    Query::parse(request.uri(), &[])?;
     let ((topic, key), expect) = (parse_uri(request.uri())?, parse_condition(request.headers())?);
     if expect.is_none() && request.headers().contains_key(IDEMPOTENCY_KEY) {
         return Err(Problem::invalid(
@@ -69,7 +74,6 @@ pub(crate) async fn write(
 
 /// Returns the topic and the key, which need not be UTF-8.
 fn parse_uri(uri: &Uri) -> Result<(String, Vec<u8>), Problem> {
-    Query::parse(uri, &[])?;
     let mut segments = uri.path().rsplit('/').map(percent_decode_str);
     let (key, topic) = segments.next().zip(segments.nth(1)).ok_or_else(Problem::bug)?;
     Ok((topic.decode_utf8_lossy().into_owned(), key.collect()))

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use ringmain_admin::documents::{RecordDocument, Schema, responses};
+use ringmain_admin::schemas::Decoder;
 use ringmain_client::Start;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -37,6 +38,12 @@ const BYTES_MAX: usize = 8 * 1024 * 1024;
 const WAIT_MS_MAX: u64 = 30_000;
 /// Maximum time spent scanning existing records.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) const DECODE: Parameter = Parameter {
+    name: "decode",
+    what: "Also return keys and values as JSON, by their schemas. Filters then apply to that.",
+    schema: bool::schema,
+};
 
 /// The query parameters for reading and streaming.
 pub(crate) const READ: &[Parameter] = &[
@@ -77,6 +84,7 @@ pub(crate) const READ: &[Parameter] = &[
         what: "How long to wait for a record where there is none; up to 30000.",
         schema: || json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MS_MAX }),
     },
+    DECODE,
     Parameter { name: "key", what: "Only records whose key contains this.", schema: String::schema },
     Parameter { name: "key_equals", what: "Only records with exactly this key.", schema: String::schema },
     Parameter {
@@ -205,7 +213,8 @@ async fn respond(
         Some(committed) => selection.of_group(committed),
         None => selection,
     };
-    let (filter, limits) = (Filter::of(query), Limits::of(query)?);
+    let (mut filter, limits) = (Filter::of(query), Limits::of(query)?);
+    filter.decoder = decoder(&caller, query).await?;
     if watching {
         let resume_after =
             headers.get("last-event-id").and_then(|id| Selection::resume_after(id.to_str().ok()?));
@@ -232,7 +241,7 @@ async fn respond(
         positions
     } else {
         let mut scan = Scan::begin(client, &topic, positions).await?;
-        messages = collect_records(&app, &mut scan, &filter, &mut left, &mut reservation).await?;
+        messages = collect_records(&app, &mut scan, &mut filter, &mut left, &mut reservation).await?;
         scan.positions().clone()
     };
     let next = next.iter().map(|(partition, reading)| PositionDocument {
@@ -244,12 +253,21 @@ async fn respond(
     Ok(json_response(&MessagesDocument { messages, next: next.collect(), scanned }))
 }
 
+/// Returns a decoder if the query asks for one.
+pub(super) async fn decoder(caller: &Caller, query: &Query) -> Result<Option<Decoder>, Problem> {
+    Ok(if query.boolean(DECODE.name)? {
+        Some(Decoder::new(caller.registry[1].client().await?.clone()))
+    } else {
+        None
+    })
+}
+
 /// Collects records until the limit, the end or the deadline is reached. Returns their text, because a record would keep its whole fetch in
 /// memory.
 async fn collect_records(
     app: &App,
     scan: &mut Scan,
-    filter: &Filter,
+    filter: &mut Filter,
     limits: &mut Limits,
     reservation: &mut Reservation,
 ) -> Result<Vec<Box<RawValue>>, Problem> {
@@ -265,8 +283,8 @@ async fn collect_records(
         let Ok(fetched) = fetched else { return Ok(taken) };
         let mut fetched = fetched?.into_iter();
         while let Some(record) = fetched.next() {
-            if filter.takes(&record) {
-                let text = to_raw_value(&RecordDocument::new(&record)).expect("documents have text for keys");
+            if let Some(document) = filter.select(&record).await? {
+                let text = to_raw_value(&document).expect("documents have text for keys");
                 bytes += text.get().len() + 1;
                 if taken.is_empty() {
                     reservation.extend(bytes)?;
@@ -325,12 +343,12 @@ mod tests {
             let selection = Selection::of(&query, Start::Beginning).unwrap();
             let mut scan =
                 Scan::begin(client, TOPIC, selection.find(client, TOPIC).await.unwrap()).await.unwrap();
-            let (filter, mut limits) = (Filter::of(&query), Limits::of(&query).unwrap());
+            let (mut filter, mut limits) = (Filter::of(&query), Limits::of(&query).unwrap());
             let mut reservation = stand.app.response_budget.reserve();
             // On a slow host, one call ends at `SCAN_TIMEOUT` with only some of the records.
             while found.len() < FOUND {
                 let more =
-                    collect_records(&stand.app, &mut scan, &filter, &mut limits, &mut reservation).await;
+                    collect_records(&stand.app, &mut scan, &mut filter, &mut limits, &mut reservation).await;
                 let before = found.len();
                 found.extend(more.unwrap());
                 assert!(found.len() > before);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use ringmain_admin::documents::RecordDocument;
 use ringmain_client::{Client, PartitionIndex, Record, Topic};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -85,7 +84,7 @@ async fn send(
     followed: StreamedTopic,
     mut reader: Option<Reader>,
     mut scan: Scan,
-    filter: Filter,
+    mut filter: Filter,
 ) {
     // Send this immediately, so that the client knows it is connected.
     let mut is_connected = events.send_position(&event_id(&scan, None)).await;
@@ -100,7 +99,7 @@ async fn send(
         };
         match fetched {
             Ok(Ok(records)) => {
-                match send_matching(&mut events, &mut scan, records, &filter, &mut last_sent).await {
+                match send_matching(&mut events, &mut scan, records, &mut filter, &mut last_sent).await {
                     SendOutcome::All => {}
                     SendOutcome::Stalled => {
                         let Some(again) = wait(&mut events, &followed, scan).await else { return };
@@ -133,11 +132,18 @@ async fn send_matching(
     events: &mut Events,
     scan: &mut Scan,
     records: Vec<Record>,
-    filter: &Filter,
+    filter: &mut Filter,
     last_sent: &mut Instant,
 ) -> SendOutcome {
-    for record in records.iter().filter(|record| filter.takes(record)) {
-        let text = serde_json::to_string(&RecordDocument::new(record)).expect("documents have text for keys");
+    for record in &records {
+        let text = match filter.select(record).await {
+            Ok(Some(document)) => serde_json::to_string(&document).expect("documents have text for keys"),
+            Ok(None) => continue,
+            Err(error) => {
+                events.fail(&error.into()).await;
+                return SendOutcome::Disconnected;
+            }
+        };
         let id = event_id(scan, Some(record));
         match timeout(STALL_TIMEOUT, events.send(Some(&id), text)).await {
             Ok(true) => *last_sent = traffic::now(),

@@ -36,6 +36,12 @@ pub(super) fn write(exposition: &mut Exposition, traffic: &Traffic, topics: &[To
             exposition.sample(&name, labels, value(bytes));
         }
     }
+    let (name, mut invalid) = ("ringmain_topic_invalid_records_total", BTreeMap::<_, u64>::new());
+    traffic.invalid_records.iter().for_each(|(id, count)| *invalid.entry(id).or_default() += count);
+    exposition.family(name, Kind::Counter, "Records that have failed schema validation, also on trial.");
+    for (topic, count) in topics.iter().filter_map(|topic| Some((topic, *invalid.get(&topic.id)?))) {
+        exposition.sample(name, &label("topic", &topic.name), count);
+    }
     let help = "Produce requests of which at least one batch was not acknowledged.";
     exposition.single("ringmain_produce_requests_failed_total", Kind::Counter, help, traffic.failed_produces);
 

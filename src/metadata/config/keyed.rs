@@ -12,8 +12,6 @@ pub const APPEND_CONDITIONS: &str = "append.conditions";
 pub const KEY_INDEX: &str = "key.index";
 /// The key of the setting that names the topic to which records are delivered when they are due.
 pub const SCHEDULE_TARGET: &str = "schedule.target";
-/// All of them. Kafka has none.
-pub const KEYS: [&str; 3] = [APPEND_CONDITIONS, KEY_INDEX, SCHEDULE_TARGET];
 
 /// The defaults of a schedule topic. A new leader reads whatever compaction has left, so that starts sooner and keeps less.
 const SCHEDULE_DEFAULTS: [(&str, &str); 4] = [
@@ -57,9 +55,14 @@ impl KeySettings {
     }
 }
 
-/// Returns whether any of [`KEYS`] is among these settings.
+/// Returns whether a setting has records checked: one of these, or one for [schemas](super::validation). Kafka and release 0.3.0 have none.
+pub fn is_record_check(key: &str) -> bool {
+    [APPEND_CONDITIONS, KEY_INDEX, SCHEDULE_TARGET].contains(&key) || super::validation::KEYS.contains(&key)
+}
+
+/// Returns whether any [such setting](is_record_check) is among these.
 pub fn are_in(configs: &[ConfigEntry]) -> bool {
-    configs.iter().any(|entry| KEYS.contains(&&*entry.key))
+    configs.iter().any(|entry| is_record_check(&entry.key))
 }
 
 /// Returns the target of a schedule topic.
@@ -83,6 +86,10 @@ pub(super) fn check(settings: &SettingsInForce) -> Result<(), String> {
     let KeySettings { has_index, has_schedules, .. } = settings.keys;
     if has_schedules && !(has_index && settings.cleanup == Cleanup::Compact) {
         Err(format!("{SCHEDULE_TARGET} implies {CLEANUP_POLICY}=compact and {KEY_INDEX}=true; unset those"))
+    } else if settings.accepts_dead_letters && (has_index || settings.keys.conditions == Conditions::Required)
+    {
+        Err("a dead-letter topic can neither have a key index nor require conditions; use another topic"
+            .to_owned())
     } else if has_index && settings.tier.is_enabled {
         Err(format!(
             "each new leader reads all of a topic with {KEY_INDEX} or {SCHEDULE_TARGET}, so it cannot be tiered; unset remote.storage.enable"

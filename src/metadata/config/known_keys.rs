@@ -6,6 +6,7 @@ use ringmain_wire::batch::Codec;
 use ringmain_wire::batch::TimestampType;
 
 use super::keyed::{APPEND_CONDITIONS, Conditions, KEY_INDEX, SCHEDULE_TARGET};
+use super::validation::{self, Strategy};
 use super::{
     CLEANUP_POLICY, Cleanup, DIRTY_RATIO, IN_SYNC_MIN, INTERNAL_SEGMENT_BYTES, LAG_MAX, LAG_MIN,
     MAX_MESSAGE_BYTES_LIMIT, SEGMENT_BYTES_MIN, SettingsInForce,
@@ -38,6 +39,32 @@ const CODECS: &[(&str, Option<Codec>)] = &[
 const CONDITIONS: &[(&str, Conditions)] =
     &[("off", Conditions::Off), ("optional", Conditions::Optional), ("required", Conditions::Required)];
 
+const STRATEGIES: &[(&str, Strategy)] = &[
+    ("TopicNameStrategy", Strategy::Topic),
+    ("RecordNameStrategy", Strategy::Record),
+    ("TopicRecordNameStrategy", Strategy::TopicAndRecord),
+];
+
+/// Returns a setting that validates keys or values. Of its two names, either switches it on.
+const fn validation<const PART: usize>(key: &'static str) -> Setting {
+    Setting {
+        key,
+        read: |settings, value| flag(value).map(|is_on| settings.validation.checks_ids[PART] |= is_on),
+        show: |settings| settings.validation.checks_ids[PART].to_string(),
+    }
+}
+
+const fn strategy<const PART: usize>(key: &'static str) -> Setting {
+    Setting {
+        key,
+        read: |settings, value| {
+            let class = value.trim_start_matches("io.confluent.kafka.serializers.subject.");
+            put(&mut settings.validation.strategies[PART], one_of(class, STRATEGIES))
+        },
+        show: |settings| STRATEGIES[settings.validation.strategies[PART] as usize].0.to_owned(),
+    }
+}
+
 /// The settings that have an effect.
 pub(super) const SETTINGS: &[Setting] = &[
     Setting { key: super::ACL_INHERIT_FROM, read: |_, value| topic_names(value), show: |_| String::new() },
@@ -69,6 +96,10 @@ pub(super) const SETTINGS: &[Setting] = &[
             named.map_or("producer", |(name, _)| name).to_owned()
         },
     },
+    validation::<0>(validation::KEY),
+    strategy::<0>(validation::KEY_STRATEGY),
+    validation::<1>(validation::VALUE),
+    strategy::<1>(validation::VALUE_STRATEGY),
     Setting {
         key: "delete.retention.ms",
         read: |settings, value| put(&mut settings.compaction.delete_retention_ms, number(value, 0, LONG_MAX)),
@@ -169,6 +200,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         read: |settings, value| put(&mut settings.is_read_only, flag(value)),
         show: |settings| settings.is_read_only.to_string(),
     },
+    validation::<0>(validation::KEY_ALIAS),
+    validation::<1>(validation::VALUE_ALIAS),
     Setting { key: super::COPY_LAG_BYTES, read: |_, value| long(value, -1), show: |_| String::new() },
     Setting { key: super::COPY_LAG_MS, read: |_, value| long(value, -1), show: |_| String::new() },
     Setting {
@@ -209,6 +242,16 @@ pub(super) const SETTINGS: &[Setting] = &[
                 .ok_or_else(|| Expected("the name of a topic that is not internal".to_owned()))
         },
         show: |_| String::new(),
+    },
+    Setting {
+        key: validation::PAYLOAD,
+        read: |settings, value| put(&mut settings.validation.checks_payloads, flag(value)),
+        show: |settings| settings.validation.checks_payloads.to_string(),
+    },
+    Setting {
+        key: validation::TRIAL,
+        read: |settings, value| put(&mut settings.validation.is_trial, flag(value)),
+        show: |settings| settings.validation.is_trial.to_string(),
     },
     Setting {
         key: "segment.bytes",

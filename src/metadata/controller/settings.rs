@@ -30,6 +30,17 @@ pub(super) fn alter(
     let configs = altered(topic, request)?;
     check_queues_level(&topic.name, &request.set, level)?;
     check_tier_settings(catalog, Some(topic.id), &configs)?;
+    let settings = SettingsInForce::of(&configs);
+    let is_no_target =
+        |settings| crate::schedules::check_target(&SettingsInForce::default(), &settings).is_err();
+    if is_no_target(settings)
+        && !is_no_target(topic.settings_in_force())
+        && catalog.topics().any(|it| keyed::target(&it.configs) == Some(&topic.name))
+    {
+        let message =
+            "a topic that schedules are delivered to can neither require conditions nor have a target itself";
+        return Err(refuse_config(message.to_owned()));
+    }
     if keyed::target(&configs) != keyed::target(&topic.configs) {
         check_schedule_target(catalog, &topic.name, &configs)?;
     }
@@ -219,7 +230,7 @@ pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<V
         )));
     }
     if level < Level::KEYS
-        && let Some(entry) = configs.iter().find(|entry| keyed::KEYS.contains(&&*entry.key))
+        && let Some(entry) = configs.iter().find(|entry| keyed::is_record_check(&entry.key))
     {
         return Err(refuse_config(format!(
             "{} can be set once every node of the cluster runs this release",

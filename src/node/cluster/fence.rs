@@ -44,7 +44,7 @@ impl Authorizer<'_> {
     }
 
     /// Whether a client is refused all records, because their topic may be deleted or the client may have lost its rights.
-    pub(crate) fn withholds_records(self, from: &Requester) -> bool {
+    pub fn withholds_records(self, from: &Requester) -> bool {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
             return false;
         };

@@ -384,10 +384,13 @@ impl ShardHost {
             times: TimestampLimits::of(&topic.settings(), now.wall),
         };
         let is_keyed = topic.settings_in_force().keys.is_used();
-        let scan = is_keyed.then(|| self.data.keys.scan.begin(keys::rules_of(&self.state, topic, partition)));
         let checked = check_produced(batch, limits).map_err(refuse_batch);
         let checked = checked.and_then(|header| {
-            Ok((header, self.data.record_validator.evaluate(now.mono, batch, &rules, scan)?))
+            let newest = match is_keyed || topic.settings_in_force().validation.is_used() {
+                true => self.data.evaluate_further(now, (&self.state, topic, partition), batch, &rules),
+                false => self.data.record_validator.evaluate(now.mono, batch, &rules, None),
+            };
+            Ok((header, newest?))
         });
         let (mut header, newest) = match checked {
             Ok(checked) => checked,

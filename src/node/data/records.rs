@@ -2,14 +2,18 @@
 
 use ringmain_hot::keys::Sample;
 use ringmain_keys::{Invalid, Scan};
+use ringmain_metadata::catalog::Topic;
+use ringmain_schemas::validation::{Check, LOADING, Subscription, Validator, Violation};
 use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, Now};
 use ringmain_traces::SampleCollector;
-use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordCheck, RecordFacts};
-use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES, Record, RecordCheck, RecordFacts};
+use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use super::{PartError, RefusedRecord};
+use crate::host::components::{DataPath, ShardState};
+use crate::keys::rules_of;
 use ringmain_metadata::timestamps::{TimestampLimits, WrongTime};
 
 /// Maximum number of rejected records listed individually; more are only counted. Keeps the error no larger than a small batch.
@@ -32,11 +36,19 @@ pub(super) struct RecordRules {
     pub(super) times: Option<TimestampLimits>,
 }
 
+/// The checks that only some topics have.
+pub(super) struct FurtherChecks<'a> {
+    keys: Option<&'a mut Scan>,
+    schemas: Option<Check<'a>>,
+}
+
 /// Validates the records of one batch at a time.
 #[derive(Debug, Default)]
 pub(crate) struct RecordValidator {
     check: RecordCheck,
     sample: Sample,
+    /// Set if the node has the service of the schema registry.
+    pub(crate) schemas: Option<Box<Validator>>,
     /// When the last batch arrived, and how much of [`SPARE_BYTES`] the batches of that instant have left.
     spare: Option<(Mono, usize)>,
     /// Selects the records whose traces are recorded.
@@ -53,6 +65,7 @@ enum Fault {
     Key,
     Time(WrongTime),
     Keyed(Invalid),
+    Schema(Violation),
 }
 
 /// The readable but rejected records of a batch.
@@ -86,7 +99,7 @@ impl RecordValidator {
         now: Mono,
         batch: &[u8],
         rules: &RecordRules,
-        mut scan: Option<&mut Scan>,
+        mut further: Option<&mut FurtherChecks<'_>>,
     ) -> Result<TimestampMs, PartError> {
         let spare_bytes = self.spare.filter(|(since, _)| *since == now).map_or(SPARE_BYTES, |(_, left)| left);
         let usual_bytes = batch.len().saturating_mul(TYPICAL_COMPRESSION_RATIO);
@@ -98,8 +111,8 @@ impl RecordValidator {
             self.trace_sampler.look(record.position, &whole.headers);
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.position, fault);
-            } else if let Some(Err(invalid)) = scan.as_mut().map(|scan| scan.add(record.position, whole)) {
-                refused.add(record.position, Fault::Keyed(invalid));
+            } else if let Some(Err(fault)) = further.as_mut().map(|it| it.add(record.position, whole)) {
+                refused.add(record.position, fault);
             }
         });
         let is_too_large = matches!(newest, Err(BatchError::Decompressed { .. }));
@@ -111,6 +124,50 @@ impl RecordValidator {
             Err(_) if is_too_large && spare_bytes < SPARE_BYTES => Err(Reason::OverBudget.into()),
             Err(error) => Err(refuse_batch(error)),
         }
+    }
+}
+
+impl DataPath {
+    /// Lets topics validate their records against the schema registry.
+    pub fn subscribe_to_schemas(&mut self, subscription: Subscription) {
+        self.record_validator.schemas = Some(Box::new(Validator::new(subscription)));
+    }
+
+    /// Like [`RecordValidator::evaluate`], for a topic with conditions, a key index or schemas.
+    #[inline(never)]
+    pub(super) fn evaluate_further(
+        &mut self,
+        now: Now,
+        (state, topic, id): (&ShardState, &Topic, PartitionId),
+        batch: &[u8],
+        rules: &RecordRules,
+    ) -> Result<TimestampMs, PartError> {
+        let mut schemas = self.record_validator.schemas.take();
+        // The leader validates a batch that is forwarded to it.
+        let mut validator = schemas.as_mut().filter(|_| state.remote_leader(id) == Ok(None));
+        let mut checks = FurtherChecks {
+            keys: topic
+                .settings_in_force()
+                .keys
+                .is_used()
+                .then(|| self.keys.scan.begin(rules_of(state, topic, id))),
+            schemas: validator.as_mut().and_then(|it| it.begin(&state.catalog, topic)),
+        };
+        let result = self.record_validator.evaluate(now.mono, batch, rules, Some(&mut checks));
+        let findings = checks.schemas.map(|check| check.findings);
+        let is_certain = validator
+            .zip(findings)
+            .is_none_or(|(it, findings)| it.finish(now.wall, &state.catalog, id, findings));
+        self.record_validator.schemas = schemas;
+        if is_certain { result } else { Err(PartError::because(Reason::OverBudget, LOADING.to_owned())) }
+    }
+}
+
+impl FurtherChecks<'_> {
+    #[inline(never)]
+    fn add(&mut self, position: u32, record: &Record<'_>) -> Result<(), Fault> {
+        self.keys.as_mut().map_or(Ok(()), |scan| scan.add(position, record)).map_err(Fault::Keyed)?;
+        self.schemas.as_mut().map_or(Ok(()), |check| check.add(record)).map_err(Fault::Schema)
     }
 }
 
@@ -136,6 +193,7 @@ impl Fault {
             }
             Self::Key => BatchError::KeyMissing { record }.to_string(),
             Self::Keyed(invalid) => format!("record {record} of the batch {invalid}"),
+            Self::Schema(violation) => format!("record {record} of the batch {violation}"),
             Self::Time(time) => time.to_string(),
         }
     }

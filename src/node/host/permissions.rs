@@ -6,11 +6,12 @@ use core::fmt::Display;
 use std::sync::Arc;
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
-use ringmain_access::internal_topics::GrantedBy;
+use ringmain_access::internal_topics::{GrantedBy, SCHEMAS_TOPIC};
 use ringmain_access::login::Demand;
 use ringmain_access::permissions::{ANY, Acl, Action, Caller, Force, Kind, Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config::{ACL_INHERIT_FROM, keyed};
+use ringmain_service::port::TopicFilter;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::native::errors::NOT_PERMITTED;
 
@@ -55,6 +56,14 @@ impl<'a> AclEvaluator<'a> {
     /// Whether a resource is visible to the client. Omitting it from a list does not count as a denial.
     pub fn shows(self, from: &Requester, resource: Resource<'_>) -> bool {
         self.grants(from, Operation::Describe, resource)
+    }
+
+    /// Returns [`Self::shows`] for topics, in a form for another thread. `None` if the client sees all.
+    pub fn topic_filter(self, from: &Requester) -> Option<TopicFilter> {
+        let (demand, from) = (self.demand, self.restricts(from).then(|| from.clone())?);
+        Some(TopicFilter(Box::new(move |catalog, name| {
+            AclEvaluator::new(catalog, demand).shows(&from, Resource::topic(name))
+        })))
     }
 
     /// Whether a deny ACL hides a resource from the client, and so its copies too.
@@ -138,8 +147,8 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Returns an original of a topic that forbids the operation on its copy, and the deny ACL if there is one. Reading must be allowed on
-    /// every original. Describing, which producers need too, must only not be denied. The target of a schedule topic must allow
-    /// writing, and not deny reading.
+    /// every original. Describing, which producers need too, must only not be denied. For writing, the target of a schedule topic counts
+    /// as its original.
     fn denied_original(
         self,
         caller: Caller<'_>,
@@ -147,15 +156,12 @@ impl<'a> AclEvaluator<'a> {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<(Resource<'a>, Option<&'a Acl>)> {
-        if resource.kind == Kind::Topic
-            && matches!(operation, Operation::Read | Operation::Write)
-            && let Some(topic) =
-                self.catalog.by_name(resource.name).filter(|it| it.settings_in_force().keys.has_schedules)
-            && let Some(target) = keyed::target(&topic.configs).map(Resource::topic)
-            && let (false, by) = self.evaluate(caller, roles, operation, target)
-            && (operation == Operation::Write || by.is_some())
-        {
-            return Some((target, by));
+        if resource.kind == Kind::Topic && operation == Operation::Write {
+            let topic =
+                self.catalog.by_name(resource.name).filter(|it| it.settings_in_force().keys.has_schedules)?;
+            let target = Resource::topic(keyed::target(&topic.configs)?);
+            let (is_allowed, by) = self.evaluate(caller, roles, operation, target);
+            return (!is_allowed).then_some((target, by));
         }
         if resource.kind != Kind::Topic
             || !matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
@@ -182,15 +188,13 @@ impl<'a> AclEvaluator<'a> {
 
     /// Returns the error message for a denied operation. It does not name an original, which the client may not be allowed to see.
     pub fn explain(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
-        let Some(original) = self.blocking_original(from, operation, resource) else {
+        if self.blocking_original(from, operation, resource).is_none() {
             return message(from, operation, resource);
-        };
+        }
         let action = Action::new(from.user.as_deref(), operation, resource);
-        if self.catalog.by_name(resource.name).and_then(|it| keyed::target(&it.configs))
-            == Some(original.name)
-        {
+        if operation == Operation::Write {
             return format!(
-                "{NOT_PERMITTED}{action}; this also needs that right on its {}",
+                "{NOT_PERMITTED}{action}; this also needs `write` on its {}",
                 keyed::SCHEDULE_TARGET
             );
         }
@@ -218,11 +222,11 @@ impl<'a> AclEvaluator<'a> {
     }
 }
 
-/// Whether the node performs this operation on its own behalf: it reads everything for its metrics, and records which HTTP requests it has
-/// executed.
+/// Whether the node performs this operation on its own behalf: it reads everything for its metrics, records which HTTP requests it has
+/// executed, and stores schemas.
 fn is_for_node(operation: Operation, resource: Resource<'_>) -> bool {
     matches!(operation, Operation::Describe | Operation::Read | Operation::IdempotentWrite)
-        || resource == Resource::topic(KEYS_TOPIC)
+        || [KEYS_TOPIC, SCHEMAS_TOPIC].map(Resource::topic).contains(&resource)
 }
 
 fn caller(from: &Requester) -> Caller<'_> {

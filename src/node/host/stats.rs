@@ -193,8 +193,16 @@ impl ShardHost {
             ShardQuery::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
             ShardQuery::Status { .. } => ShardReport::Status(Some(Box::new(shard_status::local(self)))),
             ShardQuery::Traffic { this_node_only } => {
-                let traffic =
+                let mut traffic =
                     self.clients.turns.traffic.report(self.state.identity.node, &self.stages, this_node_only);
+                traffic.invalid_records.extend(
+                    self.data
+                        .record_validator
+                        .schemas
+                        .iter()
+                        .filter(|_| this_node_only)
+                        .flat_map(|it| it.counts()),
+                );
                 ShardReport::Traffic(Box::new(traffic))
             }
             ShardQuery::Sizes => ShardReport::Sizes(self.state.sizes()),
@@ -297,7 +305,7 @@ impl ShardHost {
                 "partitions_held_by_clock",
                 self.state.store.held_back().map_or(0, |held_back| held_back.partitions as u64),
             ),
-            ("segments_unserved", self.state.store.segments_unserved() as u64),
+            ("segments_unserved", self.state.store.unserved_segments().count() as u64),
             ("segments_corrupt", self.state.store.segments_corrupt() as u64),
             ("inspections_held_up", u64::from(self.state.store.is_upkeep_stalled())),
             ("partitions_without_leader", self.state.leaderless()),

@@ -85,7 +85,7 @@ impl Slots {
     /// Has an index follow its log. Returns whether that was much work.
     fn poll_index(&mut self, state: &ShardState, id: PartitionId) -> bool {
         let now = self.now.mono;
-        let Some((slot, log)) = self.open(state, id).filter(|(_, log)| !log.is_damaged()) else {
+        let Some((slot, log)) = self.open(state, id).filter(|(slot, _)| !slot.is_damaged()) else {
             return false;
         };
         slot.index.advance(log);

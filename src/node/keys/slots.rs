@@ -118,7 +118,9 @@ impl Slots {
             self.close(id);
             return None;
         };
-        let term = (log.leader_epoch(), log.truncations(), log.is_damaged());
+        let gaps = state.catalog.restores().gaps.get(&id);
+        let is_damaged = log.is_damaged() || gaps.into_iter().flatten().any(|gap| !gap.is_acknowledged);
+        let term = (log.leader_epoch(), log.truncations(), is_damaged);
         if !self.slots.get(&id).is_some_and(|slot| slot.term == term && slot.index.is_valid(&rules)) {
             self.close(id);
             self.last_number += 1;
@@ -130,7 +132,7 @@ impl Slots {
                 is_reading: false,
                 next_read_at: Mono(0),
                 has_loaded: log.log_start() == log.end(),
-                load_error: log.is_damaged().then(|| format!("{} is damaged, so its keys may lack their latest records; see `ringmain cluster health`", state.catalog.name_of(id))),
+                load_error: is_damaged.then(|| format!("{} is damaged or has gaps, so its keys may lack their latest records; see `ringmain cluster health`", state.catalog.name_of(id))),
                 delivery_error: None,
                 is_paused: false,
                 has_warned: false,
@@ -245,6 +247,10 @@ impl Slots {
 }
 
 impl Slot {
+    pub(super) const fn is_damaged(&self) -> bool {
+        self.term.2
+    }
+
     pub(super) fn status(&self, now: TimestampMs) -> KeyStatus {
         let is_loading = !self.has_loaded || self.load_error.is_some();
         let late_ms = if is_loading || self.is_paused { 0 } else { self.scheduler.late_ms(now) };

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_access::login::Demand;
-use ringmain_metadata::config::keyed;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_queues::{Effect, Environment, Event, Handle, Key, LogState, ReadResult};
@@ -87,8 +86,6 @@ impl Environment for Partitions<'_> {
             refuse("needs the setting errors.deadletterqueue.group.enable=true")
         } else if topic.id == source.topic {
             refuse("is read by the group itself; name another one")
-        } else if settings.keys.has_index || settings.keys.conditions == keyed::Conditions::Required {
-            refuse("has a key index or requires conditions; name another one")
         } else if !settings.is_encrypted
             && catalog.topic_of(source).is_some_and(|source| source.settings_in_force().is_encrypted)
         {

@@ -153,7 +153,7 @@ impl LongList for ResponseBuilder {
                 error_code: KafkaError::None,
                 name: Some(Cow::Borrowed(&topic.name)),
                 topic_id: if is_recent { topic.id } else { NO_TOPIC },
-                is_internal: topic.is_internal(),
+                is_internal: topic.is_listed_as_internal(),
                 partitions: described
                     .map(|id| described_partition(&host.state, topic, id, &self.brokers))
                     .collect(),

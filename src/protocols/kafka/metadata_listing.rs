@@ -164,7 +164,7 @@ impl PartialResponse {
         MetadataResponseTopic {
             name: Some(Cow::Borrowed(&topic.name)),
             topic_id: topic.id,
-            is_internal: topic.is_internal(),
+            is_internal: topic.is_listed_as_internal(),
             partitions,
             topic_authorized_operations: self.operations(authorizer, &topic.name),
             ..Default::default()

@@ -59,7 +59,7 @@ impl IncrementalResponse for TopicListBuilder {
                 let topics = core::mem::take(&mut self.topics);
                 return Some(vec![Segment::made(self.context.encode(&ListTopicsResponse { topics }))]);
             };
-            let is_wanted = self.internal || !topic.is_internal();
+            let is_wanted = self.internal || !topic.is_listed_as_internal();
             if is_wanted && host.authorizer().evaluator().shows(&self.from, Resource::topic(&topic.name)) {
                 self.topics.push(TopicSummary {
                     name: topic.name.clone(),

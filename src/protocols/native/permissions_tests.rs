@@ -35,6 +35,7 @@ use ringmain_wire::native::queues::{
     QueueAction, QueueFailRequest, QueueFetchRequest, QueueGroupRequest, QueueGroupResponse, QueueHeartbeat,
 };
 use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_wire::native::schemas::{RegistryRequest, RegistryResponse};
 use ringmain_wire::native::settings::SettingOverride;
 use ringmain_wire::native::status::ClusterStatusRequest;
 use ringmain_wire::native::storage::StorageRequest;
@@ -104,6 +105,7 @@ fn is_refused(node: &mut TestNode, request: &[u8]) -> bool {
         Api::ListOffsets => body::<ListOffsetsResponse>(&response).parts[0].error,
         Api::Metadata => body::<MetadataResponse>(&response).topics[0].error,
         Api::Leaders => body::<LeadersResponse>(&response).topics[0].error,
+        Api::SchemaRegistry => return body::<RegistryResponse>(&response).status == 403,
         _ => 0,
     };
     part == ErrorCode::Unsupported.number()
@@ -127,13 +129,13 @@ fn about_topics() -> Vec<Case> {
     let name = || "orders".to_owned();
     let partition = PartitionIndex(0);
     let batch = batch();
-    let length = u32::try_from(batch.len()).unwrap();
-    let part = ProducePart { topic: TOPIC, partition, length };
+    let part = ProducePart { topic: TOPIC, partition, length: batch.len() as u32 };
     let produce = ProduceRequest { acks: 1, timeout_ms: 1_000, parts: vec![part] };
     let part = FetchPart { topic: TOPIC, partition, offset: Offset(0), bytes_max: 1, ..FetchPart::default() };
     let fetch = FetchRequest { parts: vec![part], ..FetchRequest::default() };
     let part = ListOffsetsPart { topic: TOPIC, partition, timestamp: TIMESTAMP_END };
     let offsets = ListOffsetsRequest { parts: vec![part] };
+    let schema = RegistryRequest { method: "GET".into(), target: "/mode/orders-key".into(), body: vec![] };
     let lookup = LookupRequest { partition: PartitionId::new(TOPIC, partition), key: Vec::new() };
     let metadata = MetadataRequest { topics: Some(vec![name()]) };
     let describe = DescribeTopicRequest { name: name() };
@@ -192,6 +194,7 @@ fn about_topics() -> Vec<Case> {
             topic,
         ),
         (Api::ListOffsets, request(Api::ListOffsets, &offsets, &[]), Describe, topic),
+        (Api::SchemaRegistry, request(Api::SchemaRegistry, &schema, &[]), Describe, topic),
         (Api::LookupKey, request(Api::LookupKey, &lookup, &[]), Read, topic),
         (Api::KeyFeatures, request(Api::KeyFeatures, &lookup.partition, &[]), Describe, topic),
         (Api::KeyStatus, request(Api::KeyStatus, &lookup.partition, &[]), Describe, topic),

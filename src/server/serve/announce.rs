@@ -15,9 +15,15 @@ pub(super) fn announce(
     started: Instant,
 ) {
     let shards = options.shards;
-    let Addresses { node: id, native, rpc, kafka, kafka_tls, http } = addresses;
+    let Addresses { node: id, native, rpc, kafka, kafka_tls, http, schema_registry } = addresses;
     let DriverChoice { driver, reason } = driver;
-    let further = [("kafka", kafka), ("kafka_tls", kafka_tls), ("http", http), ("rpc", rpc)];
+    let further = [
+        ("kafka", kafka),
+        ("kafka_tls", kafka_tls),
+        ("http", http),
+        ("rpc", rpc),
+        ("schema_registry", schema_registry),
+    ];
     let elapsed_ms = now().duration_since(started).as_millis();
     let line = if options.json {
         let mut line = serde_json::json!({

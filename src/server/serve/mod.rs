@@ -9,6 +9,7 @@ mod embedded;
 mod encryption;
 mod error;
 mod filesystem;
+mod gateways;
 mod group_limits;
 mod host_memory;
 mod joining;
@@ -35,7 +36,7 @@ use self::announce::announce;
 use ringmain_access::connection_permits::ConnectionPermits;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::wrong_port::ClientPorts;
-use ringmain_gateway::{Gateway, GatewayOptions, Port};
+use ringmain_gateway::{Gateway, Port, node_broker};
 use ringmain_node::host::mail::QUEUE_ROOM;
 use ringmain_node::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT};
 use ringmain_oidc::Provider;
@@ -204,6 +205,8 @@ struct Node {
     /// The HTTP port, until the gateway takes it.
     http_port: Option<Port>,
     http: Option<Gateway>,
+    /// Serves the port of the schema registry.
+    registry: Option<Gateway>,
     /// Authenticates the gateway to the shards.
     impersonation: ImpersonationAuth,
     /// Reserved disk space, where reserving it helps.
@@ -329,9 +332,15 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
         .collect::<Result<_, _>>()
         .map_err(ServeError::Runtime)?;
     let settings = setup.tier.clone().unwrap_or_default();
-    let (services, service_ports) =
-        service_thread::ServiceThread::start(settings, &tier_memory.unwrap_or_default(), &doorbells)
-            .map_err(ServeError::Runtime)?;
+    let (registry, schemas) =
+        crate::registry::Service::new(node_broker(addresses.native, tls.as_deref(), &impersonation));
+    let (services, service_ports) = service_thread::ServiceThread::start(
+        settings,
+        &tier_memory.unwrap_or_default(),
+        &doorbells,
+        registry,
+    )
+    .map_err(ServeError::Runtime)?;
     let mut service_ports = service_ports.into_iter();
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in
@@ -397,6 +406,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
             certificate: tls.as_ref().map(|tls| tls.status()),
             reserves_disk_space: reserves.is_some(),
             hot_share: setup.hot_share,
+            schemas: schemas.clone(),
             key_index_memory: setup.key_index_memory,
             data_path: data_path.clone(),
             driver: driver.clone(),
@@ -422,6 +432,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
         shards,
         http_port,
         http: None,
+        registry: None,
         impersonation,
         reserves,
         disk,
@@ -453,44 +464,6 @@ impl Node {
             }
         }
         Ok(StartOutcome::Listening)
-    }
-
-    /// Starts the HTTP gateway, if configured, and returns the node's addresses.
-    fn open_http(&mut self, setup: &Setup) -> Result<Addresses, ServeError> {
-        if let Some((port, requested)) = self.http_port.take().zip(setup.http.as_ref()) {
-            let advertised = setup.kafka.iter().filter_map(|kafka| kafka.settings.advertised_host.clone());
-            let native = setup.cluster.iter().filter_map(|cluster| cluster.native_host.clone());
-            let options = GatewayOptions {
-                native: self.addresses.native,
-                data_dir: setup.options.data_dir.clone(),
-                names: requested.names.iter().cloned().chain(advertised).chain(native).collect(),
-                rate: requested.rate,
-                connections_max: descriptors::http_connections_max(),
-                ports: self.addresses.client_ports(),
-                tls: self.tls.clone(),
-                user_rules: logins::user_rules(setup, self.tls.as_deref()),
-                impersonation: self.impersonation.clone(),
-                bypasses_auth: setup.bypasses_auth,
-                provider: self.provider.clone(),
-            };
-            let (gateway, address) = Gateway::start(port, options)
-                .map_err(|error| ServeError::bind_for("--http", requested.address, error))?;
-            if address.port() != requested.address.port() && requested.address.port() != 0 {
-                warn!("port {} is taken: HTTP is served on {address}", requested.address.port());
-            }
-            self.http = Some(gateway);
-            self.addresses.http = Some(address);
-        }
-        Ok(self.addresses)
-    }
-
-    /// Waits until the HTTP gateway has stopped. Never completes if there is none.
-    async fn wait_for_http_exit(http: &mut Option<Gateway>) {
-        match http {
-            Some(gateway) => gateway.ended().await,
-            None => std::future::pending().await,
-        }
-        *http = None;
     }
 
     /// Runs until a shard fails or all shards have stopped on request.
@@ -533,6 +506,7 @@ impl Node {
                         }
                     }
                     info!("stopping: finishing the requests that were accepted");
+                    self.registry.iter().for_each(Gateway::close);
                     match &self.http {
                         // Finish the HTTP requests first, because the shards have to serve them.
                         Some(http) => http.close(),

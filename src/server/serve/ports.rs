@@ -28,6 +28,8 @@ pub(super) struct Addresses {
     pub(super) rpc: Option<SocketAddr>,
     /// The HTTP address, or `None` until HTTP is served.
     pub(super) http: Option<SocketAddr>,
+    /// The schema registry's address, once that is served.
+    pub(super) schema_registry: Option<SocketAddr>,
     /// The address for Kafka clients.
     pub(super) kafka: Option<SocketAddr>,
     /// The address for Kafka clients that use TLS.
@@ -117,7 +119,8 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
         let port = Port::bind(wanted, *or_any_port);
         port.map_err(|error| ServeError::bind_for("--http", *address, error))
     });
-    let addresses = Addresses { node: options.node, native, rpc, kafka, kafka_tls, http: None };
+    let addresses =
+        Addresses { node: options.node, native, rpc, kafka, kafka_tls, http: None, schema_registry: None };
     Ok(Ports { addresses, endpoints, rpc: rpc_ports, sockets, http: http.transpose()? })
 }
 

@@ -26,6 +26,8 @@ use crate::services::Services;
 
 /// Threads for compressing and verifying.
 const COMPUTE_THREADS: usize = 2;
+/// Schemas are compiled and compared recursively.
+const COMPUTE_STACK_BYTES: usize = 16 << 20;
 /// They run at a lower priority than the shards (`sched(7)`).
 const COMPUTE_NICE: i32 = 10;
 /// The size limit of a shard's cache of records from the tier.
@@ -89,16 +91,19 @@ impl ServiceThread {
         settings: Settings,
         memory: &TierMemory,
         doorbells: &[Doorbell],
+        registry: crate::registry::Service,
     ) -> std::io::Result<(Self, Vec<Ports>)> {
         let wakers =
             doorbells.iter().cloned().map(|doorbell| Box::new(move || doorbell.ring()) as _).collect();
         let settings = Settings { object_bytes: memory.object_bytes, ..settings };
-        let (services, shards) = Services::new(settings, wakers, memory.cache_bytes);
+        let (mut services, shards) = Services::new(settings, wakers, memory.cache_bytes);
+        services.registry = Some(registry);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
             .max_blocking_threads(COMPUTE_THREADS)
             .thread_name("tier-compute")
+            .thread_stack_size(COMPUTE_STACK_BYTES)
             // On Linux this affects only the calling thread. If it fails, the thread keeps its priority.
             .on_thread_start(|| rustix::process::setpriority_process(None, COMPUTE_NICE).unwrap_or_default())
             .build()?;

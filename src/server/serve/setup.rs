@@ -29,6 +29,9 @@ pub struct Setup {
     pub(super) cluster: Option<ClusterSetup>,
     pub(super) kafka: Option<KafkaSetup>,
     pub(super) http: Option<HttpSetup>,
+    /// Host names that browsers may use, besides those of this host.
+    pub(super) http_names: Vec<String>,
+    pub(super) schema_registry: Option<SocketAddr>,
     pub(super) groups: Option<GroupSettings>,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
@@ -94,8 +97,6 @@ pub(super) struct HttpSetup {
     pub(super) address: SocketAddr,
     /// Whether to use any free port if this one is taken.
     pub(super) or_any_port: bool,
-    /// Host names that browsers may use, besides those of this host.
-    pub(super) names: Vec<String>,
     /// Maximum requests per second from each address. Unlimited if `None`.
     pub(super) rate: Option<NonZeroU32>,
 }
@@ -119,6 +120,8 @@ impl Setup {
             cluster: None,
             kafka: None,
             http: None,
+            http_names: Vec::new(),
+            schema_registry: None,
             groups: None,
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
             trash: ringmain_metadata::trash::KEEP_DEFAULT,
@@ -250,19 +253,25 @@ impl Setup {
     /// Serves HTTP at `address`.
     #[must_use]
     pub fn with_http(self, address: SocketAddr) -> Self {
-        Self { http: Some(HttpSetup { address, or_any_port: false, names: Vec::new(), rate: None }), ..self }
+        Self { http: Some(HttpSetup { address, or_any_port: false, rate: None }), ..self }
     }
 
     /// Serves HTTP at `address`, or on any free port of the same host if that one is taken.
     #[must_use]
     pub fn with_http_preferably(self, address: SocketAddr) -> Self {
-        Self { http: Some(HttpSetup { address, or_any_port: true, names: Vec::new(), rate: None }), ..self }
+        Self { http: Some(HttpSetup { address, or_any_port: true, rate: None }), ..self }
     }
 
     /// Allows browsers to use these host names for HTTP, besides the name of this host.
     #[must_use]
     pub fn with_http_names(self, names: Vec<String>) -> Self {
-        Self { http: self.http.map(|http| HttpSetup { names, ..http }), ..self }
+        Self { http_names: names, ..self }
+    }
+
+    /// Serves the schema registry's REST API at `address`, if there is one.
+    #[must_use]
+    pub fn with_schema_registry(self, address: Option<SocketAddr>) -> Self {
+        Self { schema_registry: address, ..self }
     }
 
     /// Limits the HTTP requests per second from each address.

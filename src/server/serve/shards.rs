@@ -16,6 +16,7 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::node_info::EncryptionStats;
 use ringmain_node::host::{HostConfig, ShardHost, StartHistory};
 use ringmain_peer::Links;
+use ringmain_schemas::validation::Subscription;
 use ringmain_shard::background::{Background, BackgroundConfig};
 use ringmain_shard::effect::StopReason;
 use ringmain_shard::encryption::Keyring;
@@ -62,6 +63,7 @@ pub(super) struct Shard {
     pub(super) reserves_disk_space: bool,
     pub(super) hot_share: Option<u8>,
     pub(super) key_index_memory: usize,
+    pub(super) schemas: Subscription,
     /// The absolute path of the data directory.
     pub(super) data_path: PathBuf,
     pub(super) driver: DriverChoice,
@@ -214,6 +216,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         reserves_disk_space,
         hot_share,
         key_index_memory,
+        schemas,
         data_path,
         driver,
         direct_io,
@@ -260,6 +263,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_driver(driver.description());
         host.set_encryption(tls_status);
         ringmain_node::keys::set_memory_limit(&mut host, key_index_memory);
+        host.data.subscribe_to_schemas(schemas);
         if let Some(percent) = hot_share {
             host.set_hot_share(percent);
         }

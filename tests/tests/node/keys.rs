@@ -141,16 +141,18 @@ fn schedules_need_the_rights_of_their_target_and_wait_for_it() {
     );
     node.post("copy.later", &json!({ "key": "a", "value": "remind", "deliver_at": "+0s", "headers": { "ringmain.deliver.key": "ann" } }));
     wait_for_output(&node, "topic describe copy.later", "does not exist");
-    assert!(node.run_as("root", "cluster health").is_err());
+    wait(|| node.run_as("root", "cluster health"), Result::is_err).unwrap_err();
     node.run("topic create mails");
     let record: serde_json::Value =
         serde_json::from_str(&node.run("topic consume mails -n 1 --format json")).unwrap();
     assert_eq!(record["key"], "ann");
     assert_eq!(record["headers"], json!([{ "name": "ringmain.scheduled.from", "value": "copy.later/0/0" }]));
     wait_for_output(&node, "topic get copy.later a", "has no key");
-    node.run_as("ann", "topic consume copy.later -e").unwrap();
-    node.run("acl deny --user ann --operation read --topic mails");
-    assert_denied(&node, "ann", "topic consume copy.later -e");
+    assert!(
+        node.run_as("root", "topic alter mails --set append.conditions=required")
+            .unwrap_err()
+            .contains("delivered to")
+    );
 }
 
 #[test]

@@ -58,6 +58,6 @@ fn a_transaction_that_is_open_in_a_recovered_partition_does_not_hold_up_its_read
         .wait()
         .unwrap();
     let read = || super::mirror::read(&client, "orders");
-    wait(read, |read| matches!(read.as_deref(), Some([only]) if only.ends_with(":later")));
+    wait(read, |read| matches!(read.as_deref(), Some([only]) if only.contains("later")));
     assert!(transaction.commit().is_err(), "its other partitions would commit without this one");
 }

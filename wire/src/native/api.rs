@@ -174,6 +174,8 @@ apis! {
     71 KeyFeatures "key_features";
     /// Returns the numbers of keys and schedules in a partition.
     72 KeyStatus "key_status";
+    /// Carries a request of the schema registry's REST API.
+    73 SchemaRegistry "schema_registry";
 }
 
 impl Api {

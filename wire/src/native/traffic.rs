@@ -34,6 +34,8 @@ bodies! {
         pub apis: Vec<ApiTraffic>,
         /// The topics that have had traffic.
         pub topics: Vec<(TopicId, TrafficBytes)>,
+        /// The records that have failed their topic's schema validation. A topic may occur once for each shard.
+        pub invalid_records: Vec<(TopicId, u64)>,
     }
 
     /// Bytes of record batches. Replication is not included.
@@ -77,6 +79,7 @@ impl Traffic {
                 None => self.apis.push(api),
             }
         }
+        self.invalid_records.extend(other.invalid_records);
         self.topics.extend(other.topics);
         self.topics.sort_by_key(|&(id, _)| id);
         self.topics.dedup_by(|(id, bytes), (kept, sum)| {

@@ -162,6 +162,14 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         check: |text| parse_rate(text).map(drop),
     },
     Key {
+        name: "listen.schema_registry",
+        flag: "--schema-registry",
+        unit: "address or off",
+        default: "off",
+        what: "where clients of the schema registry connect",
+        check: check_address_or_off,
+    },
+    Key {
         name: "listen.connections_max",
         flag: "--connections-max",
         unit: "connections or off",

@@ -66,6 +66,9 @@ pub struct ConsumeArguments {
     /// How to acknowledge the jobs of --queue [default: accept].
     #[arg(long, value_name = "HOW", requires = "queue", conflicts_with_all = ["partitions", "from", "to", "group"])]
     pub(super) ack: Option<Ack>,
+    /// Print keys and values as JSON, by their schemas in the registry.
+    #[arg(long)]
+    pub(super) decode: bool,
     /// How each record is printed, nothing appended [default: the value and a newline].
     #[arg(short = 'f', long, value_name = "TEMPLATE", value_parser = Template::parse, allow_hyphen_values = true)]
     pub(super) template: Option<Template>,

@@ -138,7 +138,7 @@ impl GroupConsumption<'_> {
                 }
                 continue;
             };
-            printer.print(&record?)?;
+            printer.print(&record?).await?;
             // Flush now: the record counts as processed once the next one is requested.
             printer.flush()?;
             self.remaining -= 1;

@@ -16,6 +16,7 @@ use std::io::{IsTerminal, stdout};
 use std::task::Poll;
 use std::time::Duration;
 
+use ringmain_admin::schemas::Decoder;
 use ringmain_client::{Client, ClientError, Consumer, ConsumerConfig, Fetched, Record, Start, Topic};
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::errors::ErrorCode;
@@ -57,7 +58,7 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
     with_client(&arguments.broker, async |client| {
         Interrupts::exit_after_grace()?;
         let mut interrupts = Interrupts::listen()?;
-        let mut printer = Printer::new(form)?;
+        let mut printer = Printer::new(form, arguments.decode.then(|| Decoder::new(client.clone())))?;
         if let Some(queue) = &arguments.queue {
             return queue::run(
                 &client,
@@ -239,7 +240,7 @@ impl Consumption {
                 }
                 Some(Fetched::Records { records, .. }) => {
                     for record in &records {
-                        self.print(record, printer)?;
+                        self.print(record, printer).await?;
                     }
                 }
                 Some(Fetched::Failed { partition, error, .. }) => {
@@ -319,7 +320,7 @@ impl Consumption {
         Failure::failed("broker_silent", message).hint("see whether it runs")
     }
 
-    fn print(&mut self, record: &Record, printer: &mut Printer) -> Result<(), Failure> {
+    async fn print(&mut self, record: &Record, printer: &mut Printer) -> Result<(), Failure> {
         if self.follows_new_partitions {
             self.open.entry(record.partition).or_insert(Range { next: record.offset, end: None });
         }
@@ -329,7 +330,7 @@ impl Consumption {
             return Ok(());
         }
         if record.offset >= self.first && range.end.is_none_or(|end| record.offset < end) {
-            printer.print(record)?;
+            printer.print(record).await?;
             self.remaining -= 1;
             self.printed += 1;
         }

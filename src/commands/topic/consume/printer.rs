@@ -4,10 +4,12 @@ use std::fs::File;
 use std::io::Write;
 
 use ringmain_admin::documents::{JobDocument, RecordDocument};
+use ringmain_admin::schemas::Decoder;
 use ringmain_client::Record;
 
 use super::template::Template;
-use crate::failure::Failure;
+use crate::common::Format;
+use crate::failure::{Failure, note};
 use crate::output::{unbuffered_stdout, write_document};
 
 /// The buffer is flushed when it reaches this size.
@@ -28,6 +30,8 @@ pub(super) enum RecordFormat {
 #[derive(Debug)]
 pub(super) struct Printer {
     form: RecordFormat,
+    decoder: Option<Decoder>,
+    has_warned: bool,
     stdout: File,
     buffer: Vec<u8>,
 }
@@ -35,16 +39,23 @@ pub(super) struct Printer {
 impl Printer {
     /// # Errors
     /// Returns an error if there is no standard output.
-    pub(super) fn new(form: RecordFormat) -> Result<Self, Failure> {
-        Ok(Self { form, stdout: unbuffered_stdout()?, buffer: Vec::with_capacity(2 * BUFFER_BYTES) })
+    pub(super) fn new(form: RecordFormat, decoder: Option<Decoder>) -> Result<Self, Failure> {
+        Ok(Self {
+            form,
+            decoder,
+            has_warned: false,
+            stdout: unbuffered_stdout()?,
+            buffer: Vec::with_capacity(2 * BUFFER_BYTES),
+        })
     }
 
     /// Buffers one record, and flushes if the buffer is full.
     ///
     /// # Errors
     /// Returns an error if writing to stdout fails.
-    pub(super) fn print(&mut self, record: &Record) -> Result<(), Failure> {
-        render(&self.form, record, &mut self.buffer);
+    pub(super) async fn print(&mut self, record: &Record) -> Result<(), Failure> {
+        let decoded = if self.decoder.is_some() { Box::pin(self.decode(record)).await? } else { None };
+        render(&self.form, decoded.as_ref().unwrap_or(record), &mut self.buffer);
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -52,12 +63,36 @@ impl Printer {
     ///
     /// # Errors
     /// Returns an error if writing to stdout fails.
-    pub(super) fn print_job(&mut self, record: &Record, delivery_count: u16) -> Result<(), Failure> {
+    pub(super) async fn print_job(&mut self, record: &Record, delivery_count: u16) -> Result<(), Failure> {
         if matches!(self.form, RecordFormat::Json) {
-            return write_document(&JobDocument::new(record, delivery_count, None));
+            let decoded = self.decode(record).await?;
+            return write_document(&JobDocument::new(
+                decoded.as_ref().unwrap_or(record),
+                delivery_count,
+                None,
+            ));
         }
-        self.print(record)?;
+        self.print(record).await?;
         self.flush()
+    }
+
+    /// Reports the first record that cannot be decoded.
+    async fn decode(&mut self, record: &Record) -> Result<Option<Record>, Failure> {
+        let Some(decoder) = &mut self.decoder else { return Ok(None) };
+        let decoded = decoder.decode(record).await?;
+        let error =
+            [&decoded.value, &decoded.key].into_iter().flatten().find_map(|part| part.error.as_deref());
+        let error = error
+            .or((record.value.is_some() && decoded.value.is_none()).then_some("its value names no schema"));
+        if let Some(error) = error.filter(|_| !core::mem::replace(&mut self.has_warned, true)) {
+            let format = if matches!(self.form, RecordFormat::Json) { Format::Json } else { Format::Text };
+            let message = format!(
+                "what cannot be decoded is printed as it is, first at {}/{}: {error}",
+                record.partition, record.offset
+            );
+            note(format, "not_decoded", &message);
+        }
+        Ok(Some(decoded.apply_to(record)))
     }
 
     /// Writes the buffered records.

@@ -76,7 +76,7 @@ async fn print_all(
                 return Err(ClientError::TimedOut { waited_for: format!("a job of queue {queue:?}") }.into());
             }
         };
-        printer.print_job(&job, job.delivery_count())?;
+        printer.print_job(&job, job.delivery_count()).await?;
         // Closing the worker waits for the confirmations.
         match arguments.ack {
             None | Some(Ack::Accept) => drop(job.ack()),

@@ -2,11 +2,12 @@
 //! `__consumer_offsets`, and require the group's ACL however a client accesses them.
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
+use ringmain_access::internal_topics::SCHEMAS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config::ACL_INHERIT_FROM;
-use ringmain_metadata::config::DEAD_LETTER_TOPIC;
 use ringmain_metadata::config::keyed::SCHEDULE_TARGET;
+use ringmain_metadata::config::{DEAD_LETTER_TOPIC, READ_ONLY};
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::runtime_settings::Update;
@@ -41,12 +42,30 @@ pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Co
             .or(Some(Refusal { reason: Reason::InvalidRequest, message }));
     }
     match command {
-        Command::Create(create) if create.name == KEYS_TOPIC && !from.is_node_itself => Some(Refusal {
-            reason: Reason::InvalidTopicName,
-            message: format!(
-                "topic {KEYS_TOPIC:?} is internal and is created by the broker when needed; use another name"
-            ),
-        }),
+        Command::Create(create)
+            if [KEYS_TOPIC, SCHEMAS_TOPIC].contains(&&*create.name) && !from.is_node_itself =>
+        {
+            Some(Refusal {
+                reason: Reason::InvalidTopicName,
+                message: format!(
+                    "topic {:?} is internal and is created by the broker when needed; use another name",
+                    create.name
+                ),
+            })
+        }
+        // Other settings could have retention delete schemas, or an id be given twice.
+        Command::Alter(alter) if alter.name == SCHEMAS_TOPIC => {
+            let mut keys = alter
+                .set
+                .iter()
+                .map(|it| &it.key)
+                .chain(&alter.unset)
+                .chain(alter.lists.iter().map(|it| &it.key));
+            let is_operational = keys.all(|key| key == READ_ONLY || key.ends_with(".throttled.replicas"));
+            let message = format!("topic {SCHEMAS_TOPIC:?} is internal; only its {READ_ONLY} can be changed");
+            (!is_operational || alter.replaces_all)
+                .then_some(Refusal { reason: Reason::InvalidConfig, message })
+        }
         _ => None,
     }
 }

@@ -286,6 +286,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::LookupKey
         | Api::KeyFeatures
         | Api::KeyStatus
+        | Api::SchemaRegistry
         | Api::Reassign
         | Api::Decommission
         | Api::Recover

@@ -1,0 +1,212 @@
+//! `schema import`: copies another registry over its REST API. It changes no mode, so it can stop anywhere and run again.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use clap::Args;
+use hyper::header::{ACCEPT, AUTHORIZATION};
+use percent_encoding::percent_decode_str;
+use ringmain_admin::schemas::{encode, send};
+use ringmain_client::{Client, Tls};
+use ringmain_http::Proxies;
+use ringmain_schemas::Reference;
+use ringmain_wire::plural::counted;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+use url::Url;
+
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{Failure, note};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// How often a request is sent to a source that is busy or failing.
+const ATTEMPTS: u32 = 6;
+
+/// The arguments of `schema import`.
+#[derive(Debug, Args)]
+pub struct ImportArguments {
+    /// The other registry, with a user if it needs one: https://USER@HOST:8081.
+    #[arg(long, value_name = "URL")]
+    from: Url,
+    /// The file with that user's password, or without a user with a bearer token; - reads stdin.
+    #[arg(long, value_name = "FILE")]
+    from_password_file: Option<String>,
+    /// The certificate authority of the other registry [default: those of this host].
+    #[arg(long, value_name = "FILE")]
+    from_ca: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) broker: BrokerArguments,
+}
+
+struct Source {
+    http: ringmain_http::Client,
+    base: String,
+    authorization: Option<String>,
+}
+
+type Versions = BTreeMap<(String, i32), Value>;
+
+impl Source {
+    fn new(
+        ImportArguments { from, from_password_file, from_ca, .. }: &ImportArguments,
+    ) -> Result<Self, Failure> {
+        if !["http", "https"].contains(&from.scheme()) {
+            return Err(Failure::usage("--from begins with http:// or https://"));
+        }
+        let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let secret = from_password_file
+            .as_deref()
+            .map(crate::password::read)
+            .transpose()?
+            .or_else(|| from.password().map(decode));
+        let authorization = secret.map(|secret| match from.username() {
+            "" => format!("Bearer {secret}"),
+            user => format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{secret}", decode(user)))),
+        });
+        let tls = from_ca.as_ref().map(Tls::trusting_file).transpose()?;
+        let tls = move || {
+            tls.clone()
+                .map_or_else(Tls::trusting_host, Ok)
+                .map(|tls| tls.rustls().clone())
+                .map_err(|error| error.to_string())
+        };
+        let base = from.origin().ascii_serialization() + from.path().trim_end_matches('/');
+        Ok(Self {
+            http: ringmain_http::Client::new(tls, Proxies::of_process(), TIMEOUT),
+            base,
+            authorization,
+        })
+    }
+
+    /// Returns `None` for the status 404.
+    async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+        let mut attempt = 0;
+        loop {
+            let request =
+                hyper::Request::get(format!("{}{path}", self.base)).header(ACCEPT, "application/json");
+            let request = self
+                .authorization
+                .iter()
+                .fold(request, |request, value| request.header(AUTHORIZATION, value));
+            let request = request.body(Vec::new()).map_err(|error| self.failure(path, &error))?;
+            let response = async { self.http.send(request).await?.read(RESPONSE_BYTES_MAX).await };
+            let response = response.await.map_err(|error| self.failure(path, &error))?;
+            attempt += 1;
+            match response.status().as_u16() {
+                200 => {
+                    return serde_json::from_slice(response.body())
+                        .map(Some)
+                        .map_err(|error| self.failure(path, &error));
+                }
+                404 => return Ok(None),
+                429 | 500.. if attempt < ATTEMPTS => {
+                    tokio::time::sleep(Duration::from_millis(100 << attempt)).await;
+                }
+                _ => return Err(self.failure(path, &response.status())),
+            }
+        }
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.find(path).await?.ok_or_else(|| self.failure(path, &"404 Not Found"))
+    }
+
+    fn failure(&self, path: &str, cause: &dyn core::fmt::Display) -> Failure {
+        Failure::failed("source", format!("cannot read {}{path}: {cause}", self.base))
+    }
+
+    async fn read_subject(&self, subject: &str, versions: &mut Versions) -> Result<(), Failure> {
+        let path = format!("/subjects/{}/versions", encode(subject));
+        let all: Vec<i32> = self.get(&format!("{path}?deleted=true")).await?;
+        let live: Vec<i32> = self.find(&path).await?.unwrap_or_default();
+        for number in all {
+            let mut version = Value::Object(self.get(&format!("{path}/{number}?deleted=true")).await?);
+            (version["version"], version["deleted"]) = (number.into(), (!live.contains(&number)).into());
+            versions.insert((subject.to_owned(), number), version);
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn run(
+    client: &Client,
+    arguments: &ImportArguments,
+    format: Format,
+) -> Result<(String, Value), Failure> {
+    let (source, mut versions, mut failed) = (Source::new(arguments)?, Versions::new(), 0);
+    let subjects: Vec<String> = source.get("/subjects?deleted=true").await?;
+    for subject in &subjects {
+        source.read_subject(subject, &mut versions).await?;
+    }
+    let total = versions.len();
+    let mut store = async |what: String, method, target, body: &Value| {
+        match send::<Value>(client, method, target, body).await? {
+            Ok(stored) if stored["warning"].is_null() => {}
+            Ok(stored) => note(
+                format,
+                "warning",
+                &format!("{what} is served, but cannot be checked or decoded here: {}", stored["warning"]),
+            ),
+            Err(error) if error.status() == 422 => {
+                note(format, "not_imported", &format!("{what} is not imported: {:?}", error.message));
+                failed += 1;
+            }
+            Err(error) => return Err(Failure::from(error).hint("run the import again")),
+        }
+        Ok(())
+    };
+    for ((subject, number), version) in in_order(versions) {
+        store(
+            format!("version {number} of {subject:?}"),
+            "POST",
+            format!("/subjects/{}/import", encode(&subject)),
+            &version,
+        )
+        .await?;
+    }
+    for path in
+        subjects.iter().map(|subject| format!("/config/{}", encode(subject))).chain(["/config".to_owned()])
+    {
+        let config = source.find::<Map<_, _>>(&path).await?.unwrap_or_default().into_iter();
+        let (known, others): (Map<_, _>, _) = config.partition(|(key, _)| {
+            ["compatibilityLevel", "compatibilityPolicy", "normalize"].contains(&&**key)
+        });
+        for key in others.iter().filter(|(_, value)| !value.is_null() && **value != false).map(|it| it.0) {
+            note(format, "warning", &format!("{key:?} of {path} is not supported"));
+        }
+        if !known.is_empty() {
+            store(path.clone(), "PUT", path + "?import=true", &known.into()).await?;
+        }
+    }
+    if failed > 0 {
+        return Err(Failure::failed(
+            "incomplete",
+            format!("the import is incomplete: {failed} versions or settings were refused"),
+        ));
+    }
+    Ok((
+        format!("imported {} of {}", counted(total, "version"), counted(subjects.len(), "subject")),
+        json!({ "subjects": subjects.len(), "versions": total }),
+    ))
+}
+
+/// Puts each version after those that it refers to. The highest id comes first otherwise, so that new schemas take none that is still needed.
+fn in_order(mut versions: Versions) -> Vec<((String, i32), Value)> {
+    let mut pending = Vec::from_iter(versions.keys().map(|key| (key.clone(), None)));
+    pending.sort_by_key(|(key, _)| versions[key]["id"].as_i64());
+    let mut ordered = Vec::new();
+    while let Some((key, visited)) = pending.pop() {
+        if let Some(version) = visited {
+            ordered.push((key, version));
+        } else if let Some(version) = versions.remove(&key) {
+            let references: Vec<Reference> =
+                serde_json::from_value(version["references"].clone()).unwrap_or_default();
+            pending.push((key, Some(version)));
+            pending.extend(references.into_iter().map(|it| ((it.subject, it.version), None)));
+        }
+    }
+    ordered
+}

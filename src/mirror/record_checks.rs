@@ -1,0 +1,67 @@
+//! Adapts the settings for conditions, schedules and schemas, which depend on what else a mirror copies.
+
+use std::collections::BTreeMap;
+
+use ringmain_access::internal_topics::SCHEMAS_TOPIC;
+use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::config::keyed::{self, SCHEDULE_TARGET};
+use ringmain_metadata::config::{SettingsInForce, validation};
+use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_pattern::Filter;
+
+use crate::Result;
+use crate::namesakes::of_source;
+use crate::service::local_name;
+
+/// Changes the `settings` of a source's topic into those for its copy, and adds `notes` on what is left out.
+pub(crate) fn translate(
+    catalog: &Catalog,
+    mirror: &Mirror,
+    local: Option<&Topic>,
+    settings: &mut BTreeMap<String, String>,
+    notes: &mut Vec<String>,
+) -> Result<()> {
+    if mirror.scratch.is_some() {
+        // A drill delivers nothing, and writes its own records to every partition.
+        keyed::remove_target(settings);
+        settings.retain(|key, _| !keyed::is_record_check(key));
+        return Ok(());
+    }
+    if let Some(target) = keyed::target(settings) {
+        let local_target = local_name(mirror, target);
+        // The source must not choose one of this cluster's own topics.
+        let is_copied = match catalog.by_name(&local_target) {
+            Some(topic) => mirror.options.is_on_origin || of_source(catalog, mirror, topic).is_some(),
+            None => Filter::of_topics(mirror)?.matches(target),
+        };
+        if is_copied {
+            settings.insert(SCHEDULE_TARGET.to_owned(), local_target);
+        } else {
+            keyed::remove_target(settings);
+            notes.push(
+                "schedule.target is not copied, since that topic is not; set it after a promotion".to_owned(),
+            );
+        }
+    }
+    if catalog.by_name(SCHEMAS_TOPIC).is_none() || !mirror.options.prefix.is_empty() {
+        let note = "schema validation is not copied, since this cluster lacks the subjects";
+        notes.extend(SettingsInForce::of(settings).validation.is_used().then(|| note.to_owned()));
+        settings.retain(|key, _| !validation::KEYS.contains(&&**key));
+    }
+    // A former primary keeps what its standby has left out.
+    for (key, value) in
+        local.filter(|_| mirror.options.is_on_origin).into_iter().flat_map(|topic| &topic.configs)
+    {
+        let needed = if key == SCHEDULE_TARGET {
+            Some(&**value)
+        } else {
+            validation::KEYS.contains(&&**key).then_some(SCHEMAS_TOPIC)
+        };
+        if let Some(needed) = needed
+            && !Filter::of_topics(mirror)?.matches(needed)
+        {
+            settings.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+    }
+    Ok(())
+}

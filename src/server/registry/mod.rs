@@ -1,0 +1,183 @@
+//! The schema registry's service: keeps a node's copy of the registry current, carries out clients' requests, and publishes snapshots to the
+//! shards. It connects only once a client has used the registry.
+
+mod store;
+
+use core::convert::Infallible;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{FutureExt, StreamExt};
+use ringmain_access::internal_topics::SCHEMAS_TOPIC;
+use ringmain_gateway::Broker;
+use ringmain_schemas::registry::{Decision, Error, Registry, Request, topic_of};
+use ringmain_schemas::validation::{Publisher, Requests, Subscription};
+use ringmain_service::Node;
+use ringmain_service::port::TopicFilter;
+use ringmain_wire::native::schemas::{RegistryRequest, RegistryResponse};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use self::store::Store;
+
+/// Shorter than the timeout of the gateway and of commands.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+/// How often the topic is read at least, and how often at most for the shards.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(5);
+/// The memory of the requests in progress, and what each counts for besides its body.
+const QUEUED_BYTES_MAX: usize = 64 << 20;
+const REQUEST_OVERHEAD_BYTES: usize = 16 << 10;
+
+pub(crate) struct Service {
+    broker: Broker,
+    store: Mutex<Store>,
+    publisher: Publisher,
+    requests: Mutex<Requests>,
+    /// Held while a change is decided and written, so that only other nodes can cause a conflict.
+    writer: Mutex<()>,
+    queued_bytes: Semaphore,
+    /// Requests take one of the threads for computing, and leave the others to the tier and to validation.
+    thread: Arc<Mutex<()>>,
+}
+
+impl Service {
+    pub(crate) fn new(broker: Broker) -> (Self, Subscription) {
+        let ((publisher, requests, subscription), queued_bytes) =
+            (Publisher::new(), Semaphore::new(QUEUED_BYTES_MAX));
+        let (store, writer, thread) = Default::default();
+        (
+            Self { broker, store, publisher, requests: requests.into(), writer, queued_bytes, thread },
+            subscription,
+        )
+    }
+
+    /// Serves the shards, and follows the topic so that known ids can be served while it has no leader.
+    pub(crate) async fn run(&self, node: &Node) -> Infallible {
+        let (mut requests, mut has_failed) = (self.requests.lock().await, false);
+        loop {
+            sleep(REFRESH_INTERVAL_MIN).await;
+            let mut ids = BTreeSet::from_iter(timeout(POLL_INTERVAL, requests.next()).await.ok().flatten());
+            ids.extend(core::iter::from_fn(|| requests.next().now_or_never()?));
+            let is_unused = node.catalog().by_name(SCHEMAS_TOPIC).is_none()
+                && self.publisher.latest().1.subject_names().next().is_none();
+            if ids.is_empty() && is_unused {
+                continue;
+            }
+            let error = within_timeout(self.refresh()).await.err();
+            if !core::mem::replace(&mut has_failed, error.is_some())
+                && let Some(error) = error
+            {
+                warn!("the schema registry cannot be read: {}", error.message);
+            }
+            let (_, registry) = self.publisher.latest();
+            if !ids.is_empty()
+                && let Err(error) =
+                    spawn_blocking(move || ids.into_iter().for_each(|id| registry.prepare(id))).await
+            {
+                warn!("a schema cannot be compiled: {error}");
+            }
+        }
+    }
+
+    /// Carries out an authorized request.
+    pub(crate) async fn handle(
+        &self,
+        node: &Node,
+        request: RegistryRequest,
+        filter: Option<TopicFilter>,
+    ) -> RegistryResponse {
+        let permit = self.queued_bytes.try_acquire_many((REQUEST_OVERHEAD_BYTES + request.body.len()) as u32);
+        let result = match (&permit, Request::parse(request)) {
+            (_, Err(error)) => Err(error),
+            (Err(_), _) => Err(Error::new(429, "The registry has too many requests; try again")),
+            (Ok(_), Ok(request)) => {
+                within_timeout(self.carry_out(node, Arc::new(request), filter.as_ref())).await
+            }
+        };
+        result.map_or_else(Into::into, Into::into)
+    }
+
+    async fn carry_out(
+        &self,
+        node: &Node,
+        request: Arc<Request>,
+        filter: Option<&TopicFilter>,
+    ) -> Result<Decision, Error> {
+        let decide = async |registry: Arc<Registry>| {
+            let (thread, request) = (Arc::clone(&self.thread).lock_owned().await, Arc::clone(&request));
+            let visible = filter.map(|TopicFilter(shows)| {
+                let catalog = node.catalog();
+                BTreeSet::from_iter(
+                    registry
+                        .subject_names()
+                        .filter(|name| shows(&catalog, topic_of(name)))
+                        .map(str::to_owned),
+                )
+            });
+            let decision = spawn_blocking(move || {
+                let _thread = thread;
+                registry.handle(
+                    &request,
+                    &|name| visible.as_ref().is_none_or(|it| it.contains(name)),
+                    uuid::Uuid::new_v4().as_u64_pair().1,
+                )
+            });
+            decision.await.map_err(|_| {
+                Error::new(
+                    Error::INVALID_SCHEMA,
+                    "The schema cannot be processed; the broker's log says more",
+                )
+            })?
+        };
+        if request.is_immutable()
+            && let Ok(decision) = decide(self.publisher.latest().1).await
+        {
+            return Ok(decision);
+        }
+        let _writer = if request.describe_change().is_some() { Some(self.writer.lock().await) } else { None };
+        loop {
+            let current = self.refresh().await?;
+            let decision = decide(Arc::clone(&current.registry)).await?;
+            if decision.writes.is_empty() {
+                return Ok(decision);
+            }
+            if !current.exists() && node.catalog().trashed().any(|(_, topic)| topic.name == SCHEMAS_TOPIC) {
+                let message = format!(
+                    "Topic {SCHEMAS_TOPIC} is in the trash, and its ids would be given again; undelete it, or purge it"
+                );
+                return Err(Error::new(Error::NOT_ALLOWED, message));
+            }
+            if current.append(&self.broker, &decision.writes).await? {
+                // This node's shards then need no retry. The change is made, whatever becomes of that.
+                let _ = timeout(POLL_INTERVAL, self.refresh()).await;
+                return Ok(decision);
+            }
+        }
+    }
+
+    /// Returns a state with all that was committed before the call. Concurrent calls share a read.
+    async fn refresh(&self) -> Result<Store, Error> {
+        let called = self.publisher.draw();
+        let mut store = self.store.lock().await;
+        if self.publisher.latest().0 < called || !store.is_whole() {
+            let ticket = self.publisher.draw();
+            store.read_to_end(&self.broker).await?;
+            self.publisher.publish(ticket, Arc::clone(&store.registry));
+        }
+        Ok(store.clone())
+    }
+}
+
+async fn within_timeout<T>(operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let timed_out = |_| {
+        Error::new(
+            Error::TIMED_OUT,
+            format!("Topic {SCHEMAS_TOPIC} has not responded in time; see `ringmain cluster health`"),
+        )
+    };
+    timeout(REQUEST_TIMEOUT, operation).await.map_err(timed_out)?
+}
