@@ -8,6 +8,7 @@ use ringmain_client::{
     ProducerConfig, Start,
 };
 use ringmain_wire::conditions::DELIVER_AT;
+use ringmain_wire::native::schemas::RegistryRequest;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -30,6 +31,7 @@ async fn main() -> Result {
     match (&**load, nats) {
         ("latency", _) => latency(client).await,
         ("throughput", _) => throughput(client).await,
+        ("schemas", _) => validation(client).await,
         ("nats", [nats]) => beside_nats(client, brokers, nats).await,
         ("keys", _) => fill(client, create(client, "keys", KEYED).await?, KEYS, VALUE, |_| None).await,
         ("pending", _) => {
@@ -61,6 +63,51 @@ async fn latency(client: &Client) -> Result {
         conditional / plain
     );
     println!("p50: lookup of a recent record {recent:.0} us, of one in a full batch {old:.0} us");
+    Ok(())
+}
+
+/// Alternates topics without validation, with ids, and with payloads. A record has 1 KiB, in 24 strings and 24 numbers.
+async fn validation(client: &Client) -> Result {
+    let avro = r#"{'type':'array','items':{'type':'record','name':'R','fields':[{'name':'s','type':'string'},{'name':'n','type':'long'}]}}"#;
+    let proto = "syntax = 'proto3'; message M { repeated R r = 1; message R { string s = 1; int64 n = 2; } }";
+    let formats = [
+        (
+            "AVRO",
+            avro,
+            [&[48][..], &[&[76][..], &[b's'; 38], &[128, 128, 1]].concat().repeat(24), &[0]].concat(),
+        ),
+        (
+            "PROTOBUF",
+            proto,
+            [vec![0], [&[10, 40, 10, 34][..], &[b's'; 34], &[16, 128, 128, 1]].concat().repeat(24)].concat(),
+        ),
+        ("JSON", "{}", format!("[{}0]", r#"{"s":"ssssssssssssssssssssssss","n":8192},"#.repeat(24)).into()),
+    ];
+    let ids = "confluent.value.schema.validation=true";
+    for (id, (format, schema, payload)) in (1..).zip(formats) {
+        let topics = [0, 1, 2].map(|index| format!("{format}{index}"));
+        for (topic, settings) in
+            topics.iter().zip(["", ids, &format!("{ids} schema.validation.payload=true")])
+        {
+            let target = format!("/subjects/{}-value/versions", create(client, topic, settings).await?);
+            let body =
+                format!(r#"{{"schemaType":"{format}","schema":{:?}}}"#, schema.replace('\'', "\"")).into();
+            client.schema_registry(RegistryRequest { method: "POST".to_owned(), target, body }).await?;
+        }
+        let (value, mut times) = ([&[0, 0, 0, 0, id], &payload[..]].concat(), [const { Vec::new() }; 3]);
+        for index in (0..3 * ROUNDS).flat_map(|round| [round, round + 1, round + 2]).map(|it| it % 3) {
+            timed(&mut times[index], fill(client, &topics[index], 40_000, &value, |_| None)).await?;
+        }
+        let ratio = |index: usize| {
+            percentile(times[0].iter().zip(&times[index]).map(|(plain, it)| plain / it).collect(), 50)
+        };
+        let rate = 40_000.0 / percentile(times[0].clone(), 50);
+        println!(
+            "{format}: {rate:.0} records/s without validation, {:.2} x with ids, {:.2} x with payloads",
+            ratio(1),
+            ratio(2)
+        );
+    }
     Ok(())
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures conditional appends, lookups and schedules on one node with one shard, and NATS's key-value store beside it."""
+"""Measures conditional appends, lookups, schedules and schema validation on one shard, and NATS's key-value store beside it."""
 
 import json
 import os
@@ -79,7 +79,7 @@ def measure_nats(options: Namespace, directory: str) -> None:
 
 
 def main() -> None:
-    parts = ["keys", "throughput", "nats", "schedules", "burst"]
+    parts = ["keys", "throughput", "nats", "schedules", "burst", "schemas"]
     parser = argument_parser(__doc__)
     parser.add_argument("loads", help="the result of `cargo build --release -p ringmain-bench --example keys`")
     parser.add_argument("--only", nargs="+", choices=parts, default=parts)

@@ -115,7 +115,7 @@ fn run_command(
     let mut environment = vec![(skips::FILE_VARIABLE.to_owned(), skips.file().display().to_string())];
     if std::env::var_os(TEST_THREADS).is_none() {
         // Tests of whole nodes wait for timers most of the time.
-        environment.push((TEST_THREADS.to_owned(), (2 * thread::available_parallelism()?.get()).to_string()));
+        environment.push((TEST_THREADS.to_owned(), (3 * thread::available_parallelism()?.get()).to_string()));
     }
     let invocation = Invocation {
         words: line,

@@ -136,7 +136,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("tier-faults", 300, &["tier", "faults"]).run_concurrently(),
     proof("tier-backup", 300, &["tier", "backup"]).run_concurrently(),
     proof("mirror-regions", 300, &["mirror", "regions"]).run_concurrently(),
-    proof("fuzz", 900, &["fuzz"]).at_low_priority(),
+    proof("fuzz", 900, &["fuzz", "--mutations", "20000"]).at_low_priority(),
     proof("sim-replays", 300, SIM_REPLAYS).at_low_priority(),
     proof("rot", 300, ROT).run_concurrently(),
     proof("fixture", 300, &["fixture"]).run_concurrently(),
@@ -144,8 +144,12 @@ pub(crate) const STEPS: &[Step] = &[
     proof("partitions", 300, PARTITIONS).run_concurrently(),
     proof("bulk", 300, BULK).run_concurrently(),
     // These run alone: indexing and compaction have idle priority.
-    proof("commands-ordinary", 300, &["commands", "ordinary"]),
-    proof("interop-compacted", 300, &["interop", "compacted", "--clients", "java,franz-go,librdkafka"]),
+    Step { when: When::Full, ..proof("commands-ordinary", 300, &["commands", "ordinary"]) },
+    Step {
+        when: When::Full,
+        ..proof("interop-compacted", 300, &["interop", "compacted", "--clients", "java,franz-go,librdkafka"])
+    },
+    Step { when: When::Full, ..proof("fuzz-long", 900, &["fuzz"]) },
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },
     Step { when: When::Full, ..proof("failover-cut", 600, FAILOVER_CUT) },
@@ -219,6 +223,24 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("http", 600, HTTP) },
     Step { when: When::Full, ..proof("interop-traces", 600, &["interop", "traces"]) },
     check("release", When::Full, 900, &["cargo", "build", "--release", "--package", "ringmain"]),
+    Step {
+        needs: Some("release"),
+        ..check(
+            "schema-verdicts",
+            When::Full,
+            900,
+            &["tests/interop/schemas/verdicts.py", "target/release/ringmain"],
+        )
+    },
+    Step {
+        needs: Some("release"),
+        ..check(
+            "schema-serializers",
+            When::Full,
+            900,
+            &["tests/interop/schemas/serializers.py", "target/release/ringmain"],
+        )
+    },
     Step { needs: Some("release"), ..step("benchmarks", When::Full, 720, Work::Benchmarks) },
     step("packaging-host", When::Full, 600, Work::Host(host::PACKAGING)),
     check("packages", When::Full, 5400, &["cargo", "packages", "--arch", "amd64", "--arch", "arm64"]),

@@ -496,7 +496,9 @@ impl Service<'_> {
         } else {
             // A reversal may replace an encrypted topic with one that a producer has created during the failover.
             let local_name = local_name(mirror, name);
-            if catalog.encrypts_new_topics() || catalog.former_encrypted_names().any(|it| it == local_name) {
+            if catalog.encrypts_new_topics() && local_name != SCHEMAS_TOPIC
+                || catalog.former_encrypted_names().any(|it| it == local_name)
+            {
                 settings.insert(ENCRYPTION.to_owned(), "on".to_owned());
             }
             let id = TopicId::from_random([self.host.random(), self.host.random()]);

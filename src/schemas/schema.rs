@@ -2,7 +2,6 @@
 
 use serde::de::IgnoredAny;
 
-use crate::definition::Imports;
 use crate::framing::{NOT_UTF_8, Payload};
 use crate::{Definition, Format, Malformed, Reference, SCHEMA_BYTES_MAX, avro, json, protobuf};
 

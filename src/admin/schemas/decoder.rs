@@ -101,6 +101,12 @@ impl Decoder {
         }
     }
 
+    /// Has the schemas requested again that were unavailable.
+    pub fn forget_errors(&mut self) {
+        self.failure = None;
+        self.schemas.retain(|_, schema| schema.is_ok());
+    }
+
     async fn fetch(&self, id: SchemaId) -> Result<Result<Schema, String>, ClientError> {
         if let Some(failure) = &self.failure {
             return Ok(Err(failure.clone()));

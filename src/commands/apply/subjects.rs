@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 use super::plan::{Change, Edit, Plan, Removals};
 use super::scope::Scope;
-use crate::failure::Failure;
+use super::state::Section;
+use crate::common;
+use crate::failure::{Failure, note};
 use crate::schema::{check, file, get, request};
 
 const LEVELS: [&str; 7] =
@@ -35,6 +37,13 @@ struct VersionEntry {
     file: Option<PathBuf>,
     schema: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    references: Vec<Reference>,
+}
+
+#[derive(Deserialize)]
+struct ListedVersion {
+    subject: String,
+    #[serde(default)]
     references: Vec<Reference>,
 }
 
@@ -72,21 +81,36 @@ async fn own_level(client: &Client, name: &str) -> Result<Option<String>, Failur
 }
 
 /// Returns the subjects with their live versions. A broker without a registry has none.
-pub(super) async fn export(client: &Client, scope: &Scope) -> Result<Option<Vec<SubjectEntry>>, Failure> {
+pub(super) async fn export(
+    client: &Client,
+    scope: &Scope,
+    output: common::Format,
+) -> Result<Option<Vec<SubjectEntry>>, Failure> {
     let names: Vec<String> = match send(client, "GET", "/subjects".to_owned(), &Value::Null).await {
         Err(error) if matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion) => {
             Vec::new()
         }
         names => names??,
     };
-    let mut entries = Vec::new();
+    let (mut entries, mut renumbered) = (Vec::new(), BTreeSet::new());
     for name in names.into_iter().filter(|name| scope.has_name(name)) {
         let (path, mut versions) = (format!("/subjects/{}/versions", encode(&name)), Vec::new());
         for number in get::<Vec<i32>>(client, path.clone()).await? {
             let Definition { format, text, references, .. } = get(client, format!("{path}/{number}")).await?;
+            renumbered.extend((number as usize != versions.len() + 1).then(|| (name.clone(), number)));
             versions.push(VersionEntry { format: Some(format), file: None, schema: Some(text), references });
         }
         entries.push(SubjectEntry { compatibility: own_level(client, &name).await?, name, versions });
+    }
+    for Reference { subject, version, .. } in
+        entries.iter().flat_map(|it| &it.versions).flat_map(|it| &it.references)
+    {
+        if renumbered.remove(&(subject.clone(), *version)) {
+            let message = format!(
+                "version {version} of {subject:?} is referenced, and would get another number elsewhere; use `schema import`"
+            );
+            note(output, "warning", &message);
+        }
     }
     Ok((!entries.is_empty()).then_some(entries))
 }
@@ -105,6 +129,9 @@ pub(super) async fn plan(
     }
     let mut unlisted: Vec<String> = get(client, "/subjects".to_owned()).await?;
     unlisted.retain(|name| !left.contains_key(name));
+    if removals.sections.contains(&Section::Subjects) {
+        unlisted = referrers_first(unlisted, get(client, "/schemas?withoutSchemas=true".to_owned()).await?);
+    }
     let mut changed = BTreeSet::new();
     let is_ready = |entry: &SubjectEntry, left: &BTreeMap<&String, _>| {
         entry
@@ -120,6 +147,22 @@ pub(super) async fn plan(
     unlisted.into_iter().for_each(|name| plan.remove(Change::Subject(name, SubjectChange::Delete), removals));
     plan.changes.extend(others);
     Ok(())
+}
+
+/// Orders subjects so that each can be deleted after the earlier ones.
+fn referrers_first(mut left: Vec<String>, mut versions: Vec<ListedVersion>) -> Vec<String> {
+    let mut ordered = Vec::new();
+    loop {
+        versions.retain(|it| left.binary_search(&it.subject).is_ok());
+        let targets = versions
+            .iter()
+            .flat_map(|it| it.references.iter().map(|to| &to.subject).filter(|to| **to != it.subject));
+        let (referenced, before) = (BTreeSet::from_iter(targets), ordered.len());
+        ordered.extend(left.extract_if(.., |name| !referenced.contains(&&*name)));
+        if ordered.len() == before {
+            return [ordered, left].concat();
+        }
+    }
 }
 
 /// A schema can only be checked beforehand if neither its subject nor a referenced one has `changed` earlier in the plan.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ringmain_access::internal_topics::is_internal;
 use ringmain_access::permissions::Force;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
@@ -343,7 +344,8 @@ impl Reversal {
         check_promoted(status)?;
         let name = &status.name;
         // The topics are listed first, so that any that the reverse mirror creates meanwhile are known as its own.
-        let existing = self.old.list_topics(false).await?;
+        let mut existing = self.old.list_topics(true).await?;
+        existing.retain(|topic| !is_internal(&topic.name));
         let earlier =
             self.old.mirror(MirrorRequest::Status(None)).await?.into_iter().find(|it| it.name == *name);
         if earlier.as_ref().is_some_and(|it| it.is_promoted || it.topics.iter().any(is_promoted)) {

@@ -256,7 +256,7 @@ export function records(body, pageSignal, topic, topicAddress) {
   }
 
   function save() {
-    const text = shown.map(({ record }) => JSON.stringify(record)).join("\n") + "\n";
+    const text = shown.map(({ record }) => JSON.stringify({ ...record, decoded: undefined })).join("\n") + "\n";
     const link = h("a", { href: URL.createObjectURL(new Blob([text], { type: "application/x-ndjson" })), download: `${topic.name}.ndjson` });
     link.click();
     setTimeout(() => URL.revokeObjectURL(link.href), 1000);

@@ -3,8 +3,12 @@
 use ringmain_admin::documents::RecordDocument;
 use ringmain_admin::schemas::Decoder;
 use ringmain_client::{ClientError, Record};
+use tokio::time::{Duration, Instant};
 
 use crate::query::Query;
+use crate::traffic::now;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The conditions that a record must meet. An empty filter matches every record.
 #[derive(Debug, Default)]
@@ -19,6 +23,8 @@ pub(super) struct Filter {
     header: Option<(Vec<u8>, Vec<u8>)>,
     /// If it is set, the conditions apply to the decoded record.
     pub(super) decoder: Option<Decoder>,
+    /// When a stream next requests the schemas that it lacks.
+    retry_at: Option<Instant>,
 }
 
 impl Filter {
@@ -36,6 +42,7 @@ impl Filter {
             text: bytes("text"),
             header,
             decoder: None,
+            retry_at: None,
         }
     }
 
@@ -47,6 +54,10 @@ impl Filter {
         let Some(decoder) = &mut self.decoder else {
             return Ok(self.takes(record).then(|| RecordDocument::new(record)));
         };
+        if self.retry_at.is_none_or(|at| at <= now()) {
+            self.retry_at = Some(now() + RETRY_INTERVAL);
+            decoder.forget_errors();
+        }
         // A search must not miss records for lack of their schema.
         let is_search = [&self.key, &self.key_equals, &self.value, &self.text]
             .iter()

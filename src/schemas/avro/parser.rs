@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::{Field, Names, Schema, Type, TypeId, split_name};
 use crate::definition::Imports;
 
-/// Each name within a namespace has a copy of that.
-const NAME_BYTES_MAX: usize = 1_024;
+/// The size of all full names. Each has a copy of its namespace, so they can be far larger than the text.
+const NAME_BYTES_MAX: usize = 16 << 20;
 
 /// A type and its canonical text.
 type Parsed = Result<(TypeId, String), String>;
@@ -19,6 +19,7 @@ struct Parser {
     named: BTreeMap<String, TypeId>,
     /// The first type of the current text, which may define the names of earlier texts again.
     first: TypeId,
+    name_bytes: usize,
 }
 
 pub(crate) fn parse(text: &str, imports: &Imports<'_>) -> Result<Schema, String> {
@@ -35,6 +36,13 @@ impl Parser {
     fn add(&mut self, kind: Type) -> TypeId {
         self.schema.types.push(kind);
         self.schema.types.len() - 1
+    }
+
+    fn count_names(&mut self, namespace: &str, count: usize) -> Result<(), String> {
+        self.name_bytes += namespace.len() * count;
+        (self.name_bytes <= NAME_BYTES_MAX)
+            .then_some(())
+            .ok_or_else(|| format!("its full names have more than {NAME_BYTES_MAX} bytes"))
     }
 
     fn parse(&mut self, value: &Value, namespace: &str) -> Parsed {
@@ -70,6 +78,7 @@ impl Parser {
         if let Some(primitive) = Type::primitive(name) {
             return Ok((self.add(primitive), json!(name).to_string()));
         }
+        self.count_names(namespace, 1)?;
         let found = self.named.get(&qualify(name, namespace)).or_else(|| self.named.get(name));
         let &id = found.ok_or_else(|| {
             format!("the type {name:?} is not defined; define it before its use, or add a reference")
@@ -99,9 +108,10 @@ impl Parser {
     ) -> Result<TypeId, String> {
         let name = qualify(text_of(value, "name")?, value["namespace"].as_str().unwrap_or(outer));
         let (namespace, simple) = split_name(&name);
-        if name.len() > NAME_BYTES_MAX || name.starts_with('.') {
-            return Err(format!("a full name begins with a dot, or has more than {NAME_BYTES_MAX} bytes"));
+        if name.starts_with('.') {
+            return Err(format!("the namespace of {simple:?} begins with a dot"));
         }
+        self.count_names(namespace, 1 + value["aliases"].as_array().map_or(0, Vec::len))?;
         check_identifier(simple)?;
         let aliases =
             Vec::from_iter(texts_of(value, "aliases")?.iter().map(|alias| qualify(alias, namespace)));

@@ -21,18 +21,20 @@ type Outcome = Result<(), String>;
 struct Node<'a> {
     documents: &'a Value,
     value: &'a Value,
+    /// The outermost schema that describes the same value.
+    whole: &'a Value,
 }
 
 struct Comparison {
-    /// By the addresses of the reader's keyword and of the writer's schema.
-    memo: Memo<(usize, usize, Types)>,
+    /// By the addresses of the reader's keyword, of the writer's schema, and of its whole if that matters.
+    memo: Memo<([usize; 3], Types)>,
     is_lenient: bool,
 }
 
 pub(crate) fn check_reads(reader: &Schema, writer: &Schema, is_lenient: bool) -> Outcome {
-    let [reader, writer] = [reader, writer].map(|Schema { documents, .. }| Node {
-        documents,
-        value: as_list(documents).last().unwrap_or(&ANYTHING),
+    let [reader, writer] = [reader, writer].map(|Schema { documents, .. }| {
+        let value = as_list(documents).last().unwrap_or(&ANYTHING);
+        Node { documents, value, whole: value }
     });
     let mut comparison = Comparison { memo: Memo::default(), is_lenient };
     let result = comparison.check(reader, writer, ALL);
@@ -106,12 +108,14 @@ impl Comparison {
     }
 
     fn check_at(&mut self, path: &[&str], reader: Node<'_>, writer: Node<'_>) -> Outcome {
-        self.check(reader, writer, ALL).map_err(|problem| format!("/{}{problem}", path.join("/")))
+        self.check(reader, Node { whole: writer.value, ..writer }, ALL)
+            .map_err(|problem| format!("/{}{problem}", path.join("/")))
     }
 
     /// A keyword holds if the writer's own keywords ensure that, or any schema that it includes, or each of its alternatives.
     fn check_keyword(&mut self, keyword: &str, reader: Node<'_>, writer: Node<'_>, types: Types) -> Outcome {
-        let pair = (ptr::from_ref(&reader.value[keyword]).addr(), ptr::from_ref(writer.value).addr(), types);
+        let whole = if self.is_lenient { writer.whole } else { &ANYTHING };
+        let pair = ([&reader.value[keyword], writer.value, whole].map(|it| ptr::from_ref(it).addr()), types);
         let Some(mark) = self.memo.begin(pair)? else { return Ok(()) };
         let types = types & scope(keyword) & types_of(writer.value);
         let mut result = if types == 0 { Ok(()) } else { self.check_own(keyword, reader, writer, types) };
@@ -231,7 +235,7 @@ impl Comparison {
                 writer.member(keyword, name)
             };
             if written.is_none() && *written_rest.value == true {
-                if (!self.is_lenient || self.declares(writer, name, 0)?)
+                if (!self.is_lenient || self.declares(Node { value: writer.whole, ..writer }, name, 0)?)
                     && self.check(read, written_rest, ALL).is_err()
                 {
                     return Err(format!("/{keyword}/{name}{OPEN_OBJECT}"));
@@ -239,9 +243,14 @@ impl Comparison {
                 continue;
             }
             self.check_at(&[keyword, name], read, written.unwrap_or(written_rest))?;
-            for (property, own) in
-                writer.members("properties").take_while(|_| keyword != "properties" && written.is_none())
-            {
+            if keyword == "properties" || written.is_some() {
+                continue;
+            }
+            // A new pattern may overlap with any of the writer's.
+            writer
+                .members(keyword)
+                .try_for_each(|(_, other)| self.check_at(&[keyword, name], read, other))?;
+            for (property, own) in writer.members("properties") {
                 if self.matches(name, property)? {
                     self.check_at(&["properties", property], read, own)?;
                 }

@@ -13,6 +13,7 @@ use crate::definition::Imports;
 
 /// The file name of a schema, as in Confluent's registry.
 const NAME: &str = "default";
+const META: &str = "confluent/meta.proto";
 const BUILT_IN: &str = include_str!("built_in.txt");
 /// The limit of `protoc`.
 const DEPTH_MAX: usize = 32;
@@ -56,7 +57,10 @@ pub(super) fn decode_descriptor(bytes: &[u8]) -> Result<DynamicMessage, DecodeEr
 fn parse(name: &str, text: &str) -> Result<File, String> {
     if !is_descriptor(text) {
         check_nesting(text)?;
-        return File::from_source(name, text).map_err(|error| describe(&error));
+        // Confluent's registry resolves no options, so its schemas may lack this import.
+        let lacks_import = text.contains("(confluent.") && !text.contains(META) && name != META;
+        let import = if lacks_import { format!("\nimport {META:?};") } else { String::new() };
+        return File::from_source(name, &[text, &import].concat()).map_err(|error| describe(&error));
     }
     let bytes = BASE64_STANDARD.decode(text.trim()).ok().filter(|bytes| !bytes.is_empty());
     let descriptor = bytes.and_then(|bytes| decode_descriptor(&bytes).ok()).filter(is_compiled);

@@ -107,7 +107,14 @@ impl Schema {
             return Err(UNKNOWN);
         }
         for _ in 1..length {
-            id = *self.messages[id].nested.get(read_zigzag(position)? as usize).ok_or(UNKNOWN)?;
+            let (nested, index) = (&self.messages[id].nested, read_zigzag(position)? as usize);
+            // No record is a map's entry, so a client that names one does not count them.
+            let is_declared = |id: &&MessageId| !self.messages[**id].descriptor.is_map_entry();
+            id = *nested
+                .get(index)
+                .filter(is_declared)
+                .or_else(|| nested.iter().filter(is_declared).nth(index))
+                .ok_or(UNKNOWN)?;
         }
         Ok((&self.messages[id], bytes))
     }

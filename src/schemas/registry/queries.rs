@@ -40,6 +40,7 @@ impl<'a> Context<'a> {
         });
         let (mut documents, mut bytes) = (Vec::new(), 0);
         for (subject, version) in self.request.page(versions) {
+            self.request.check_cancelled()?;
             let mut document =
                 self.describe_version(subject, version, self.registry.stored(version.1.id)?)?;
             if self.request.flag("withoutSchemas") {
@@ -71,6 +72,7 @@ impl<'a> Context<'a> {
         Ok(match view {
             View::Whole => Decision::respond(self.describe(stored)?),
             View::Text => Decision { writes: Vec::new(), body: self.text(stored)? },
+            View::Ids => Decision::respond(json!([{ "context": ".", "id": id }])),
             View::Subjects => Decision::respond(self.request.page(BTreeSet::from_iter(uses.map(|it| it.0)))),
             View::Uses => Decision::respond(
                 self.request

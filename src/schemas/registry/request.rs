@@ -1,5 +1,6 @@
 //! The routes of the REST API, and the permissions that they need. A request's body is only parsed when it is handled.
 
+use core::sync::atomic::{AtomicBool, Ordering};
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
@@ -23,6 +24,7 @@ pub struct Request {
     pub(super) route: Route,
     query: BTreeMap<String, String>,
     body: Vec<u8>,
+    is_cancelled: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -52,6 +54,7 @@ pub(super) enum SubjectRoute {
 pub(super) enum View {
     Whole,
     Text,
+    Ids,
     Subjects,
     /// The versions that have an id, or the ids that refer to a version.
     Uses,
@@ -93,7 +96,12 @@ impl Request {
                 Error::new(404, "HTTP 404 Not Found")
             });
         };
-        Ok(Self { route, query: url::form_urlencoded::parse(query.as_bytes()).into_owned().collect(), body })
+        Ok(Self {
+            route,
+            query: url::form_urlencoded::parse(query.as_bytes()).into_owned().collect(),
+            body,
+            is_cancelled: false.into(),
+        })
     }
 
     /// Returns the permission that the sender needs. Without one, the response has only what the sender may see.
@@ -154,6 +162,26 @@ impl Request {
     /// Returns whether a successful response is right even if it comes from an older state.
     pub const fn is_immutable(&self) -> bool {
         matches!(self.route, Route::Constant(_) | Route::Schema(_, View::Whole | View::Text))
+    }
+
+    /// Returns whether it reads one schema, and compiles none.
+    pub fn is_cheap(&self) -> bool {
+        let is_single = self.is_immutable()
+            || matches!(self.route, Route::Subject(_, SubjectRoute::Version(_, View::Whole)));
+        is_single && self.parameter("format").is_empty()
+    }
+
+    /// Has the thread that handles it stop at the next schema.
+    pub fn cancel(&self) {
+        self.is_cancelled.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn check_cancelled(&self) -> Result<(), Error> {
+        if self.is_cancelled.load(Ordering::Relaxed) {
+            Err(Error::new(Error::TIMED_OUT, "The request is cancelled"))
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn parameter(&self, name: &str) -> &str {
@@ -237,6 +265,7 @@ fn query_route(path: &[&str]) -> Option<Route> {
     let view = match view {
         [] => View::Whole,
         ["schema"] => View::Text,
+        ["ids"] => View::Ids,
         ["subjects"] => View::Subjects,
         ["versions"] => View::Uses,
         _ => return None,

@@ -119,7 +119,10 @@ impl Context<'_> {
         let versions = match number {
             None => self.registry.versions(subject, false),
             Some(LATEST) => self.find_version(subject, LATEST, false).into_iter().collect(),
-            Some(number) => vec![self.find_version(subject, number, false)?],
+            Some(number) => vec![
+                self.find_version(subject, number, false)
+                    .map_err(|it| Error { code: Error::NO_VERSION, ..it })?,
+            ],
         };
         let problem =
             self.check_compatible(subject, &self.compile(self.definition(false)?.0)?.1, &versions).err();
@@ -142,6 +145,7 @@ impl Context<'_> {
             _ => versions.len(),
         };
         for (number, Version { id, .. }) in versions.iter().rev().take(count) {
+            self.request.check_cancelled()?;
             let fail = |what: String, problem| {
                 Error::new(
                     Error::INCOMPATIBLE,

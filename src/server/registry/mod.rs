@@ -95,7 +95,10 @@ impl Service {
             (_, Err(error)) => Err(error),
             (Err(_), _) => Err(Error::new(429, "The registry has too many requests; try again")),
             (Ok(_), Ok(request)) => {
-                within_timeout(self.carry_out(node, Arc::new(request), filter.as_ref())).await
+                let request = Arc::new(request);
+                within_timeout(self.carry_out(node, Arc::clone(&request), filter.as_ref()))
+                    .await
+                    .inspect_err(|_| request.cancel())
             }
         };
         result.map_or_else(Into::into, Into::into)
@@ -108,6 +111,13 @@ impl Service {
         filter: Option<&TopicFilter>,
     ) -> Result<Decision, Error> {
         let decide = async |registry: Arc<Registry>| {
+            if request.is_cheap() {
+                return registry.handle(
+                    &request,
+                    &|name| filter.is_none_or(|it| it.0(&node.catalog(), topic_of(name))),
+                    0,
+                );
+            }
             let (thread, request) = (Arc::clone(&self.thread).lock_owned().await, Arc::clone(&request));
             let visible = filter.map(|TopicFilter(shows)| {
                 let catalog = node.catalog();

@@ -13,7 +13,8 @@ use ringmain_schemas::registry::{Error, HEAD, Registry, Write};
 use ringmain_wire::conditions::{ABSENT, EXPECT_KEY_OFFSET};
 
 const SETTINGS: [(&str, &str); 6] = [
-    ("append.conditions", "optional"),
+    // So that not even a super user writes to it by mistake.
+    ("append.conditions", "required"),
     ("cleanup.policy", "compact"),
     // A mirror that is interrupted for longer has to start over.
     ("delete.retention.ms", "2592000000"),
@@ -124,11 +125,14 @@ impl Store {
         }
         let head = self.last.as_ref().map_or(ABSENT, |last| last.offset).to_string();
         let condition = [(EXPECT_KEY_OFFSET.as_bytes(), Some(head.as_bytes()))];
-        let records = writes.iter().map(|Write { key, value }| {
-            let headers = if key == HEAD { &condition[..] } else { &[] };
-            ProduceRecord { value: value.as_deref(), headers, ..ProduceRecord::tombstone(key) }
-        });
-        match client.append_batch(TOPIC, &Vec::from_iter(records)).await {
+        // A batch needs its condition on the first record, so it also begins with its head.
+        let records = writes.last().into_iter().chain(writes);
+        let mut records = Vec::from_iter(
+            records
+                .map(|it| ProduceRecord { value: it.value.as_deref(), ..ProduceRecord::tombstone(&it.key) }),
+        );
+        records[0].headers = &condition;
+        match client.append_batch(TOPIC, &records).await {
             Ok(_) => Ok(true),
             Err(ClientError::Conflict { .. }) => Ok(false),
             // The topic is read-only, or follows another cluster.
@@ -145,6 +149,17 @@ async fn find_head(client: &Client) -> Result<Option<Option<Record>>, ClientErro
     loop {
         match client.get(TOPIC, HEAD).await {
             Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => {}
+            // Compaction leaves only the last head, so a part of the log may have ids, but none.
+            Ok(None) if client.offset_of(TOPIC, PartitionIndex(0), Start::End).await?.get() > 0 => {
+                let message =
+                    "it lacks its last records; wait for its mirror, or delete it and import the schemas"
+                        .to_owned();
+                let head = client
+                    .get(TOPIC, HEAD)
+                    .await?
+                    .ok_or(ClientError::Refused { code: ErrorCode::InvalidRequest, message })?;
+                return Ok(Some(Some(head)));
+            }
             found => return found.map(Some),
         }
         // This node's metadata may be behind that of the controller.

@@ -11,8 +11,8 @@ use ringmain_wire::peer::{
 };
 
 use super::targets::{
-    batch, bodies, checkpoint, client, codec, frame, group, kafka, log, metadata, names, records, segment,
-    state, superblock, transactions,
+    batch, bodies, checkpoint, client, codec, frame, group, kafka, log, metadata, names, records, schemas,
+    segment, state, superblock, transactions,
 };
 use super::{Ending, Target, canaries};
 
@@ -99,6 +99,8 @@ pub const TARGETS: &[Target] = &[
     Target::new("file-names", names::run, names::seeds),
     Target::new("metadata-change", metadata::run_change, metadata::change_seeds),
     Target::new("topic-setting", metadata::run_setting, metadata::setting_seeds),
+    Target::new("schema", schemas::run_schema, schemas::schema_seeds),
+    Target::new("schema-payload", schemas::run_payload, schemas::payload_seeds),
     Target::new("canary-panic", canaries::run_out_of_bounds, canaries::seeds)
         .sealed(canaries::seal)
         .planted(Ending::Panicked),

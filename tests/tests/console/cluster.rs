@@ -169,7 +169,7 @@ fn check_as_user_with_one_topic(browser: &mut Browser, admin: &Admin) {
     browser.wait_for("location.hash === '#/topics'");
     assert_eq!(texts(browser, "#notices > *"), json!([]));
     visit(browser, "ann", "/topics", &["Topics: 1"]);
-    assert_eq!(texts(browser, "#pages a, main a, .heading button"), json!(["Topics", "orders"]));
+    assert_eq!(texts(browser, "#pages a, main a, .heading button"), json!(["Topics", "Schemas", "orders"]));
     visit(browser, "ann", "/topics/orders", &[MARKUP]);
     assert_eq!(texts(browser, ".tabs a, .heading button"), json!(["Records", "Partitions"]));
     visit(browser, "ann", "/topics/orders/partitions", &["Under-replicated"]);

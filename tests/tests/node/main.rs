@@ -57,6 +57,7 @@ mod resumes;
 mod reused_names;
 mod rewinds;
 mod roles;
+mod schemas;
 mod served;
 mod snapshots;
 mod store_faults;

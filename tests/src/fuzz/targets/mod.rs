@@ -14,6 +14,7 @@ pub(super) mod names;
 pub(super) mod peer;
 mod queues;
 pub(super) mod records;
+pub(super) mod schemas;
 pub(super) mod segment;
 pub(super) mod state;
 pub(super) mod superblock;

@@ -1,0 +1,123 @@
+//! The schema registry, and where it meets other features.
+
+use std::fs;
+
+use ringmain_tests::http_client::Http;
+use serde_json::json;
+
+use super::cluster::wait;
+use super::copies::{self, assert_denied, mirror_of};
+use super::served::Served;
+
+const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"item","type":"string"}]}"#;
+const PRODUCE: &str = "topic produce payroll tea";
+
+/// Adds the files of a schema, of an incompatible one, and of a record with the id 1.
+fn with_files(node: Served) -> Served {
+    for (name, text) in [
+        ("order.avsc", ORDER),
+        ("other.avsc", &ORDER.replace("item", "price")),
+        ("tea", "\0\0\0\0\x01\x06tea"),
+    ] {
+        fs::write(node.files.path().join(name), text).unwrap();
+    }
+    node
+}
+
+fn start() -> Served {
+    let node = with_files(copies::start("--schema-registry 127.0.0.1:0"));
+    node.run("schema create payroll-value order.avsc");
+    node.run("topic alter payroll --set confluent.value.schema.validation=true --set schema.validation.payload=true");
+    node
+}
+
+fn assert_fails(node: &Served, line: &str, part: &str) {
+    let error = node.run_as("root", line).unwrap_err();
+    assert!(error.contains(part), "{line}: {error}");
+}
+
+#[test]
+fn records_and_schedules_are_validated_and_decoded_also_without_the_port() {
+    let mut node = start();
+    assert_fails(&node, "schema check payroll-value other.avsc", "Order.price");
+    node.restart("");
+    node.run(PRODUCE);
+    node.run("topic create later --config schedule.target=payroll\ntopic create other --config redpanda.value.schema.id.validation=true");
+    assert_fails(&node, "topic produce later password -k a --deliver-at +1h", "no schema id");
+    assert_fails(&node, "topic produce other tea", "not registered");
+    node.run("topic alter other --set schema.validation.trial=true\ntopic produce other tea");
+    assert!(node.run("topic consume payroll -e --decode").ends_with("{\"item\":\"tea\"}\n"));
+    let get = |path| node.http().send("GET", path, &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"");
+    let found = get("/v1/topics/payroll/messages?decode=true&value=item").json();
+    assert_eq!(
+        found["messages"][0]["decoded"],
+        json!({ "value": { "schema": "1", "json": r#"{"item":"tea"}"# } })
+    );
+    assert!(get("/metrics").text().contains("ringmain_topic_invalid_records_total{topic=\"other\"} 2"));
+}
+
+#[test]
+fn subjects_have_the_rights_of_their_topics() {
+    let node = start();
+    node.wait_for_line(&["changed:", "payroll-value", "version registered", "root"]);
+    assert_eq!(Http::at(node.address("schema_registry")).get("/subjects").json()["error_code"], 401);
+    assert_denied(&node, "bob", "schema get payroll-value");
+    assert!(
+        node.run_as("bob", "schema get --id 1").is_err()
+            && !node.run_as("bob", "schema list").unwrap().contains("payroll")
+    );
+    assert_eq!(node.run_as("cy", "schema get --id 1").unwrap().trim(), ORDER);
+    assert_denied(&node, "cy", "schema delete payroll-value");
+    for line in [
+        "topic consume __schemas -e",
+        "topic produce __schemas tea -k head",
+        "schema configure payroll-value --mode IMPORT",
+    ] {
+        assert_denied(&node, "ann", line);
+    }
+    assert_fails(&node, "topic alter __schemas --set cleanup.policy=delete", "internal");
+    node.run("topic delete __schemas");
+    assert_fails(&node, "schema create other other.avsc", "trash");
+}
+
+#[test]
+fn an_import_and_a_mirror_keep_the_ids() {
+    let source = start();
+    source.run("schema create gone other.avsc\nschema delete gone\nschema configure payroll-value --compatibility full");
+    let [imported, standby] = [(); 2].map(|()| with_files(Served::start("")));
+    let import = format!(
+        "schema import --from http://root@{} --from-password-file password",
+        source.address("schema_registry")
+    );
+    imported.run(&format!("schema configure --mode READONLY\n{import}\n{import}"));
+    standby.run(&mirror_of(&source));
+    for line in ["schema list --deleted --format json", "export --only subjects"] {
+        assert_eq!(imported.run(line), source.run(line));
+        wait(|| standby.run(line), |listed| *listed == source.run(line));
+    }
+    assert_fails(&standby, "schema create new order.avsc", "follows another cluster");
+    standby.run("mirror promote m\nschema create new order.avsc");
+    standby.run(PRODUCE);
+    assert_fails(&standby, "topic produce payroll password", "no schema id");
+    assert_fails(&source, "schema create new other.avsc", "read.only");
+    let route = format!("--to {} --from kafka://{}", source.address("native"), standby.address("kafka"));
+    standby.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    wait(|| source.run("schema list"), |listed| listed.contains("new"));
+}
+
+#[test]
+fn a_file_registers_the_versions_that_are_missing() {
+    let node = start();
+    let write = |name| {
+        fs::write(
+            node.files.path().join("file"),
+            format!("[[subjects]]\nname = '{name}'\nversions = [{{ file = 'other.avsc' }}]"),
+        )
+    };
+    write("payroll-value").unwrap();
+    assert_fails(&node, "apply file", "nothing was changed");
+    write("other").unwrap();
+    assert!(node.run("apply file --delete subjects").contains("2 changes"));
+    assert!(node.run("apply file --dry-run").contains("matches"));
+    assert_fails(&node, PRODUCE, "not registered");
+}
