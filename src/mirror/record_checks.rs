@@ -13,6 +13,13 @@ use crate::Result;
 use crate::namesakes::of_source;
 use crate::service::local_name;
 
+/// Returns whether a mirror copies the schema registry. That has the subjects of all topics, so a mirror of some has to name it. Under
+/// another name, it would be neither a registry nor protected like one.
+pub(crate) fn copies_schemas(mirror: &Mirror, filter: &Filter) -> bool {
+    local_name(mirror, SCHEMAS_TOPIC) == SCHEMAS_TOPIC
+        && (mirror.options.is_for_all_topics(&mirror.spec.topics) || filter.spells_out(SCHEMAS_TOPIC))
+}
+
 /// Changes the `settings` of a source's topic into those for its copy, and adds `notes` on what is left out.
 pub(crate) fn translate(
     catalog: &Catalog,
@@ -53,13 +60,8 @@ pub(crate) fn translate(
     for (key, value) in
         local.filter(|_| mirror.options.is_on_origin).into_iter().flat_map(|topic| &topic.configs)
     {
-        let needed = if key == SCHEDULE_TARGET {
-            Some(&**value)
-        } else {
-            validation::KEYS.contains(&&**key).then_some(SCHEMAS_TOPIC)
-        };
-        if let Some(needed) = needed
-            && !Filter::of_topics(mirror)?.matches(needed)
+        if key == SCHEDULE_TARGET && !Filter::of_topics(mirror)?.matches(value)
+            || validation::KEYS.contains(&&**key) && !copies_schemas(mirror, &Filter::of_topics(mirror)?)
         {
             settings.entry(key.clone()).or_insert_with(|| value.clone());
         }

@@ -2,6 +2,7 @@
 
 use core::ops::Bound;
 
+use ringmain_access::internal_topics::SCHEMAS_TOPIC;
 use ringmain_access::permissions::{
     ANY, Acl, Kind, Operation, PROTECTED_OPERATIONS, ROLE, USER, without_memberships,
 };
@@ -249,4 +250,11 @@ pub(crate) fn for_each_of<'a>(acl: &'a Acl, names: &'a SortedSet<String>) -> imp
     candidates
         .take_while(|literal| covers(acl, literal))
         .filter(|literal| !is_wildcard(literal) && literal.check().is_ok())
+        // Only an ACL with this very name opens the registry's records.
+        .filter(move |literal| {
+            literal == acl
+                || !(acl.is_allowed
+                    && literal.is_for_topic(SCHEMAS_TOPIC)
+                    && matches!(acl.operation, Operation::Read | Operation::All))
+        })
 }

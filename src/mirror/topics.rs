@@ -39,7 +39,7 @@ const NOT_ENCRYPTED: &str =
 /// The problem of a source's topic that has taken the name of a promoted one.
 pub(crate) const RECREATED: &str = "the source has created it again since its promotion; delete it on one cluster, or leave it out with --exclude-topics";
 
-const NO_SCHEMAS: &str = "schemas are copied only by a mirror without --prefix whose --topics select their topic; or use `ringmain schema import`";
+const NO_SCHEMAS: &str = "schemas are copied only by a mirror without --prefix that has all topics, or names theirs in --topics; or use `ringmain schema import`";
 const HAS_GAPS: &str = "it was restored without some of its records";
 const UNMATCHED: &str = "the mirror's pattern no longer matches these topics; they are copied until they are promoted, or deleted here";
 const RESERVED: &str =
@@ -317,8 +317,7 @@ impl Service<'_> {
             .filter(|name| filter.matches(name) && !is_internal(name) && ***name != *KEYS_TOPIC)
         {
             if **name == *SCHEMAS_TOPIC {
-                // Under another name, it would be neither a registry nor protected like one.
-                names.extend((local_name(mirror, name) == SCHEMAS_TOPIC).then(|| Rc::clone(name)));
+                names.extend(record_checks::copies_schemas(mirror, &filter).then(|| Rc::clone(name)));
             } else if name.starts_with("__") && !filter.spells_out(name) {
                 plan.notes.entry(RESERVED.to_owned()).or_default().push(Rc::clone(name));
             } else if !Scratch::is_topic(name) || filter.spells_out(name) {

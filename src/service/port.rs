@@ -75,17 +75,17 @@ pub enum AdminRequest {
     Backup(BackupRequest),
     CreateMirror(Box<CreateMirrorRequest>),
     /// With a filter if ACLs restrict its sender.
-    Schemas(RegistryRequest, Option<TopicFilter>),
+    Schemas(RegistryRequest, Option<SubjectFilter>),
 }
 
-/// Says whether a client may see a topic of some name.
-pub struct TopicFilter(pub Box<TopicPredicate>);
+/// Says whether a client may see a subject.
+pub struct SubjectFilter(pub Box<SubjectPredicate>);
 
-type TopicPredicate = dyn Fn(&Catalog, &str) -> bool + Send;
+type SubjectPredicate = dyn Fn(&Catalog, &str) -> bool + Send;
 
-impl core::fmt::Debug for TopicFilter {
+impl core::fmt::Debug for SubjectFilter {
     fn fmt(&self, out: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        out.write_str("TopicFilter")
+        out.write_str("SubjectFilter")
     }
 }
 

@@ -37,6 +37,9 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         let is_disputed = service.ownership.problem().is_some();
         let role = service.node.role().await;
         let age = match (service.may_be_outdated(), is_disputed && role.controller.is_some()) {
+            (false, _) if service.settings.adopts_later_records && !service.ownership.is_current.get() => {
+                MetadataAge::Expected
+            }
             (false, _) => MetadataAge::Current,
             (true, false) => MetadataAge::Unconfirmed,
             (true, true) => MetadataAge::Outdated,

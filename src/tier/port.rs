@@ -46,6 +46,8 @@ pub enum Request {
 pub enum MetadataAge {
     /// It has none, or the store is down.
     Current,
+    /// The store is down, and the operator expects one (`--adopt-later-records`).
+    Expected,
     /// It may have one, so the topics' settings must delete no records.
     Unconfirmed,
     /// It has an unknown owner, which may also have written to the partitions that are added now.

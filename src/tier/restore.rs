@@ -11,6 +11,7 @@ use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, Topic};
 use ringmain_metadata::config::originals;
+use ringmain_metadata::config::validation::{self, SCHEMAS_TOPIC};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
@@ -59,6 +60,8 @@ fn restored_topic(
     let mut configs = topic.configs.clone();
     if name != topic.name {
         ringmain_metadata::config::keyed::remove_target(&mut configs);
+        // Its subjects keep their names.
+        configs.retain(|key, _| !validation::KEYS.contains(&&**key));
         for former in service.node.catalog().former_names(topic) {
             originals::inherit(&mut configs, &former);
         }
@@ -490,7 +493,9 @@ pub(crate) async fn restore_topic(
         Error::Invalid(format!("the backup of {time} has no topic {topic:?}; choose another with --at, see `ringmain backup list`"))
     })?;
     // Internal topics are protected by their names.
-    if let Some(reserved) = [topic, name].into_iter().find(|name| name.starts_with("__")) {
+    if let Some(reserved) =
+        [topic, name].into_iter().find(|it| it.starts_with("__") && [topic, name] != [SCHEMAS_TOPIC; 2])
+    {
         return Err(Error::Invalid(format!(
             "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
         )));

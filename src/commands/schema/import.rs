@@ -1,6 +1,6 @@
 //! `schema import`: copies another registry over its REST API. It changes no mode, so it can stop anywhere and run again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -153,19 +153,29 @@ pub(super) async fn run(
             Err(error) if error.status() == 422 => {
                 note(format, "not_imported", &format!("{what} is not imported: {:?}", error.message));
                 failed += 1;
+                return Ok(false);
             }
             Err(error) => return Err(Failure::from(error).hint("run the import again")),
         }
-        Ok(())
+        Ok(true)
     };
+    let mut refused = BTreeSet::new();
     for ((subject, number), version) in in_order(versions) {
-        store(
-            format!("version {number} of {subject:?}"),
-            "POST",
-            format!("/subjects/{}/import", encode(&subject)),
-            &version,
-        )
-        .await?;
+        let what = format!("version {number} of {subject:?}");
+        // It would refer to this registry's own version of that number.
+        let lacks_reference = references(&version).any(|it| refused.contains(&it));
+        if lacks_reference {
+            note(
+                format,
+                "not_imported",
+                &format!("{what} is not imported, since one of its references is not"),
+            );
+        }
+        if lacks_reference
+            || !store(what, "POST", format!("/subjects/{}/import", encode(&subject)), &version).await?
+        {
+            refused.insert((subject, number));
+        }
     }
     for path in
         subjects.iter().map(|subject| format!("/config/{}", encode(subject))).chain(["/config".to_owned()])
@@ -202,11 +212,16 @@ fn in_order(mut versions: Versions) -> Vec<((String, i32), Value)> {
         if let Some(version) = visited {
             ordered.push((key, version));
         } else if let Some(version) = versions.remove(&key) {
-            let references: Vec<Reference> =
-                serde_json::from_value(version["references"].clone()).unwrap_or_default();
+            let references = references(&version);
             pending.push((key, Some(version)));
-            pending.extend(references.into_iter().map(|it| ((it.subject, it.version), None)));
+            pending.extend(references.map(|key| (key, None)));
         }
     }
     ordered
+}
+
+fn references(version: &Value) -> impl Iterator<Item = (String, i32)> + use<> {
+    let references: Vec<Reference> =
+        serde_json::from_value(version["references"].clone()).unwrap_or_default();
+    references.into_iter().map(|it| (it.subject, it.version))
 }

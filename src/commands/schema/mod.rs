@@ -31,7 +31,7 @@ pub enum SchemaVerb {
     Get(GetArguments),
     /// Register a schema as a subject's next version, unless the subject has it.
     #[command(after_help = "Examples:\n  ringmain schema create orders-value order.avsc\n  \
-                            ringmain schema create orders-value order.proto --reference money.proto=money:1")]
+                            ringmain schema create bills-value bill.proto --reference money.proto=money:1")]
     Create(FileArguments),
     /// Check whether a schema is compatible with a subject. The exit code is 1 if not.
     #[command(after_help = "Examples:\n  ringmain schema check orders-value order.avsc")]

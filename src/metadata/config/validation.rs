@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+pub use ringmain_access::internal_topics::SCHEMAS_TOPIC;
+
 use super::{DEAD_LETTERS, SettingsInForce};
 
 pub(crate) const KEY: &str = "confluent.key.schema.validation";

@@ -210,6 +210,8 @@ impl ShardHost {
                 | Reason::UnknownProducer
                 | Reason::ProducerFenced
                 | Reason::DuplicateSequence => {}
+                // It is not resent, and its transaction is aborted with any later batch.
+                Reason::InvalidBatch if header.is_transactional() => {}
                 _ => self.data.refusals.by_partition.note(now.mono, partition, &header),
             }
         }

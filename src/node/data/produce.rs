@@ -491,7 +491,7 @@ impl ShardHost {
             Some(Verdict::Pass(base)) => Some(base),
             Some(Verdict::Refused(error)) => return refused(error),
             Some(Verdict::Conflict) => {
-                if order != Order::ByClient {
+                if order != Order::ByClient && !header.is_transactional() {
                     self.data.refusals.record_partition_refusal(now.mono, partition, &batch);
                 }
                 return Begun { result: None, append_time: None, log_start };

@@ -11,7 +11,8 @@ use ringmain_access::login::Demand;
 use ringmain_access::permissions::{ANY, Acl, Action, Caller, Force, Kind, Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config::{ACL_INHERIT_FROM, keyed};
-use ringmain_service::port::TopicFilter;
+use ringmain_schemas::registry::topic_of;
+use ringmain_service::port::SubjectFilter;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::native::errors::NOT_PERMITTED;
 
@@ -58,12 +59,25 @@ impl<'a> AclEvaluator<'a> {
         self.grants(from, Operation::Describe, resource)
     }
 
-    /// Returns [`Self::shows`] for topics, in a form for another thread. `None` if the client sees all.
-    pub fn topic_filter(self, from: &Requester) -> Option<TopicFilter> {
+    /// Returns [`Self::shows`] for subjects, in a form for another thread. `None` if the client sees all.
+    pub fn subject_filter(self, from: &Requester) -> Option<SubjectFilter> {
         let (demand, from) = (self.demand, self.restricts(from).then(|| from.clone())?);
-        Some(TopicFilter(Box::new(move |catalog, name| {
-            AclEvaluator::new(catalog, demand).shows(&from, Resource::topic(name))
+        Some(SubjectFilter(Box::new(move |catalog, name| {
+            let acls = AclEvaluator::new(catalog, demand);
+            acls.shows(&from, Resource::topic(topic_of(name)))
+                && acls.denied_topic_of(&from, Operation::Describe, name).is_none()
         })))
+    }
+
+    /// Returns the topic of a subject that is named `TOPIC-RECORD`, if a deny ACL on that applies.
+    pub fn denied_topic_of<'s>(
+        self,
+        from: &Requester,
+        operation: Operation,
+        subject: &'s str,
+    ) -> Option<Resource<'s>> {
+        let topic = Resource::topic(subject.rsplit_once('-')?.0);
+        matches!(self.decide(from, operation, topic), (false, Some(_))).then_some(topic)
     }
 
     /// Whether a deny ACL hides a resource from the client, and so its copies too.

@@ -22,6 +22,7 @@ use super::{NativeHeader, decode, encode_refusal, refuse, reply};
 apis! {
     LookupKey => Named, ReadOnly, |host, call| {
         let Some(LookupRequest { partition, key }) = decode(&mut host.clients, call.from, call.frame) else { return Flow::Next };
+        let Some(_) = host.admit_fetch(call.now.mono, call.from.connection) else { return Flow::Wait };
         handle(host, &call, partition, Some(key.into()))
     };
     KeyFeatures => Named, ReadOnly, |host, call| describe(host, &call);

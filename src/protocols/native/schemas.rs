@@ -19,7 +19,7 @@ apis! {
             Ok(parsed) => PendingChange::begin(host, from, || parsed.describe_change().map(Description::new)),
             Err(error) => return reply(&mut host.clients, from, frame, &RegistryResponse::from(error)),
         };
-        let request = AdminRequest::Schemas(request, host.authorizer().evaluator().topic_filter(from));
+        let request = AdminRequest::Schemas(request, host.authorizer().evaluator().subject_filter(from));
         if let Some((connection, services)) = host.clients.connections.get_mut(&from.connection).zip(host.state.services.as_mut()) {
             services.submit(host.state.identity.shard, request, (connection.reserve_response(), NativeHeader::of(frame), change));
         }
@@ -34,6 +34,10 @@ fn authorize(
 ) -> Result<Request, Error> {
     let request = Request::parse(request.clone())?;
     if let Some((operation, resource)) = request.permission()
+        && let resource = authorizer
+            .evaluator()
+            .denied_topic_of(call.from, operation, request.subject())
+            .unwrap_or(resource)
         && !authorizer.permits(call.from, &call.api, operation, resource)
     {
         return Err(Error::new(40301, authorizer.evaluator().explain(call.from, operation, resource)));

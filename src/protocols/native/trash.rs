@@ -1,5 +1,6 @@
 //! The native APIs for the trash: list, undelete and purge.
 
+use ringmain_access::internal_topics::SCHEMAS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::controller::{Command, CreateTopic, Refusal};
 use ringmain_metadata::storage::StorageChange;
@@ -61,7 +62,12 @@ fn native_undelete(
     };
     // The names that cannot be created cannot be taken this way either.
     let create = Command::Create(CreateTopic { name: name.clone(), ..CreateTopic::default() });
-    let refusal = refuse_command(host.authorizer(), from, &create);
+    let refusal = if host.state.catalog.by_id(id).is_some_and(|topic| topic.name == SCHEMAS_TOPIC) {
+        let message = format!("topic {SCHEMAS_TOPIC:?} comes back only under that name");
+        (name != SCHEMAS_TOPIC).then_some(Refusal { reason: Reason::InvalidTopicName, message })
+    } else {
+        refuse_command(host.authorizer(), from, &create)
+    };
     submit(host, from, frame, refusal.map_or(Ok(StorageChange::Undelete { id, name }), Err), effects)
 }
 

@@ -127,6 +127,14 @@ impl Request {
         ))
     }
 
+    /// Returns its subject, which is empty if it has none.
+    pub fn subject(&self) -> &str {
+        match &self.route {
+            Route::Subject(subject, _) | Route::Config(_, subject) | Route::Mode(_, subject) => subject,
+            _ => "",
+        }
+    }
+
     /// Returns the line for the audit log, if the request may change something.
     pub fn describe_change(&self) -> Option<String> {
         let deleted = if self.flag("permanent") { "deleted permanently" } else { "deleted" };

@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures_util::{FutureExt, StreamExt};
 use ringmain_access::internal_topics::SCHEMAS_TOPIC;
 use ringmain_gateway::Broker;
-use ringmain_schemas::registry::{Decision, Error, Registry, Request, topic_of};
+use ringmain_metadata::catalog::Catalog;
+use ringmain_schemas::registry::{Decision, Error, Registry, Request};
 use ringmain_schemas::validation::{Publisher, Requests, Subscription};
 use ringmain_service::Node;
-use ringmain_service::port::TopicFilter;
+use ringmain_service::port::SubjectFilter;
 use ringmain_wire::native::schemas::{RegistryRequest, RegistryResponse};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
@@ -88,7 +89,7 @@ impl Service {
         &self,
         node: &Node,
         request: RegistryRequest,
-        filter: Option<TopicFilter>,
+        filter: Option<SubjectFilter>,
     ) -> RegistryResponse {
         let permit = self.queued_bytes.try_acquire_many((REQUEST_OVERHEAD_BYTES + request.body.len()) as u32);
         let result = match (&permit, Request::parse(request)) {
@@ -108,24 +109,21 @@ impl Service {
         &self,
         node: &Node,
         request: Arc<Request>,
-        filter: Option<&TopicFilter>,
+        filter: Option<&SubjectFilter>,
     ) -> Result<Decision, Error> {
         let decide = async |registry: Arc<Registry>| {
             if request.is_cheap() {
                 return registry.handle(
                     &request,
-                    &|name| filter.is_none_or(|it| it.0(&node.catalog(), topic_of(name))),
+                    &|name| filter.is_none_or(|it| it.0(&node.catalog(), name)),
                     0,
                 );
             }
             let (thread, request) = (Arc::clone(&self.thread).lock_owned().await, Arc::clone(&request));
-            let visible = filter.map(|TopicFilter(shows)| {
+            let visible = filter.map(|SubjectFilter(shows)| {
                 let catalog = node.catalog();
                 BTreeSet::from_iter(
-                    registry
-                        .subject_names()
-                        .filter(|name| shows(&catalog, topic_of(name)))
-                        .map(str::to_owned),
+                    registry.subject_names().filter(|name| shows(&catalog, name)).map(str::to_owned),
                 )
             });
             let decision = spawn_blocking(move || {
@@ -155,9 +153,9 @@ impl Service {
             if decision.writes.is_empty() {
                 return Ok(decision);
             }
-            if !current.exists() && node.catalog().trashed().any(|(_, topic)| topic.name == SCHEMAS_TOPIC) {
+            if !current.exists() && is_away(&node.catalog()) {
                 let message = format!(
-                    "Topic {SCHEMAS_TOPIC} is in the trash, and its ids would be given again; undelete it, or purge it"
+                    "Topic {SCHEMAS_TOPIC} is in the trash or being restored, and its ids would be given again; undelete it, or purge it"
                 );
                 return Err(Error::new(Error::NOT_ALLOWED, message));
             }
@@ -180,6 +178,12 @@ impl Service {
         }
         Ok(store.clone())
     }
+}
+
+/// Returns whether the registry's topic exists without being visible.
+fn is_away(catalog: &Catalog) -> bool {
+    catalog.by_name(SCHEMAS_TOPIC).is_none()
+        && catalog.stored_topics().any(|topic| topic.name == SCHEMAS_TOPIC)
 }
 
 async fn within_timeout<T>(operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

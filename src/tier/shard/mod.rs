@@ -97,7 +97,12 @@ impl ShardPort {
 
     /// Returns whether the bucket may have a later history of the metadata than this cluster.
     pub fn may_have_older_metadata(&self) -> bool {
-        self.metadata_age != MetadataAge::Current
+        matches!(self.metadata_age, MetadataAge::Unconfirmed | MetadataAge::Outdated)
+    }
+
+    /// Returns whether records that the broker appends by itself could take the offsets of later ones in the bucket.
+    pub fn may_have_later_records(&self) -> bool {
+        self.has_tier && self.metadata_age != MetadataAge::Current
     }
 
     /// Returns the first offset of a partition that is not in the bucket, if it is known.
@@ -209,11 +214,8 @@ pub fn limits(
         let pin = pin.filter(|_| catalog.storage().starts.contains_key(&id));
         PartitionLimits { pin: Some(pin.unwrap_or_default()), ..settings.tier.local_limits(limits) }
     } else {
-        let pin = if port.is_some_and(|port| port.metadata_age != MetadataAge::Current) {
-            Some(Pin::default())
-        } else {
-            pin
-        };
+        let pin =
+            if port.is_some_and(ShardPort::may_have_older_metadata) { Some(Pin::default()) } else { pin };
         let (retention_from, retention_bytes) =
             (catalog.retention_from(topic.id), catalog.retention_bytes(topic));
         PartitionLimits { pin, retention_from, retention_bytes, ..limits }

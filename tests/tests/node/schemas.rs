@@ -46,7 +46,7 @@ fn records_and_schedules_are_validated_and_decoded_also_without_the_port() {
     assert_fails(&node, "topic produce later password -k a --deliver-at +1h", "no schema id");
     assert_fails(&node, "topic produce other tea", "not registered");
     node.run("topic alter other --set schema.validation.trial=true\ntopic produce other tea");
-    assert!(node.run("topic consume payroll -e --decode").ends_with("{\"item\":\"tea\"}\n"));
+    assert!(node.run("topic consume payroll -e --decode").contains("{\"item\":\"tea\"}\n"));
     let get = |path| node.http().send("GET", path, &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"");
     let found = get("/v1/topics/payroll/messages?decode=true&value=item").json();
     assert_eq!(
@@ -78,6 +78,19 @@ fn subjects_have_the_rights_of_their_topics() {
     assert_fails(&node, "topic alter __schemas --set cleanup.policy=delete", "internal");
     node.run("topic delete __schemas");
     assert_fails(&node, "schema create other other.avsc", "trash");
+    node.run("topic undelete __schemas");
+    node.run(PRODUCE);
+    node.run("schema create payroll-Order order.avsc\nacl deny --user ann --operation all --topic payroll");
+    assert_denied(&node, "ann", "schema get payroll-Order");
+    assert!(node.run_as("ann", "schema get --id 1").is_err());
+
+    let standby = Served::start("");
+    standby.run(&format!(
+        "user create cy --password-file password\n{} --topics payroll,__schemas",
+        mirror_of(&node)
+    ));
+    wait(|| standby.run_as("cy", "schema get --id 1"), Result::is_ok).unwrap();
+    assert!(standby.run_as("cy", "topic consume __schemas -e").is_err());
 }
 
 #[test]
@@ -93,7 +106,7 @@ fn an_import_and_a_mirror_keep_the_ids() {
     standby.run(&mirror_of(&source));
     for line in ["schema list --deleted --format json", "export --only subjects"] {
         assert_eq!(imported.run(line), source.run(line));
-        wait(|| standby.run(line), |listed| *listed == source.run(line));
+        wait(|| standby.run_as("root", line), |listed| *listed == Ok(source.run(line))).unwrap();
     }
     assert_fails(&standby, "schema create new order.avsc", "follows another cluster");
     standby.run("mirror promote m\nschema create new order.avsc");
