@@ -144,11 +144,8 @@ pub(crate) const STEPS: &[Step] = &[
     proof("partitions", 300, PARTITIONS).run_concurrently(),
     proof("bulk", 300, BULK).run_concurrently(),
     // These run alone: indexing and compaction have idle priority.
-    Step { when: When::Full, ..proof("commands-ordinary", 300, &["commands", "ordinary"]) },
-    Step {
-        when: When::Full,
-        ..proof("interop-compacted", 300, &["interop", "compacted", "--clients", "java,franz-go,librdkafka"])
-    },
+    proof("commands-ordinary", 300, &["commands", "ordinary"]),
+    proof("interop-compacted", 300, &["interop", "compacted", "--clients", "java,franz-go,librdkafka"]),
     Step { when: When::Full, ..proof("fuzz-long", 900, &["fuzz"]) },
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },

@@ -68,7 +68,8 @@ fn administration(undeleted: &str, purged: &str) -> Vec<Row> {
 
 fn send(http: &Http, user: &str, method: &str, path: &str, body: &str) -> HttpResponse {
     let login = format!("Basic {}", STANDARD.encode(format!("{user}:pencil")));
-    http.send(method, path, &[("authorization", &login), ("idempotency-key", "key")], body.as_bytes())
+    let headers = [("authorization", &*login), ("idempotency-key", "key")];
+    http.send(method, path, if method == "POST" { &headers } else { &headers[..1] }, body.as_bytes())
 }
 
 #[test]
@@ -121,12 +122,19 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
         ("patch", "/v1/groups/{group}/settings", r#"{"dead_letter_topic":"dead"}"#,
             r#"topic "dead" created; settings of topic "__consumer_offsets": errors.deadletterqueue.topic.name:g="dead""#.to_owned()),
         ("post", "/v1/groups/{group}/redrive", "{}", r#"transactional id "dead.redriven" taken over; topic "dead.redriven" created"#.to_owned()),
+        ("patch", "/v1/topics/{topic}", r#"{"set":{"key.index":"true"}}"#, r#"settings of topic "t": key.index"#.to_owned()),
+        ("put", "/v1/topics/{topic}/keys/{key}", "1", String::new()),
+        ("delete", "/v1/topics/{topic}/keys/{key}", "", String::new()),
         ("delete", "/v1/topics/{topic}", "", r#"topic "t" deleted"#.to_owned()),
     ];
     let requests = [requests.to_vec(), administration(&undeleted, &purged)].concat();
     let mut receipt = String::new();
     for (method, route, body, expected) in &requests {
-        let path = route.replace("{topic}", "t").replace("{group}", "g").replace("{user}", "u");
+        let path = route
+            .replace("{topic}", "t")
+            .replace("{key}", "k")
+            .replace("{group}", "g")
+            .replace("{user}", "u");
         let path = path.replace("{transactional_id}", "writer").replace("{mirror}", "old");
         let path = path.replace("{id}", if *method == "post" { &undeleted } else { &purged });
         let response =

@@ -17,6 +17,7 @@ use ringmain_wire::native::mirror::CreateMirrorRequest;
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::queues::{QueueAction, QueueGroupRequest};
 use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject};
+use ringmain_wire::native::schemas::RegistryRequest;
 use ringmain_wire::native::settings::SettingOverride;
 use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::transactions::{
@@ -160,21 +161,23 @@ impl Audited {
         let (_node, mut ports) = ringmain_service::NodePort::new(wakers);
         let (_tier, mut tier_ports) = ringmain_tier::ServicePort::new(Default::default(), 2, 0);
         ringmain_node::services::attach(self.node.shard_mut(1), (ports.remove(1), tier_ports.remove(1)));
-        assert_eq!(self.lines(Api::AlterStorage, &StorageRequest::BackUp), [""; 0]);
+        self.expect_open(Api::AlterStorage, &StorageRequest::BackUp, "backup made");
+        self.expect_open(Api::AlterBackups, &BackupRequest::BackUpFully, "full backup made");
+        self.expect_open(Api::CreateMirror, &CreateMirrorRequest::default(), "mirror");
+        let delete = RegistryRequest { method: "DELETE".into(), target: "/subjects/a".into(), body: vec![] };
+        self.expect_open(Api::SchemaRegistry, &delete, r#"subject "a": deleted"#);
+    }
+
+    #[track_caller]
+    fn expect_open(&mut self, api: Api, body: &impl Body, change: &str) {
+        assert_eq!(self.lines(api, body), [""; 0]);
         ringmain_node::services::fail_admin_requests(self.node.shard_mut(1));
         let lines = ringmain_node::host::audit::testing::take_lines();
-        assert!(lines.iter().any(|line| line.starts_with("may have changed: backup made")));
-        self.tried.insert(Api::AlterStorage);
-        assert_eq!(self.lines(Api::AlterBackups, &BackupRequest::BackUpFully), [""; 0]);
-        ringmain_node::services::fail_admin_requests(self.node.shard_mut(1));
-        let lines = ringmain_node::host::audit::testing::take_lines();
-        assert!(lines.iter().any(|line| line.starts_with("may have changed: full backup made")));
-        self.tried.insert(Api::AlterBackups);
-        assert_eq!(self.lines(Api::CreateMirror, &CreateMirrorRequest::default()), [""; 0]);
-        ringmain_node::services::fail_admin_requests(self.node.shard_mut(1));
-        let lines = ringmain_node::host::audit::testing::take_lines();
-        assert!(lines.iter().any(|line| line.starts_with("may have changed: mirror")));
-        self.tried.insert(Api::CreateMirror);
+        assert!(
+            lines.iter().any(|line| line.starts_with(&format!("may have changed: {change}"))),
+            "{lines:?}"
+        );
+        self.tried.insert(api);
     }
 
     fn layout(&mut self) {
