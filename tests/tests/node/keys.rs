@@ -191,16 +191,15 @@ fn a_damaged_partition_returns_no_superseded_record() {
 }
 
 #[test]
-fn schedules_that_fill_the_index_are_delivered_to_an_indexed_target() {
-    let node = Served::start("--key-index-memory 800");
+fn a_full_index_takes_due_schedules() {
+    let node = Served::start("--key-index-memory 1000");
     node.run("topic create later --config schedule.target=accounts");
-    let records = (0..10).map(|key| json!({ "key": key.to_string(), "value": "due", "deliver_at": 0 }));
-    records.for_each(|record| node.post("later", &record));
-    assert!(
-        node.run_as("root", "topic produce later password -k more --deliver-at 0")
-            .unwrap_err()
-            .contains("full")
-    );
-    node.run(&format!("topic create accounts {KEYED}"));
-    wait_for_output(&node, "topic get accounts 9", "due");
+    node.run(&format!("topic create accounts --partitions 2 {KEYED}"));
+    node.run("topic produce later password -k a --deliver-at +1h");
+    // On both shards.
+    let statuses = (0..100)
+        .map(|key| send(&node, "PUT", &format!("accounts/keys/{key}"), ("accept", "*/*"), "1").status);
+    assert!(Vec::from_iter(statuses).ends_with(&[400; 20]));
+    node.run("topic produce later password -k a --deliver-at +0s");
+    wait_for_output(&node, "topic get accounts a", "pencil");
 }
