@@ -213,8 +213,9 @@ pub struct Store {
     faults: VecDeque<StorageFault>,
     /// Partitions with batches that cannot be served.
     damaged: SortedSet<PartitionId>,
-    /// Segments with records that could not be served to readers, or were withheld.
-    unserved: SortedSet<(PartitionId, Offset)>,
+    /// Segments with records that could not be served to readers, or were withheld. Some may have been deleted since.
+    #[doc(hidden)]
+    pub unserved: SortedSet<(PartitionId, Offset)>,
     ready: bool,
     closing: bool,
     failed: bool,

@@ -289,9 +289,9 @@ impl Store {
         self.note_fault(id, path, problem)
     }
 
-    /// Returns the segments with records that cannot be served, as found by reads and inspections since startup.
-    pub fn unserved_segments(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
-        self.unserved.iter().copied().filter(|&segment| self.has_segment(segment))
+    /// Returns the number of segments with records that cannot be served, as found by reads and inspections since startup.
+    pub fn segments_unserved(&self) -> usize {
+        self.unserved.iter().filter(|&&segment| self.has_segment(segment)).count()
     }
 
     pub(super) fn has_segment(&self, (id, base): (PartitionId, Offset)) -> bool {

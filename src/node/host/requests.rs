@@ -193,6 +193,12 @@ pub(crate) struct LocalFetch {
 }
 
 impl LocalFetch {
+    /// Returns a read of one partition for a queue or a key index of this shard.
+    pub(crate) fn single(request: RequestNumber, part: FetchPart, deadline: Mono) -> Self {
+        let (requester, bytes_max) = (RequestSender::Queue(request), part.bytes_max as usize);
+        Self { requester, parts: vec![(0, part)], bytes_min: 1, bytes_max, reporter: None, deadline }
+    }
+
     /// Cancels the wait for both records and memory, because the gathering shard has enough.
     pub(crate) fn call_off(&mut self) {
         self.deadline = Mono::default();

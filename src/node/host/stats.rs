@@ -305,7 +305,7 @@ impl ShardHost {
                 "partitions_held_by_clock",
                 self.state.store.held_back().map_or(0, |held_back| held_back.partitions as u64),
             ),
-            ("segments_unserved", self.state.store.unserved_segments().count() as u64),
+            ("segments_unserved", self.state.store.segments_unserved() as u64),
             ("segments_corrupt", self.state.store.segments_corrupt() as u64),
             ("inspections_held_up", u64::from(self.state.store.is_upkeep_stalled())),
             ("partitions_without_leader", self.state.leaderless()),

@@ -24,7 +24,7 @@ use crate::host::ShardHost;
 use crate::host::components::DataPath;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::host::requests::{LocalFetch, RequestSender, Waiting, ticket};
+use crate::host::requests::{LocalFetch, Waiting, ticket};
 use crate::keys::Keys;
 use crate::queues::Origin;
 
@@ -254,15 +254,7 @@ pub(super) fn read(
         from_leader: false,
         isolation,
     };
-    let requester = RequestSender::Queue(host.requests.insert(Waiting::KeyRead(purpose)));
-    let fetch = LocalFetch {
-        requester,
-        parts: vec![(0, part)],
-        bytes_min: 1,
-        bytes_max,
-        reporter: None,
-        deadline: now,
-    };
+    let fetch = LocalFetch::single(host.requests.insert(Waiting::KeyRead(purpose)), part, now);
     host.fetch_local(now, fetch, effects);
 }
 

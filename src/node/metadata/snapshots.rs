@@ -39,7 +39,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
     let roll_at = state.catalog.history().begun_snapshot();
     state.store.set_limits(ID, PartitionLimits { roll_at, ..PartitionLimits::default() });
     controller.snapshots.corrupt_segment =
-        state.store.unserved_segments().filter_map(|(id, base)| (id == ID).then_some(base)).max();
+        state.store.unserved.iter().filter_map(|&(id, base)| (id == ID).then_some(base)).max();
     if !may_write {
         controller.snapshots.abandon();
     }

@@ -147,15 +147,8 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
                 from_leader: false,
                 isolation,
             };
-            let requester = RequestSender::Queue(host.requests.insert(Waiting::QueueRead(handle, from)));
-            let fetch = LocalFetch {
-                requester,
-                parts: vec![(0, part)],
-                bytes_min: 1,
-                bytes_max,
-                reporter: None,
-                deadline: now.mono + READ_WAIT,
-            };
+            let request = host.requests.insert(Waiting::QueueRead(handle, from));
+            let fetch = LocalFetch::single(request, part, now.mono + READ_WAIT);
             host.fetch_local(now.mono, fetch, effects);
         }
         Effect::FindTime(handle, time) => {

@@ -4,10 +4,13 @@
 mod store;
 
 use core::convert::Infallible;
+use core::future::{pending, poll_fn};
+use core::task::Poll;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::FusedStream;
 use futures_util::{FutureExt, StreamExt};
 use ringmain_access::internal_topics::SCHEMAS_TOPIC;
 use ringmain_gateway::Broker;
@@ -60,14 +63,24 @@ impl Service {
     pub(crate) async fn run(&self, node: &Node) -> Infallible {
         let (mut requests, mut has_failed) = (self.requests.lock().await, false);
         loop {
-            sleep(REFRESH_INTERVAL_MIN).await;
-            let mut ids = BTreeSet::from_iter(timeout(POLL_INTERVAL, requests.next()).await.ok().flatten());
-            ids.extend(core::iter::from_fn(|| requests.next().now_or_never()?));
-            let is_unused = node.catalog().by_name(SCHEMAS_TOPIC).is_none()
-                && self.publisher.latest().1.subject_names().next().is_none();
-            if ids.is_empty() && is_unused {
-                continue;
+            let requested = if self.publisher.latest().1.subject_names().next().is_some() || exists(node) {
+                timeout(POLL_INTERVAL, requests.next()).await.ok().flatten()
+            } else {
+                // An unused registry sets no timer. Every change of the catalog wakes the services' one task.
+                poll_fn(
+                    |context| {
+                        if exists(node) { Poll::Ready(None) } else { requests.poll_next_unpin(context) }
+                    },
+                )
+                .await
+            };
+            if requests.is_terminated() {
+                // The shards have stopped.
+                return pending().await;
             }
+            let ids = BTreeSet::from_iter(
+                requested.into_iter().chain(core::iter::from_fn(|| requests.next().now_or_never()?)),
+            );
             let error = within_timeout(self.refresh()).await.err();
             if !core::mem::replace(&mut has_failed, error.is_some())
                 && let Some(error) = error
@@ -81,6 +94,7 @@ impl Service {
             {
                 warn!("a schema cannot be compiled: {error}");
             }
+            sleep(REFRESH_INTERVAL_MIN).await;
         }
     }
 
@@ -178,6 +192,10 @@ impl Service {
         }
         Ok(store.clone())
     }
+}
+
+fn exists(node: &Node) -> bool {
+    node.catalog().by_name(SCHEMAS_TOPIC).is_some()
 }
 
 /// Returns whether the registry's topic exists without being visible.

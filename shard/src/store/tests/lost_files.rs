@@ -128,16 +128,16 @@ fn missing_segment_is_counted_until_it_is_no_longer_needed() {
     node.crash(false);
     node.rest(1);
     let first = node.store.partition(id).unwrap().segments().extents()[0];
-    assert_eq!((node.store.unserved_segments().count(), node.store.poll_damaged()), (0, None));
+    assert_eq!((node.store.segments_unserved(), node.store.poll_damaged()), (0, None));
     node.disk.retain(|path| path != segment_file_name(id, first.base));
     for _ in 0..2 {
         assert_eq!(node.find_in_segment(id, first.base), Err(Reason::PartitionDamaged));
     }
     assert_eq!(node.store.poll_damaged(), Some(id), "other copies may have it");
-    assert_eq!(node.store.unserved_segments().count(), 1);
+    assert_eq!(node.store.segments_unserved(), 1);
     node.move_log_start(id, first.end);
     node.rest(1);
-    assert_eq!(node.store.unserved_segments().count(), 0);
+    assert_eq!(node.store.segments_unserved(), 0);
 }
 
 #[test]

@@ -13,7 +13,7 @@ const LEADER_EPOCH: usize = 12;
 
 /// Returns the numbers of segments known to be corrupt and of segments that readers cannot get.
 fn damaged_now(node: &Node) -> (usize, usize) {
-    (node.store.segments_corrupt(), node.store.unserved_segments().count())
+    (node.store.segments_corrupt(), node.store.segments_unserved())
 }
 
 #[test]
