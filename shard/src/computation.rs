@@ -14,7 +14,7 @@ pub const COMPUTATIONS_MAX: usize = 1024;
 /// A token chosen by logic and returned with the outcome of [`Effect::Compute`](crate::effect::Effect::Compute).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ComputationToken {
-    /// A step of a connection's handshake. Only [`tls`](crate::tls) uses these.
+    /// A step of a connection's handshake. Only the TLS layer uses these.
     Handshake(ConnectionId),
     /// Any other computation.
     Other(u64),

@@ -1,7 +1,7 @@
 //! A shard, which runs on one core: its partitions, its log, its mailbox, and the event loop that executes their effects.
 //!
 //! Everything but `ring` and `background` is logic without IO: it must never import sockets, files, clocks, randomness or threads
-//! (`mailbox` and `tls` use atomics and nothing else). Only `ring` uses io_uring, and only `background` uses glommio.
+//! (`mailbox` uses atomics and nothing else). Only `ring` uses io_uring, and only `background` uses glommio.
 
 pub mod background;
 pub mod compaction;
@@ -22,7 +22,6 @@ pub mod replica;
 pub mod ring;
 pub mod store;
 pub mod time;
-pub mod tls;
 
 pub use ringmain_encryption as encryption;
 pub use ringmain_mailbox as mailbox;

@@ -15,6 +15,7 @@ const LOGIC: &[&str] = &[
     "wal/src/",
     "shard/src/",
     "shard/encryption/src/",
+    "shard/tls/",
     "shard/mailbox/src/",
     "client/src/core",
     "src/access/",

@@ -60,7 +60,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     // A field of benchmark results.
     ("unanswered", &["bench/", "src/cli/bench/"]),
     // A field of log lines.
-    ("untold", &["shard/src/tls/failures.rs", "src/node/host/", "src/protocols/kafka/mod.rs"]),
+    ("untold", &["shard/tls/failures.rs", "src/node/host/", "src/protocols/kafka/mod.rs"]),
     ("judge", &["src/access/permissions/", "src/metadata/permissions.rs"]),
     ("judge_with_roles", EVERYWHERE),
     ("stranger", &["src/server/"]),

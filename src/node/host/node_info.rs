@@ -8,7 +8,7 @@ use ringmain_metadata::health::CERTIFICATE_LACKS_PREFIX;
 use ringmain_shard::encryption::Keyring;
 use ringmain_shard::event::Listener;
 use ringmain_shard::store::{self, MemoryOwner};
-use ringmain_shard::tls::{TlsCounters, TlsMemory};
+use ringmain_shard_tls::{TlsCounters, TlsMemory};
 use ringmain_tls::CertificateStatus;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::messages::Counter;

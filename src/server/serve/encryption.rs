@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ringmain_access::login::Demand;
-use ringmain_shard::tls::{NodesConfig, RevocationCheck, TlsConfig, TlsCounters};
+use ringmain_shard_tls::{NodesConfig, RevocationCheck, TlsConfig, TlsCounters};
 use ringmain_tls::{Revocations, Tls};
 
 /// Returns the configuration for all shards of the node, which share its counters.

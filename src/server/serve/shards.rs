@@ -22,7 +22,7 @@ use ringmain_shard::effect::StopReason;
 use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::Mailbox;
 use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
-use ringmain_shard::tls::{TlsConfig, TlsHost, TlsMemory};
+use ringmain_shard_tls::{TlsConfig, TlsHost, TlsMemory};
 use ringmain_tls::CertificateStatus;
 use ringmain_traces::SpanSink;
 use ringmain_wire::ids::TimestampMs;

@@ -8,7 +8,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, PKCS_ED25519,
     SanType,
 };
-use ringmain_shard::tls::{NodesConfig, TlsConfig, TlsCounters};
+use ringmain_shard_tls::{NodesConfig, TlsConfig, TlsCounters};
 use ringmain_wire::ids::NodeId;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};

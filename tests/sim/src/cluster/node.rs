@@ -12,7 +12,7 @@ use ringmain_shard::host::Host;
 use ringmain_shard::inspection::{Inspected, Unsound};
 use ringmain_shard::partition::Partition;
 use ringmain_shard::time::{Mono, Now};
-use ringmain_shard::tls::TlsHost;
+use ringmain_shard_tls::TlsHost;
 use ringmain_wal::group::LogSalt;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 

@@ -5,7 +5,7 @@ use ringmain_node::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHos
 use ringmain_peer::{Introduction, Links, PeerAddress};
 use ringmain_server::boot::Booted;
 use ringmain_shard::store::StoreConfig;
-use ringmain_shard::tls::TlsHost;
+use ringmain_shard_tls::TlsHost;
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::LogId;
 use ringmain_wire::ids::{PartitionId, ShardId};

@@ -2,8 +2,8 @@
 
 use ringmain_wire::collections::SortedSet;
 
-use crate::event::ConnectionId;
-use crate::time::Mono;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::Mono;
 
 /// Maximum number of such connections. Each holds a few kilobytes.
 pub(super) const COUNT_MAX: usize = 4096;

@@ -7,9 +7,9 @@ use rustls::{Connection, Error};
 
 use super::ring::Ring;
 use super::{Certificates, Dice, version};
-use crate::event::Listener;
-use crate::host::Host;
-use crate::tls::handshakes::TLS_HANDSHAKE_TIMEOUT;
+use crate::handshakes::TLS_HANDSHAKE_TIMEOUT;
+use ringmain_shard::event::Listener;
+use ringmain_shard::host::Host;
 
 /// A client that communicates through a simulated event loop.
 pub(super) struct Client {
@@ -204,11 +204,11 @@ mod dialling {
     use rustls::version::TLS13;
 
     use super::*;
-    use crate::computation::ComputationError;
-    use crate::effect::{DialToken, Effect, Effects};
-    use crate::event::{DialError, Event};
-    use crate::tls::tests::frames::Frames;
-    use crate::tls::{NodesConfig, RevocationCheck, TlsConfig, TlsHost};
+    use crate::tests::frames::Frames;
+    use crate::{NodesConfig, RevocationCheck, TlsConfig, TlsHost};
+    use ringmain_shard::computation::ComputationError;
+    use ringmain_shard::effect::{DialToken, Effect, Effects};
+    use ringmain_shard::event::{DialError, Event};
 
     /// A host that dials.
     fn host(certificates: &Certificates, allows_plaintext: bool) -> TlsHost<Frames> {

@@ -1,6 +1,6 @@
 //! A table of connections indexed by slot, so that a membership test is a single lookup.
 
-use crate::event::ConnectionId;
+use ringmain_shard::event::ConnectionId;
 
 /// A map from connection ID to `T`.
 #[derive(Debug)]

@@ -9,9 +9,9 @@ use rustls::{ClientConfig, Error, ServerConfig};
 
 use super::channel::{Channel, ChannelState};
 use super::handshake_limit::PendingSet;
-use crate::effect::{DialToken, Effect};
-use crate::event::{ConnectionId, Ends, Listener};
-use crate::time::Mono;
+use ringmain_shard::effect::{DialToken, Effect};
+use ringmain_shard::event::{ConnectionId, Ends, Listener};
+use ringmain_shard::time::Mono;
 
 /// Maximum number of handshake steps handed to threads at a time. Kept small so that other nodes overtake waiting clients.
 const COMPUTING_MAX: usize = 16;

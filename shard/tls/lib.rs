@@ -34,16 +34,16 @@ use bytes::Bytes;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use rustls::{ClientConfig, Error, ServerConfig};
 
-use crate::computation::ComputationToken;
-use crate::effect::{DialToken, Effect, Effects};
-use crate::event::{ConnectionId, DialError, Event, Listener, Received};
-use crate::host::{Host, NoTransport, Transport};
-use crate::time::{Mono, Now};
 use failures::{Failures, Problem};
 pub use memory::TlsMemory;
 use pace::EncryptionThrottle;
 use pending_handshakes::{Arriving, Dial, PendingHandshakes};
 pub use revocation::RevocationCheck;
+use ringmain_shard::computation::ComputationToken;
+use ringmain_shard::effect::{DialToken, Effect, Effects};
+use ringmain_shard::event::{ConnectionId, DialError, Event, Listener, Received};
+use ringmain_shard::host::{Host, NoTransport, Transport};
+use ringmain_shard::time::{Mono, Now};
 use session::{End, Inbox, Session};
 use table::Table;
 

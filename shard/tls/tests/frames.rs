@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes, BytesMut};
 use ringmain_wire::collections::SortedMap;
 
-use crate::effect::{DialToken, Effect, Effects};
-use crate::event::{ConnectionId, DialError, Encryption, Event, Listener, Received};
-use crate::host::Host;
-use crate::time::{Mono, Now};
+use ringmain_shard::effect::{DialToken, Effect, Effects};
+use ringmain_shard::event::{ConnectionId, DialError, Encryption, Event, Listener, Received};
+use ringmain_shard::host::Host;
+use ringmain_shard::time::{Mono, Now};
 
 /// Frames of at least this size are received into their own buffer.
 const LARGE_BYTES: usize = 1000;

@@ -7,9 +7,9 @@ use rustls::{CertificateError, Error};
 
 use super::session::End;
 use super::{Entry, TlsHost};
-use crate::effect::Effects;
-use crate::host::Host;
-use crate::time::Mono;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::host::Host;
+use ringmain_shard::time::Mono;
 
 /// Interval at which connections that have not been checked against the current lists are looked for.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,9 +5,9 @@ use core::time::Duration;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-use crate::computation::ComputationError;
-use crate::event::{DialError, Ends};
-use crate::time::Mono;
+use ringmain_shard::computation::ComputationError;
+use ringmain_shard::event::{DialError, Ends};
+use ringmain_shard::time::Mono;
 
 /// Minimum interval between two warnings.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);

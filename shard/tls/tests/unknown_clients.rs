@@ -9,12 +9,12 @@ use super::Certificates;
 use super::behaviour::Client;
 use super::frames::Frames;
 use super::ring::Ring;
-use crate::effect::{Effect, Effects};
-use crate::event::{ConnectionId, Event, Listener, Received};
-use crate::host::Host;
-use crate::time::Now;
-use crate::tls::handshake_limit::{BYTES_MAX, COUNT_MAX};
-use crate::tls::{TlsHost, TlsMemory};
+use crate::handshake_limit::{BYTES_MAX, COUNT_MAX};
+use crate::{TlsHost, TlsMemory};
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
+use ringmain_shard::host::Host;
+use ringmain_shard::time::Now;
 
 const fn id(slot: usize) -> ConnectionId {
     ConnectionId { slot: slot as u32, generation: 0 }

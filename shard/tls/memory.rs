@@ -3,7 +3,7 @@
 use core::sync::atomic::{AtomicUsize, Ordering};
 
 use super::handshake_limit;
-use crate::store::MemoryOwner;
+use ringmain_shard::store::MemoryOwner;
 
 /// Clients and other nodes each have their own budget for pending handshakes.
 const PEER_KINDS: usize = 2;

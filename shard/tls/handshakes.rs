@@ -13,11 +13,11 @@ use super::failures::Problem;
 use super::pending_handshakes::{Arriving, Dial, Direction, HandshakeOutput, PeerKind, Stage, Start};
 use super::session::{End, Inbox, Session};
 use super::{CloseNotice, Entry, TlsHost};
-use crate::computation::{Computation, ComputationError, ComputationToken, Outcome};
-use crate::effect::{DialToken, Effect, Effects};
-use crate::event::{ConnectionId, DialError, Encryption, Ends, Event, Listener};
-use crate::host::Host;
-use crate::time::Now;
+use ringmain_shard::computation::{Computation, ComputationError, ComputationToken, Outcome};
+use ringmain_shard::effect::{DialToken, Effect, Effects};
+use ringmain_shard::event::{ConnectionId, DialError, Encryption, Ends, Event, Listener};
+use ringmain_shard::host::Host;
+use ringmain_shard::time::Now;
 
 /// The handshake timeout for accepted connections.
 pub(super) const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

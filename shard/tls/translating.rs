@@ -3,9 +3,9 @@
 use super::pending_handshakes::Dial;
 use super::session::End;
 use super::{CloseNotice, Entry, LINGER, TlsHost};
-use crate::effect::{Effect, Effects};
-use crate::host::Host;
-use crate::time::Now;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::host::Host;
+use ringmain_shard::time::Now;
 
 impl<H: Host> TlsHost<H> {
     /// Translates the host's effects from index `before` on. Effects on other connections stay in place.

@@ -5,8 +5,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use rustls::Error;
 
 use super::channel::{Channel, ChannelState, RECORD_BYTES, ciphertext_bytes};
-use crate::event::Received;
-use crate::time::Mono;
+use ringmain_shard::event::Received;
+use ringmain_shard::time::Mono;
 
 /// Maximum plaintext encrypted at a time, which matches the chunk size of a send.
 const CHUNK_BYTES: usize = 128 * 1024;

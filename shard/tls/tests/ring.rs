@@ -6,11 +6,11 @@ use bytes::{Bytes, BytesMut};
 
 use super::frames::Frames;
 use super::{Certificates, Dice};
-use crate::effect::{Effect, Effects};
-use crate::event::{ConnectionId, Event, Listener, Received};
-use crate::host::Host;
-use crate::time::{Mono, Now};
-use crate::tls::TlsHost;
+use crate::TlsHost;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
+use ringmain_shard::host::Host;
+use ringmain_shard::time::{Mono, Now};
 
 pub(super) struct Ring {
     pub(super) host: TlsHost<Frames>,

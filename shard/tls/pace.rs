@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::event::ConnectionId;
+use ringmain_shard::event::ConnectionId;
 
 /// Plaintext bytes of large chunks that may be encrypted per iteration, which takes 0.1 to 0.2 ms.
 const ITERATION_BYTES: usize = 512 * 1024;
