@@ -1,8 +1,8 @@
 //! Rebuilds partitions from the entries of all logs, in (generation, sequence) order.
 //!
 //! Replay does not validate what the log holds. It only checks that each partition's records are contiguous. After corruption, that check
-//! proves that the damaged range held nothing of a partition. A partition that cannot be proven contiguous is opened read-only, with the
-//! records before the damage.
+//! proves that the damaged range held nothing of a partition. A partition that cannot be proven contiguous is opened read-only, and its
+//! later batches are [kept](crate::partition::gaps).
 //!
 //! If log files were recycled, batches may be missing that a later `State` entry covers. So entries after a gap are set aside until a
 //! state, or batches relogged after one, bridge the gap.
@@ -18,6 +18,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 
 use crate::partition::Partition;
+use crate::partition::gaps::ReplayedBatch;
 use crate::partition::tail::LogPosition;
 use crate::replica::position::Position;
 
@@ -27,6 +28,8 @@ pub struct Recovery {
     partitions: SortedMap<PartitionId, Partition>,
     /// Partitions that may have lost records to corruption. The next contiguous append clears the suspicion.
     suspects: SortedSet<PartitionId>,
+    /// Suspects with a batch after the last lost commit group. They have a gap, but their end is known.
+    appended_since_loss: SortedSet<PartitionId>,
     /// Partitions that no entry has named yet are also suspects if they existed in this generation.
     unseen_suspected_upto: Option<Generation>,
     /// The first lost commit group of the current log that may have held metadata entries, while that is unresolved.
@@ -50,25 +53,6 @@ struct Gap {
     end: Offset,
     /// The log start, if an entry after the gap moved it.
     log_start: Option<(Offset, LogPosition)>,
-}
-
-#[derive(Debug)]
-struct ReplayedBatch {
-    header: BatchHeader,
-    head: EntryHead,
-    bytes: Bytes,
-    charge: usize,
-    log_position: LogPosition,
-}
-
-impl ReplayedBatch {
-    fn next_offset(&self) -> Offset {
-        self.head.offset.plus(self.head.records)
-    }
-
-    fn append_to(self, partition: &mut Partition) {
-        partition.replayed(&self.header, self.head.leader_epoch, self.bytes, self.charge, self.log_position);
-    }
 }
 
 /// Identifies the log in which corruption was found.
@@ -100,6 +84,7 @@ impl Recovered {
             });
             if suspected {
                 partition.mark_damaged();
+                partition.mark_end_unknown();
             }
             partition
         })
@@ -143,7 +128,7 @@ impl Recovery {
                     let moved = gap.log_start.map_or(head.offset, |(before, _)| before.max(head.offset));
                     gap.log_start = Some((moved, log_position));
                 } else if let Some(partition) = self.partitions.get_mut(&id) {
-                    partition.move_log_start(head.offset, log_position);
+                    partition.replayed_log_start(head.offset, log_position);
                 }
             }
             EntryKind::PartitionDrop => self.forget(id),
@@ -200,6 +185,9 @@ impl Recovery {
 
     /// Truncates the entries after a gap to `end`.
     fn truncate_gap(&mut self, id: PartitionId, end: Offset) {
+        if let Some(partition) = self.partitions.get_mut(&id) {
+            partition.truncate_unapplied(end);
+        }
         if let Some(gap) = self.gaps.get_mut(&id) {
             gap.behind.retain(|batch| batch.next_offset() <= end);
             gap.end = gap.end.min(end);
@@ -219,12 +207,12 @@ impl Recovery {
                         // All of this log's earlier entries for the partition are lost, so later ones must cover them.
                         self.suspect(head.partition);
                     } else {
-                        // An intact directory names the partition, so the damage is certain.
-                        self.damage(head.partition, head.offset.plus(head.records));
+                        self.handle_lost_entry(head);
                     }
                 }
             }
             Lost::Groups => {
+                self.appended_since_loss.clear();
                 self.suspects.extend(self.partitions.keys().filter(|id| **id != PartitionId::METADATA));
                 self.unseen_suspected_upto = self.unseen_suspected_upto.max(Some(position.generation));
                 if position.log == LogId::METADATA {
@@ -237,30 +225,70 @@ impl Recovery {
         }
     }
 
+    /// Handles a corrupt entry whose head is intact.
+    fn handle_lost_entry(&mut self, head: &EntryHead) {
+        let (id, end) = (head.partition, head.offset.plus(head.records));
+        let partition = self.partition(id);
+        if !head.kind.is_batch() || partition.is_replicated() {
+            self.damage(id, end);
+        } else if partition.is_damaged() {
+            partition.unapplied().extend_to(end);
+            self.damage(id, end);
+        } else if partition.end() < end {
+            // A segment or a later entry may have the batch too.
+            let gap = self.gaps.entry(id).or_default();
+            gap.end = gap.end.max(end);
+        }
+    }
+
     /// Completes recovery after all logs are replayed.
     pub fn finish(mut self) -> Recovered {
         self.suspect_metadata_if_lost();
-        for id in &self.suspects {
-            if let Some(partition) = self.partitions.get_mut(id) {
-                partition.mark_damaged();
-            }
-        }
+        self.skip_replaced_metadata();
         for id in self.gaps.keys().copied().collect::<Vec<_>>() {
             self.damage(id, Offset::ZERO);
         }
         self.partitions.values_mut().for_each(Partition::end_at_log_start);
+        for id in &self.suspects {
+            if let Some(partition) = self.partitions.get_mut(id) {
+                partition.mark_damaged();
+                if !self.appended_since_loss.contains(id) {
+                    partition.mark_end_unknown();
+                }
+            }
+        }
         Recovered { partitions: self.partitions, unseen_suspected_upto: self.unseen_suspected_upto }
+    }
+
+    /// Closes a gap in a single node's metadata if a snapshot has replaced the lost records.
+    fn skip_replaced_metadata(&mut self) {
+        let id = PartitionId::METADATA;
+        if let (Some(gap), Some(partition)) = (self.gaps.get_mut(&id), self.partitions.get_mut(&id))
+            && let Some((log_start, position)) = gap.log_start
+            && log_start > partition.end()
+            && !partition.is_replicated()
+            && (!self.suspects.contains(&id) || self.appended_since_loss.contains(&id))
+        {
+            partition.skip_to(log_start, position);
+            self.close_gap(id);
+        }
     }
 
     fn apply_append(&mut self, log_position: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         let next_offset = head.offset.plus(head.records);
-        let partition = self.partition(id);
-        let Some(header) = header_of(head, &bytes).filter(|_| !partition.is_damaged()) else {
+        let Some(header) = header_of(head, &bytes) else {
+            self.partition(id).unapplied().extend_to(next_offset);
             return self.damage(id, next_offset);
         };
-        let is_contiguous = partition.end() == head.offset && !is_epoch_stale(partition, head.leader_epoch);
         let batch = ReplayedBatch { header, head: *head, bytes, charge, log_position };
+        let partition = self.partition(id);
+        if partition.is_damaged() {
+            partition.keep_unapplied(batch);
+            self.appended_since_loss.insert(id);
+            return self.damage(id, next_offset);
+        }
+        let is_contiguous = partition.end() == head.offset && !partition.is_epoch_stale(head.leader_epoch);
         if is_contiguous && !self.gaps.contains_key(&id) {
             batch.append_to(self.partition(id));
             // Votes and epoch starts take no offset, so for a replicated partition only a state proves that none was lost.
@@ -271,6 +299,7 @@ impl Recovery {
             let gap = self.gaps.entry(id).or_default();
             gap.end = next_offset;
             gap.behind.push_back(batch);
+            self.appended_since_loss.insert(id);
         }
     }
 
@@ -283,7 +312,7 @@ impl Recovery {
         } else if head.offset == end
             && self.known_damaged.contains(&id)
             && let Some(header) = header_of(head, &bytes)
-            && !is_epoch_stale(self.partition(id), head.leader_epoch)
+            && !self.partition(id).is_epoch_stale(head.leader_epoch)
         {
             // The batch existed when the damage was found, and no other replica may have it any more.
             let batch = ReplayedBatch { header, head: *head, bytes, charge, log_position };
@@ -307,9 +336,12 @@ impl Recovery {
         let (flushed_end, end) = (state.flushed_end, state.end);
         let is_known = self.known_damaged.contains(&id);
         if !is_known && self.damaged_upto.get(&id).is_some_and(|&upto| flushed_end < upto) {
+            let partition = self.partition(id);
+            if !partition.is_replicated() {
+                partition.replayed_log_start(state.log_start, log_position);
+            }
             if state.is_compacted() {
                 // Compaction has replaced the known files, and only this state names the new ones.
-                let partition = self.partition(id);
                 partition.replayed_state(state, log_position);
                 partition.mark_damaged();
             }
@@ -358,8 +390,7 @@ impl Recovery {
         };
         while let Some(batch) = gap.behind.front() {
             if batch.next_offset() > partition.end() {
-                if batch.head.offset != partition.end() || is_epoch_stale(partition, batch.head.leader_epoch)
-                {
+                if batch.head.offset != partition.end() || partition.is_epoch_stale(batch.head.leader_epoch) {
                     return;
                 }
                 if let Some(batch) = gap.behind.pop_front() {
@@ -395,6 +426,7 @@ impl Recovery {
     fn suspect(&mut self, id: PartitionId) {
         self.partition(id);
         self.suspects.insert(id);
+        self.appended_since_loss.remove(&id);
     }
 
     fn forget(&mut self, id: PartitionId) {
@@ -406,11 +438,13 @@ impl Recovery {
     }
 
     fn damage(&mut self, id: PartitionId, upto: Offset) {
-        let gap = self.gaps.remove(&id);
+        let gap = self.gaps.remove(&id).unwrap_or_default();
         let partition = self.partition(id);
         partition.mark_damaged();
-        if let Some((offset, position)) = gap.and_then(|gap| gap.log_start) {
-            partition.move_log_start(offset, position);
+        partition.unapplied().extend_to(gap.end);
+        gap.behind.into_iter().for_each(|batch| partition.keep_unapplied(batch));
+        if let Some((offset, position)) = gap.log_start {
+            partition.replayed_log_start(offset, position);
         }
         self.known_damaged.remove(&id);
         let known = self.damaged_upto.entry(id).or_insert(upto);
@@ -430,12 +464,6 @@ impl Recovery {
 /// Returns the header of an entry's batch, if it is consistent with the entry.
 fn header_of(head: &EntryHead, bytes: &[u8]) -> Option<BatchHeader> {
     BatchHeader::parse(bytes).ok().filter(|header| header.offsets() == head.records)
-}
-
-/// Returns whether `epoch` is too old for a batch at the partition's end. A replicated partition logs its epochs as separate entries, which
-/// may precede older relogged batches.
-fn is_epoch_stale(partition: &Partition, epoch: LeaderEpoch) -> bool {
-    !partition.is_replicated() && partition.epochs().last().is_some_and(|last| last > epoch)
 }
 
 #[cfg(test)]

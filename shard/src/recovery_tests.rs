@@ -431,3 +431,40 @@ fn rest_of_a_damaged_partition_survives_a_crash_during_relogging() {
     put(&mut recovery, EntryKind::Append, 4, 4);
     assert_eq!(found(recovery), (0, 6, false));
 }
+
+#[test]
+fn a_corrupt_batch_that_a_segment_has_is_no_damage() {
+    let mut recovery = Recovery::default();
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 0, 2)])), POSITION);
+    append(&mut recovery, 0, 2);
+    put_state(&mut recovery, 0, (2, 4), false, 3);
+    assert_eq!(found(recovery), (0, 4, false));
+}
+
+#[test]
+fn one_offset_stands_for_what_may_be_lost_at_the_end() {
+    let mut recovery = Recovery::default();
+    recovery.handle_log_corruption(&rot(Lost::Groups), POSITION);
+    append(&mut recovery, 0, 2);
+    let mut recovered = recovery.finish();
+    for (index, lost, end) in [(0, 2, 4), (1, 1, 1)] {
+        let mut partition = recovered.take(id(index), LeaderEpoch(1));
+        let mut unapplied = partition.take_unapplied().unwrap();
+        unapplied.extend_if_end_unknown(&partition);
+        assert_eq!(unapplied.apply_next(&mut partition, TimestampMs(0)).0, Offset(0)..Offset(lost));
+        assert_eq!((partition.high_watermark(), unapplied.is_beyond(&partition)), (Offset(end), false));
+    }
+}
+
+#[test]
+fn records_that_were_deleted_after_a_gap_stay_deleted() {
+    let mut recovery = Recovery::default();
+    recovery.handle_log_corruption(&rot(Lost::Groups), POSITION);
+    append(&mut recovery, 0, 2);
+    append(&mut recovery, 0, 4);
+    recovery.apply(POSITION_IN_LOG, &head(EntryKind::LogStart, 0, 5, 0), Bytes::new(), 0);
+    let mut partition = recovery.finish().take(id(0), LeaderEpoch(1));
+    assert!(partition.take_unapplied().unwrap().apply_next(&mut partition, TimestampMs(0)).0.is_empty());
+    assert_eq!((partition.log_start(), partition.end()), (Offset(5), Offset(6)));
+    assert_eq!(Vec::from_iter(partition.unsettled().map(|batch| batch.base_offset)), [Offset(4)]);
+}

@@ -17,7 +17,7 @@ use crate::service::Service;
 use crate::{check, listing, merge, ownership, repair, starts};
 
 /// Why records are not in the bucket.
-pub(crate) const UNREADABLE: &str = "the only replica is damaged there; see `ringmain cluster health`";
+pub(crate) const UNREADABLE: &str = "the leader's replica is damaged there; see `ringmain cluster health`";
 
 pub(crate) fn deposed() -> Error {
     Error::Retry("this node no longer leads the partition".to_owned())

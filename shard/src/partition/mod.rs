@@ -10,6 +10,7 @@ pub mod segments;
 pub mod tail;
 pub mod transactions;
 
+pub mod gaps;
 mod isolation;
 mod needed;
 mod replayed;
@@ -77,6 +78,8 @@ pub struct Partition {
     damaged: bool,
     /// Some of its files are missing or unusable. Checked again at every startup, because they may reappear.
     incomplete: bool,
+    /// `None` once the node has started.
+    unapplied: Option<Box<gaps::Unapplied>>,
     /// `None` while this node has the only replica.
     replication: Option<Box<Replicated>>,
 }
@@ -137,6 +140,7 @@ impl Partition {
             truncations: 0,
             damaged: false,
             incomplete: false,
+            unapplied: None,
             replication: None,
         }
     }
@@ -263,16 +267,6 @@ impl Partition {
     /// Returns the table of idempotent producers.
     pub fn producers(&self) -> &ProducerTable {
         &self.producers
-    }
-
-    /// Returns whether the partition is read-only because it is damaged or incomplete.
-    pub fn is_damaged(&self) -> bool {
-        self.damaged || self.incomplete
-    }
-
-    /// Returns whether recovery could not prove the partition contiguous. New batches after a state that records this are not replayed.
-    pub fn is_unproven(&self) -> bool {
-        self.damaged
     }
 
     /// Decides whether to append a batch that passed [`check_produced`](ringmain_wire::batch::check_produced).

@@ -24,12 +24,24 @@ impl Partition {
         charge: usize,
         log_position: LogPosition,
     ) {
+        self.note_transactional(header, &bytes);
+        self.replayed_records(header, leader_epoch, bytes, charge, log_position);
+    }
+
+    /// Appends a replayed batch without beginning or ending a transaction.
+    pub(super) fn replayed_records(
+        &mut self,
+        header: &BatchHeader,
+        leader_epoch: LeaderEpoch,
+        bytes: Bytes,
+        charge: usize,
+        log_position: LogPosition,
+    ) {
         let base_offset = self.end;
         if !self.is_replicated() {
             self.epochs.record(leader_epoch, base_offset);
         }
         self.producers.record(header, base_offset);
-        self.note_transactional(header, &bytes);
         self.end = base_offset.plus(header.offsets());
         self.high_watermark = self.end;
         self.tail.push(TailBatch {
@@ -159,6 +171,22 @@ impl Partition {
             self.flushed_end = self.log_start;
             self.flushed_durably = self.log_start;
         }
+    }
+
+    /// Returns whether the partition is read-only because it is damaged or incomplete.
+    pub fn is_damaged(&self) -> bool {
+        self.damaged || self.incomplete
+    }
+
+    /// Returns whether recovery could not prove the partition contiguous. New batches after a state that records this are not replayed.
+    pub fn is_unproven(&self) -> bool {
+        self.damaged
+    }
+
+    /// Returns whether `epoch` is too old for a batch at the end. A replicated partition logs its epochs as separate entries, which may
+    /// precede older relogged batches.
+    pub(crate) fn is_epoch_stale(&self, epoch: LeaderEpoch) -> bool {
+        !self.is_replicated() && self.epochs.last().is_some_and(|last| last > epoch)
     }
 
     /// Makes the partition read-only, because it could not be proven contiguous.

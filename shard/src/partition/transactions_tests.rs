@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use ringmain_wal::group::{EntryHead, EntryKind};
 use ringmain_wal::state::{PartitionState, SegmentExtent};
 use ringmain_wire::batch::{BatchBuilder, Batches, Codec, stamp};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, ProducerSequence, TimestampMs};
 
 use super::*;
+use crate::partition::gaps::{ReplayedBatch, Unapplied};
 use crate::partition::tail::LogPosition;
 use crate::partition::{Isolation, Partition};
 
@@ -224,4 +226,43 @@ proptest! {
         let _ = whole.truncate(Offset(later as i64), LogPosition::default());
         prop_assert_eq!(known(&whole), known(&of(&steps[..later])));
     }
+}
+
+#[test]
+fn a_marker_after_lost_records_does_not_commit_earlier_ones() {
+    let (mut partition, log_position) = (empty(), LogPosition::default());
+    append(&mut partition, &records(Some(1), 0));
+    partition.advance(Offset(1));
+    let (base, end, time) = (Offset(0), Offset(1), TimestampMs(0));
+    partition.flushed_by_replay(SegmentExtent {
+        base,
+        end,
+        bytes: 1,
+        created: time,
+        max_timestamp: time,
+        revision: 0,
+        shared: None,
+    });
+    let bytes = Bytes::copy_from_slice(&marker(1, 0, true, at(0, 1)).encode(time));
+    let head = EntryHead {
+        kind: EntryKind::Append,
+        flags: 0,
+        partition: partition.id(),
+        leader_epoch: EPOCH,
+        offset: Offset(3),
+        records: 1,
+        position: 0,
+        length: 0,
+        crc: 0,
+    };
+    let mut unapplied = Unapplied::default();
+    unapplied.push(ReplayedBatch {
+        header: BatchHeader::parse(&bytes).unwrap(),
+        head,
+        bytes,
+        charge: 0,
+        log_position,
+    });
+    unapplied.apply_next(&mut partition, time);
+    assert_eq!((partition.stable_end(), partition.high_watermark()), (Offset(0), Offset(4)));
 }

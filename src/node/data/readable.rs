@@ -94,7 +94,12 @@ impl ShardState {
             };
         }
         if part.offset > partition.high_watermark() {
-            return Err(Reason::OffsetOutOfRange);
+            // The client may have read records that are lost, and must not start over.
+            return Err(if partition.is_unproven() {
+                Reason::PartitionDamaged
+            } else {
+                Reason::OffsetOutOfRange
+            });
         }
         Ok(partition)
     }

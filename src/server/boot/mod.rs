@@ -274,6 +274,24 @@ pub fn boot(
     report.name_partitions(&catalog);
     on_report(&report);
     segments::remove_unreferenced(directory, partitions.iter_mut().flatten())?;
+    for partition in partitions.iter_mut().flatten() {
+        let id = partition.id();
+        if let Some(mut unapplied) = partition.take_unapplied()
+            && let Some(topic) = catalog.topic_of(id).filter(|_| !catalog.is_replicated(id))
+        {
+            // Coordinators and the registry serve nothing until they have read their topic to its end.
+            if !topic.is_listed_as_internal() {
+                unapplied.extend_if_end_unknown(partition);
+            }
+            segments::flush_after_gaps(
+                directory,
+                partition,
+                &catalog.name_of(id).to_string(),
+                *unapplied,
+                options.now,
+            )?;
+        }
+    }
     let damaged = partitions.iter().flatten().filter(|partition| partition.is_damaged());
     let damaged = damaged.map(Partition::id).collect();
     let serving = Generation(before.generation.0.saturating_add(1));

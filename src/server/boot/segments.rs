@@ -2,11 +2,13 @@
 //! memory.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ringmain_shard::effect::{FileId, FileOperation, OpenMode};
 use ringmain_shard::event::{FileError, FileOutcome};
 use ringmain_shard::partition::Partition;
+use ringmain_shard::partition::gaps::Unapplied;
 use ringmain_shard::partition::tail::TailBatch;
 use ringmain_shard::recovery::Recovered;
 use ringmain_shard::store::settle::job::{SegmentFlushJob, Settled};
@@ -16,7 +18,7 @@ use ringmain_wal::names::{
 };
 use ringmain_wal::segment::{Scan, ScanEnd};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
-use tracing::warn;
+use tracing::{error, warn};
 
 use super::BootError;
 use super::directory::{Directory, DirectoryError, ReadDirectory};
@@ -265,27 +267,85 @@ pub(super) fn flush_if_over_budget(
         recovered.partitions.values_mut().filter(|partition| !partition.is_damaged()).collect();
     by_size.sort_by_key(|partition| core::cmp::Reverse(partition.tail().charged_bytes()));
     for partition in by_size {
-        loop {
-            // Flush only a replica's committed records: a leader may have it truncate the rest.
-            let committed = partition.committed_for_certain().unwrap_or(partition.end());
-            let batches = partition.unsettled().take_while(|batch| batch.next_offset <= committed);
-            let batches: Vec<TailBatch> = batches.take(FLUSH_BATCHES_MAX).cloned().collect();
-            if held <= tail_bytes_max / 2 || batches.is_empty() {
-                break;
-            }
-            let job = SegmentFlushJob::new(FileId(0), partition.id(), None, false, &batches, now);
+        while held > tail_bytes_max / 2 {
             let before = partition.tail().charged_bytes();
-            match run_job(directory, job) {
-                Ok(Settled { extent, .. }) => partition.flushed_by_replay(extent),
-                Err(error) if NO_SPACE_ERRNOS.contains(&error.errno) => return Ok(true),
-                // The tail stays in memory, and its shard handles the obstacle later.
-                Err(error) if FileError::Failed(error.errno).is_path_error() => break,
-                Err(error) => return Err(error.into()),
+            match flush(directory, partition, now)? {
+                Flush::Progressed => held -= before - partition.tail().charged_bytes(),
+                // A tail that stays in memory is its shard's concern.
+                Flush::Complete | Flush::Blocked => break,
+                Flush::DiskFull => return Ok(true),
             }
-            held -= before - partition.tail().charged_bytes();
         }
     }
     Ok(true)
+}
+
+/// Moves the batches that follow a damaged partition's gaps into segments. Must run after [`remove_unreferenced`], which frees their names.
+pub(super) fn flush_after_gaps(
+    directory: &mut dyn Directory,
+    partition: &mut Partition,
+    name: &str,
+    mut unapplied: Unapplied,
+    now: TimestampMs,
+) -> Result<(), BootError> {
+    // A search by time passes a gap only if the next segment was created before that time.
+    let mut created = now;
+    loop {
+        match flush(directory, partition, created)? {
+            Flush::Progressed => created = now,
+            _ if !unapplied.is_beyond(partition) => return Ok(()),
+            Flush::Complete => {
+                let (Range { start, end }, time) = unapplied.apply_next(partition, now);
+                created = time;
+                if start < end {
+                    error!(
+                        partition = name,
+                        "the WAL has lost records from offset {start}; consumers can continue at offset {end}"
+                    );
+                }
+            }
+            _ if !unapplied.has_batches() => return Ok(()),
+            // Once it serves, the node releases the WAL, which has the only copy.
+            Flush::DiskFull | Flush::Blocked => {
+                let path = partition_directory(partition.id());
+                return Err(BootError::Log(format!(
+                    "the WAL is damaged, and the intact records of {name} cannot be saved to {path}; free some disk space, and check that path"
+                )));
+            }
+        }
+    }
+}
+
+enum Flush {
+    Progressed,
+    Complete,
+    DiskFull,
+    /// The partition's directory or the segment's name is unusable.
+    Blocked,
+}
+
+/// Writes the oldest batches of a partition's tail to a new segment.
+fn flush(
+    directory: &mut dyn Directory,
+    partition: &mut Partition,
+    now: TimestampMs,
+) -> Result<Flush, BootError> {
+    // Flush only a replica's committed records: a leader may have it truncate the rest.
+    let committed = partition.committed_for_certain().unwrap_or(partition.end());
+    let batches = partition.unsettled().take_while(|batch| batch.next_offset <= committed);
+    let batches: Vec<TailBatch> = batches.take(FLUSH_BATCHES_MAX).cloned().collect();
+    if batches.is_empty() {
+        return Ok(Flush::Complete);
+    }
+    match run_job(directory, SegmentFlushJob::new(FileId(0), partition.id(), None, false, &batches, now)) {
+        Ok(Settled { extent, .. }) => {
+            partition.flushed_by_replay(extent);
+            Ok(Flush::Progressed)
+        }
+        Err(error) if NO_SPACE_ERRNOS.contains(&error.errno) => Ok(Flush::DiskFull),
+        Err(error) if FileError::Failed(error.errno).is_path_error() => Ok(Flush::Blocked),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Executes a job's operations in sequence.

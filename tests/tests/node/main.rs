@@ -11,6 +11,7 @@ mod cluster;
 mod cluster_logins;
 mod compatibility;
 mod copies;
+mod damaged_wal;
 mod deployment;
 mod disaster_recovery;
 mod drill_access;

@@ -169,6 +169,21 @@ impl Consumption {
             }
             open.insert(partition, range);
         }
+        if arguments.to() == Some(To::End) {
+            // Only a note depends on it, so it does not wait for a partition that is not read.
+            let ends =
+                async { client.ends(&client.metadata(Some(vec![arguments.topic.clone()])).await?).await };
+            let ends = tokio::time::timeout(RESPONSE_TIMEOUT, ends).await.into_iter().flatten().flatten();
+            for (id, ends) in ends.filter(|(id, ends)| {
+                ends.end < ends.stored_end && open.get(&id.index).is_some_and(|it| it.end == Some(ends.end))
+            }) {
+                let message = format!(
+                    "{}/{} is read up to offset {}, where a transaction is open; see `ringmain txn list`",
+                    topic.name, id.index, ends.end
+                );
+                note(format, "open_transaction", &message);
+            }
+        }
         if let Some(message) = check_deleted_range(&arguments.topic, open.len(), &gone)? {
             note(format, "records_gone", &message);
         }
@@ -223,7 +238,7 @@ impl Consumption {
     async fn print_all(&mut self, printer: &mut Printer) -> Result<(), Failure> {
         // On a terminal, the records themselves show the progress.
         let progress = Progress::new(self.total.is_some() && !stdout().is_terminal());
-        let mut shown = instant();
+        let (mut shown, mut damage) = (instant(), Vec::new());
         while self.remaining > 0 && !self.open.is_empty() {
             if shown.elapsed() >= PROGRESS_INTERVAL {
                 shown = instant();
@@ -243,12 +258,22 @@ impl Consumption {
                         self.print(record, printer).await?;
                     }
                 }
+                // A range ends by itself, so the other partitions are read first.
+                Some(Fetched::Failed { partition, error, .. })
+                    if error.code() == ErrorCode::PartitionDamaged
+                        && self.open.values().all(|it| it.end.is_some()) =>
+                {
+                    damage.extend(self.open.remove(&partition).map(|_| error.to_string()));
+                }
                 Some(Fetched::Failed { partition, error, .. }) => {
                     return Err(self.explain(partition, error).await);
                 }
             }
         }
-        Ok(())
+        if damage.is_empty() {
+            return Ok(());
+        }
+        Err(ClientError::Refused { code: ErrorCode::PartitionDamaged, message: damage.join("; ") }.into())
     }
 
     /// Converts a partition's fetch error into a failure. The next record may have been deleted in the meantime.

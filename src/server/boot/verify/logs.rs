@@ -36,7 +36,7 @@ impl Verifier<'_> {
         }
         for partition in living.values().filter(|partition| partition.is_damaged()) {
             let meaning = format!(
-                "the partition opens read-only: it was not proved to be whole, and what is left of it ends at offset {}",
+                "the partition opens read-only: it was not proved to be whole, and may lack records from offset {}",
                 partition.end()
             );
             let path = partition_directory(partition.id());
@@ -130,7 +130,7 @@ fn consequence(id: PartitionId, living: &LivePartitions) -> String {
     match living.get(&id) {
         None => "the partition was deleted since, nothing is lost".to_owned(),
         Some(partition) if partition.is_damaged() => {
-            format!("what is left of the partition ends at offset {}", partition.end())
+            format!("the partition may lack records from offset {}", partition.end())
         }
         Some(_) => "a segment or a later part of the log has it too, nothing is lost".to_owned(),
     }

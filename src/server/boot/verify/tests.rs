@@ -309,18 +309,20 @@ fn partitions_of_a_lost_shard_log_are_not_taken_for_empty_and_keep_their_files()
     memory.write(&unnamed, 0, b"first").unwrap();
     memory.write(&index_file_name(partition(1), Offset(9)), 0, b"index").unwrap();
     // The second boot happens after the first has flushed, but before it has logged anything.
-    for _ in 0..2 {
+    for earlier_boots in 0..2 {
         let mut booted = boot(&mut memory, BootOptions { shards: 2, ..OPTIONS }, &mut |_| ()).unwrap();
         assert!(booted.damaged.contains(&partition(1)), "{:?}", booted.damaged);
         let damaged = booted.partitions.iter_mut().flatten().find(|found| found.id() == partition(1));
-        assert_eq!(damaged.unwrap().segments().strays(), [SegmentName::from(Offset(9))]);
-        let left: Vec<&String> = memory.0.keys().filter(|path| path.starts_with("partitions/")).collect();
+        // The batches before the loss have been flushed, and no log names those segments yet.
+        let strays = [0, 9].map(|base| SegmentName::from(Offset(base)));
+        assert_eq!(damaged.unwrap().segments().strays(), &strays[1 - earlier_boots..]);
+        let left = memory.0.keys().filter(|path| path.starts_with(unnamed.trim_end_matches("log")));
         let stray = stray_file_name(partition(1), Offset(9));
-        assert_eq!(left, [&segment_path(), &stray], "out of the way of a segment that may come");
+        assert_eq!(Vec::from_iter(left), [&stray], "out of the way of a segment that may come");
         assert_eq!(memory.0[&stray], b"first");
         memory.write(&unnamed, 0, b"second").unwrap();
     }
-    assert_eq!(verified(&memory).0.iter().filter(|finding| finding.kind == FindingKind::Unnamed).count(), 2);
+    assert_eq!(verified(&memory).0.iter().filter(|finding| finding.kind == FindingKind::Unnamed).count(), 6);
 }
 
 /// Builds a two-shard node in a two-node cluster, with a topic `orders` of two partitions and the given replication factor. Nothing is
@@ -488,7 +490,7 @@ fn batch_lost_from_the_log_is_reported_with_its_partition() {
     let of = Some(partition(1));
     assert_eq!((findings[0].kind, findings[0].partition), (FindingKind::LogDamaged, of));
     assert_eq!((findings[1].kind, findings[1].partition), (FindingKind::PartitionReadOnly, of));
-    assert!(findings[0].meaning.contains("ends at offset 0"), "{}", findings[0].meaning);
+    assert!(findings[0].meaning.contains("lack records from offset 0"), "{}", findings[0].meaning);
     assert_eq!((findings.len(), summary.damages), (2, 2));
 }
 
