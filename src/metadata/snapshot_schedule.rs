@@ -31,6 +31,9 @@ pub struct Schedule {
     pub bytes: u64,
     /// The start of the log's last corrupt segment. A later snapshot replaces it.
     pub corrupt_segment: Option<Offset>,
+    /// The start of the last corrupt segment that another node has reported.
+    reported_segment: Option<Offset>,
+    next_request_at: Mono,
     /// The rest of the snapshot that is being written.
     parts: VecDeque<Part>,
     is_part_pending: bool,
@@ -64,8 +67,27 @@ impl Schedule {
         let is_long =
             (history.logged_bytes - covered) * divisor >= self.bytes.max(size.saturating_sub(PART_BYTES_MAX));
         let has_secret = history.secret_replaced_at > covered && age >= SECRETS_INTERVAL;
-        let is_damaged = self.corrupt_segment.is_some() && self.corrupt_segment >= history.latest_snapshot();
+        let is_damaged = is_needed(self.corrupt_segment.max(self.reported_segment), catalog);
         (is_long || has_secret || is_damaged) && (!self.has_failed || age >= RETRY_DELAY)
+    }
+
+    /// Returns the corrupt segment for which a follower has to request a snapshot now.
+    pub fn poll_request(&mut self, now: Mono, catalog: &Catalog) -> Option<Offset> {
+        if !is_needed(self.corrupt_segment, catalog) || now < self.next_request_at {
+            return None;
+        }
+        self.next_request_at = now + RETRY_DELAY;
+        self.corrupt_segment
+    }
+
+    /// Handles such a request of another node.
+    pub fn handle_request(&mut self, segment: Offset) {
+        self.reported_segment = self.reported_segment.max(Some(segment));
+    }
+
+    /// Returns whether the log is corrupt below `offset`. The node could not start with those records, so nothing delays their deletion.
+    pub fn is_corrupt_below(&self, offset: Offset) -> bool {
+        self.corrupt_segment.is_some_and(|base| base < offset)
     }
 
     /// Handles the decision on the last part.
@@ -91,8 +113,16 @@ impl Schedule {
     ) -> Option<Offset> {
         let latest = catalog.history.latest_snapshot().map(|offset| (offset, now));
         let is_ahead = |&(offset, _): &(Offset, Mono)| offset > start;
+        if latest.is_some_and(|(offset, _)| self.is_corrupt_below(offset)) {
+            self.truncation = None;
+        }
         self.truncation = self.truncation.filter(is_ahead).or(latest.filter(is_ahead));
         let (offset, since) = self.truncation?;
-        (!is_replicated || now >= since + TRUNCATION_DELAY).then_some(offset)
+        (!is_replicated || self.is_corrupt_below(offset) || now >= since + TRUNCATION_DELAY).then_some(offset)
     }
+}
+
+/// Returns whether there is a `segment`, and no snapshot has replaced it.
+fn is_needed(segment: Option<Offset>, catalog: &Catalog) -> bool {
+    segment.is_some() && segment >= catalog.history.latest_snapshot()
 }

@@ -89,7 +89,8 @@ impl Replicas {
     fn preferred_if_ready(&self, now: Mono, id: PartitionId, store: &Store) -> Option<ReplicaId> {
         let replica = self.local_replicas.get(&id)?;
         let Role::Leader(leading) = &replica.role else { return None };
-        let (first, is_damaged) = (replica.wanted.0.first(), self.damaged_replicas.contains(&id));
+        let first = replica.wanted.0.first();
+        let is_damaged = id == PartitionId::METADATA || self.damaged_replicas.contains(&id);
         let is_due = match first {
             _ if is_damaged => now >= leading.since + LEADER_WARM_UP,
             Some(first) => {

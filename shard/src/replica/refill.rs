@@ -99,11 +99,13 @@ impl LeaderState {
 impl Replicas {
     /// Handles the discovery of damage in a partition's stored data.
     pub(crate) fn handle_damage(&mut self, id: PartitionId) {
-        // The metadata is exempt, because a node without it does not know what it has.
+        // The metadata is not refilled, because a node without it does not know what it has. Its leader only gives way.
         if id != PartitionId::METADATA && self.local_replicas.contains_key(&id) {
             self.damaged_replicas.insert(id);
             // A leader first hands over its leadership.
             self.note_leading(id);
+        } else if self.is_leader(id) {
+            self.non_preferred.insert(id);
         }
     }
 

@@ -272,6 +272,7 @@ impl ShardHost {
             Kind::RunsOn => self.state.handle_driver_report(from, frame),
             Kind::Site => self.state.handle_site(from, frame),
             Kind::Host => self.state.growth.hosts.handle_report(from.node, frame),
+            Kind::SnapshotRequest => crate::metadata::snapshots::handle_request(&mut self.state, frame),
             Kind::Moves => self.state.handle_moves(now.mono, frame),
             Kind::GiveWay => self.state.handle_elect_preferred(frame),
             Kind::LeaseRequest => self.state.handle_lease_request(from, frame),

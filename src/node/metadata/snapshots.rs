@@ -6,15 +6,19 @@ use ringmain_metadata::controller::Command;
 use ringmain_metadata::layout::LayoutChange;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::StorageChange;
+use ringmain_peer::{Kind, Peer, PeerFrame};
 use ringmain_scheduling::timers::Task;
 use ringmain_service::port::CatalogUpdate;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::store::PartitionLimits;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{PartitionId, TimestampMs};
+use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::encode;
 
 use super::revocation::revoke;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 
@@ -27,6 +31,8 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
         (log.log_start_logged(), log.high_watermark(), log.is_replicated());
     let applied =
         state.cluster.as_ref().filter(|_| is_replicated).map_or(committed, |cluster| cluster.applied);
+    let bases = log.segments().extents().iter().map(|extent| extent.base);
+    let corrupt_segment = bases.rev().find(|&base| state.store.unserved.contains(&(ID, base)));
     let may_write = state.is_controller()
         && state.metadata_level() >= Level::SNAPSHOTS
         // Adopting a later history needs the records since the two diverged.
@@ -38,17 +44,25 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
     // Only whole segments are deleted.
     let roll_at = state.catalog.history().begun_snapshot();
     state.store.set_limits(ID, PartitionLimits { roll_at, ..PartitionLimits::default() });
-    controller.snapshots.corrupt_segment =
-        state.store.unserved.iter().filter_map(|&(id, base)| (id == ID).then_some(base)).max();
+    controller.snapshots.corrupt_segment = corrupt_segment;
     if !may_write {
         controller.snapshots.abandon();
     }
     let is_ready = may_write && !controller.is_changing();
     let part = is_ready.then(|| controller.snapshots.poll_part(now, &state.catalog, applied)).flatten();
+    if let Some(segment) = controller.snapshots.poll_request(now, &state.catalog)
+        && let Some(node) = state.cluster.as_ref().and_then(|cluster| cluster.leaders.of(ID))
+        && let Some(links) =
+            state.links.as_mut().filter(|links| links.version(node) >= Kind::SnapshotRequest.since())
+    {
+        // It is repeated until the snapshot arrives.
+        let _ = links.send(Peer { node, shard: ShardId(0) }, encode(Kind::SnapshotRequest, &segment, []));
+    }
     // A log that is being refilled may lack the snapshot that the catalog knows of.
     if let Some(offset) = controller.snapshots.poll_truncation(now, &state.catalog, start, is_replicated)
         && applied <= committed
-        && !state.tier_port().is_some_and(|port| port.is_pinned_below(ID, offset))
+        && (controller.snapshots.is_corrupt_below(offset)
+            || !state.tier_port().is_some_and(|port| port.is_pinned_below(ID, offset)))
         && (!is_replicated || state.store.log_committed(ID))
     {
         // This fails only while the log is closing, and the next run repeats it.
@@ -57,6 +71,15 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
     if let Some(part) = part {
         let number = host.requests.insert(Waiting::Snapshot);
         host.send_command(number, Command::Snapshot(part), effects);
+    }
+}
+
+/// Handles the request of a node whose log is corrupt.
+pub(crate) fn handle_request(state: &mut ShardState, frame: &PeerFrame<'_>) {
+    if let (Ok(segment), Some(controller)) = (frame::decode(frame.body), &mut state.controller)
+        && state.store.partition(PartitionId::METADATA).is_some_and(|log| segment < log.end())
+    {
+        controller.snapshots.handle_request(segment);
     }
 }
 

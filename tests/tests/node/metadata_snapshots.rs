@@ -1,5 +1,8 @@
 //! Nodes, restores and adoptions that begin with a snapshot of the metadata.
 
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+
 use ringmain_client::blocking::Client;
 use rustix::process::Signal;
 
@@ -9,7 +12,7 @@ use super::directory;
 use super::restores::run;
 use super::resumes::{copy_disk, empty_disk, recover};
 use super::served::Served;
-use super::tier::{read, write};
+use super::tier::{files, read, write};
 
 /// A snapshot follows every change.
 const EAGER: &str = "--metadata-snapshot-bytes 1";
@@ -108,8 +111,8 @@ fn a_later_denial_is_adopted_from_a_snapshot() {
     node.run("topic create other\nbackup now");
     node.signal(Signal::STOP);
     let [data, earlier] = ["data", "earlier"].map(|name| node.files.path().join(name));
-    std::fs::rename(&data, node.files.path().join("later")).unwrap();
-    std::fs::rename(earlier, data).unwrap();
+    fs::rename(&data, node.files.path().join("later")).unwrap();
+    fs::rename(earlier, data).unwrap();
     // A snapshot of these changes would hide where the histories diverged.
     node.restart(&flags);
     node.run("topic create own\ntopic create more\ntopic delete more");
@@ -142,8 +145,8 @@ fn adopted_records_that_are_newer_than_every_backup_stay_closed() {
     node.signal(Signal::STOP);
     // As if the node had been lost between its uploads and their cut.
     for (earlier, later) in [(earlier, data), (earlier_cuts, cuts)] {
-        std::fs::remove_dir_all(&later).unwrap();
-        std::fs::rename(earlier, later).unwrap();
+        fs::remove_dir_all(&later).unwrap();
+        fs::rename(earlier, later).unwrap();
     }
     node.restart(&format!("{flags} --adopt-later-records"));
     node.run("topic consume payroll -n 2");
@@ -163,7 +166,54 @@ fn a_restore_deletes_a_first_user_that_the_backed_up_cluster_had_deleted() {
     wait(|| node.run_as("ann", "backup now"), Result::is_ok).unwrap();
     let mut restored = Served::start("");
     restored.signal(Signal::STOP);
-    std::fs::remove_dir_all(restored.files.path().join("data")).unwrap();
+    fs::remove_dir_all(restored.files.path().join("data")).unwrap();
     restored.restart(&format!("--restore {tier}"));
     assert!(!wait(|| restored.run_as("ann", "user list"), Result::is_ok).unwrap().contains("root"));
+}
+
+#[test]
+fn a_controller_with_a_corrupt_segment_gives_way_and_is_repaired_by_a_snapshot() {
+    for snapshot_bytes in [0, 1 << 20] {
+        let mut cluster =
+            Cluster::start_configured(move |setup| setup.with_metadata_snapshots(snapshot_bytes));
+        // A restart moves this much from the WAL to a segment.
+        let acls = (0..400).map(|it| {
+            format!("[[acls]]\nprincipal = 'User:ann'\nallow = ['read']\nresource = 'topic'\nprefix = 'corrupted{it:0200}'\n")
+        });
+        let manifest = directory();
+        let file = manifest.path().join("file");
+        fs::write(&file, String::from_iter(acls)).unwrap();
+        let (is_ok, _, error) = run(Some(cluster.native(0)), &format!("apply {}", file.display()));
+        assert!(is_ok, "{error}");
+        (0..3).for_each(|node| cluster.stop_node(node));
+        cluster.start_all();
+        let segment = |cluster: &Cluster, node| {
+            let files = files(&cluster.directory(node).join("partitions")).into_iter();
+            files
+                .filter_map(|path| {
+                    Some((fs::read(&path).ok()?.windows(9).position(|it| it == b"corrupted")?, path))
+                })
+                .min()
+        };
+        wait(|| [0, 1, 2].map(|node| segment(&cluster, node)), |found| found.iter().all(Option::is_some));
+        // Another one takes it out of memory.
+        (0..3).for_each(|node| cluster.stop_node(node));
+        cluster.start_all();
+        let controller = cluster.client(0).describe_cluster().unwrap().controller;
+        let (damaged, wiped) = (controller.get() as usize - 1, controller.get() as usize % 3);
+        let (position, path) = segment(&cluster, damaged).unwrap();
+        File::options().write(true).open(&path).unwrap().write_all_at(b"?", position as u64).unwrap();
+        cluster.stop_node(wiped);
+        empty_disk(&cluster, wiped);
+        cluster.start_node(wiped);
+        cluster.wait_for(wiped);
+        if snapshot_bytes == 0 {
+            assert_ne!(cluster.client(wiped).describe_cluster().unwrap().controller, controller);
+        } else {
+            wait(|| path.exists(), |exists| !exists);
+            cluster.stop_node(damaged);
+            cluster.start_node(damaged);
+            cluster.wait_for(damaged);
+        }
+    }
 }

@@ -264,6 +264,8 @@ pub enum Kind {
     Append = KINDS_FROM + 59,
     /// A follower's acknowledgement: [`ReplicaPosition`].
     Durable = KINDS_FROM + 60,
+    /// Asks the controller for a snapshot of the metadata. Its body is the base offset of the sender's corrupt segment.
+    SnapshotRequest = KINDS_FROM + 61,
 }
 
 impl Kind {
@@ -330,6 +332,7 @@ impl Kind {
         Self::Host,
         Self::Append,
         Self::Durable,
+        Self::SnapshotRequest,
     ];
 
     /// Returns the wire encoding.
@@ -394,7 +397,7 @@ impl Kind {
             Self::ShareRequest | Self::ShareResponse => QUEUES_VERSION,
             Self::StatusRequest | Self::StatusResponse => STATUS_VERSION,
             Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
-            Self::Host | Self::Append | Self::Durable => RESTORES_VERSION,
+            Self::Host | Self::Append | Self::Durable | Self::SnapshotRequest => RESTORES_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site
