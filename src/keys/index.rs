@@ -83,6 +83,7 @@ pub struct Index {
     changes: Vec<Change>,
     is_invalid: bool,
     misplaced: u64,
+    has_misplaced_schedules: bool,
 }
 
 impl Index {
@@ -102,6 +103,7 @@ impl Index {
             changes: Vec::new(),
             is_invalid: false,
             misplaced: 0,
+            has_misplaced_schedules: false,
         }
     }
 
@@ -123,6 +125,11 @@ impl Index {
     /// Returns the number of loaded records that are not in their key's partition, where lookups go.
     pub const fn misplaced(&self) -> u64 {
         self.misplaced
+    }
+
+    /// Returns whether any of those has a time of delivery.
+    pub const fn has_misplaced_schedules(&self) -> bool {
+        self.has_misplaced_schedules
     }
 
     /// Returns the offset from which the log has to be loaded.
@@ -225,6 +232,8 @@ impl Index {
                     let mut write = self.rules.write(key, record.offset, record);
                     if self.rules.other_partition(key).is_some() {
                         // As a schedule, it could neither be cancelled nor get its tombstone.
+                        self.has_misplaced_schedules |=
+                            record.value.is_some() && write.entry.due != Entry::NEVER;
                         (self.misplaced, write.entry.due) = (self.misplaced + 1, Entry::NEVER);
                     }
                     writes.push(write);

@@ -9,8 +9,8 @@ use ringmain_wire::ids::{Offset, TimestampMs};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// From 1973 to the year 10000. Smaller numbers are meant as seconds or as delays, and larger ones as microseconds or nanoseconds.
-const PLAUSIBLE_MS: core::ops::Range<i64> = 100_000_000_000..253_402_300_800_000;
+/// From 2001 to the year 10000. Smaller numbers are meant as seconds or as delays, and larger ones as microseconds or nanoseconds.
+const PLAUSIBLE_MS: core::ops::Range<i64> = 1_000_000_000_000..253_402_300_800_000;
 /// A larger record stays compressed, or it might not fit into a response.
 const UNCOMPRESSED_BYTES_MAX: usize = 1 << 20;
 

@@ -22,7 +22,10 @@ impl Catalog {
 }
 
 /// Checks the settings of a target against those of its schedule topic.
-pub(crate) fn check_target(source: &SettingsInForce, target: &SettingsInForce) -> Result<(), String> {
+///
+/// # Errors
+/// Returns why it cannot.
+pub fn check_target(source: &SettingsInForce, target: &SettingsInForce) -> Result<(), String> {
     let problem = if target.keys.has_schedules {
         "is a schedule topic itself; name an ordinary topic"
     } else if source.is_encrypted && !target.is_encrypted {

@@ -260,6 +260,12 @@ impl Catalog {
                         crate::config::keyed::remove_target(&mut topic.configs);
                         topic.settings.keys.has_schedules = false;
                     }
+                    if topic.name != name {
+                        // Its subjects keep their names.
+                        topic.configs.retain(|key, _| !crate::config::validation::KEYS.contains(&&**key));
+                        topic.settings.validation =
+                            crate::config::SettingsInForce::of(&topic.configs).validation;
+                    }
                     topic.name.clone_from(&name);
                     self.names.insert(name, id);
                 }

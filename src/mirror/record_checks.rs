@@ -52,7 +52,8 @@ pub(crate) fn translate(
     }
     let is_copy = |topic| mirror.options.is_on_origin || of_source(catalog, mirror, topic).is_some();
     if !catalog.by_name(SCHEMAS_TOPIC).is_some_and(is_copy) || !mirror.options.prefix.is_empty() {
-        let note = "schema validation is not copied, since the schemas are not; set it after a promotion";
+        let note =
+            "schema validation is copied only once the schemas are; without them, set it after a promotion";
         notes.extend(SettingsInForce::of(settings).validation.is_used().then(|| note.to_owned()));
         settings.retain(|key, _| !validation::KEYS.contains(&&**key));
     }

@@ -96,8 +96,10 @@ impl Service<'_> {
             for topic in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
                 let accepts_dead_letters = value_of(&topic.configs, DEAD_LETTERS) == Some("true");
                 // A list that is too long is a problem only of a topic that is copied.
-                for former in
-                    inherited(mirror, &topic.configs).into_iter().flatten().filter(|it| !is_followed(it))
+                for former in inherited(mirror, |_| true, &topic.configs)
+                    .into_iter()
+                    .flatten()
+                    .filter(|it| !is_followed(it))
                 {
                     heirs
                         .entry(former)
@@ -137,7 +139,7 @@ impl Service<'_> {
             for topic in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
                 names.insert(
                     topic.resource_name.to_string(),
-                    inherited(mirror, &topic.configs).unwrap_or_default(),
+                    inherited(mirror, |_| true, &topic.configs).unwrap_or_default(),
                 );
             }
         }

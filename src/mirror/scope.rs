@@ -127,6 +127,16 @@ impl Limits {
                 .filter(|acl| !acl.is_allowed)
                 .flat_map(|acl| for_each_of(acl, &self.originals).chain(for_each_of(acl, &self.detached))),
         );
+        if self.topics.contains(SCHEMAS_TOPIC) {
+            // It has the subjects of all topics, and `describe` on a topic opens those.
+            let hides =
+                |acl: &&Acl| !acl.is_allowed && matches!(acl.operation, Operation::Describe | Operation::All);
+            narrowed.extend(
+                of_kind(Kind::Topic)
+                    .filter(hides)
+                    .map(|acl| Acl { operation: Operation::Describe, ..acl.clone() }),
+            );
+        }
         // A group of the same name may read this cluster's own topics, so nobody gets to delete or configure it.
         let for_consumers = |acl: Acl| match acl.operation {
             Operation::All if acl.is_allowed => Some(Acl { operation: Operation::Read, ..acl }),

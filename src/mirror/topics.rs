@@ -140,9 +140,10 @@ pub(crate) fn value_of<'a>(described: &'a [DescribeConfigsResourceResult<'_>], k
     described.iter().find(|it| it.name == key)?.value.as_deref()
 }
 
-/// Returns the local names of the topics whose ACLs a topic of the source inherits.
+/// Returns the local names of the topics whose ACLs a topic of the source inherits. `exists` says whether a topic has a name.
 pub(crate) fn inherited(
     mirror: &Mirror,
+    exists: impl Fn(&str) -> bool,
     described: &[DescribeConfigsResourceResult<'_>],
 ) -> Result<Vec<String>> {
     let names = value_of(described, ACL_INHERIT_FROM).map(str::to_owned);
@@ -158,9 +159,11 @@ pub(crate) fn inherited(
     }
     // A reversal does not bring back what the mirror had added for an original that it does not copy.
     let filter = Filter::of_topics(mirror)?;
+    let is_copied =
+        |name| filter.matches(name) && (exists(name) || !mirror.options.limits_acls(&mirror.spec.topics));
     let is_added = |name: &&&str| {
         mirror.options.is_on_origin
-            && names.iter().any(|it| originals::qualified(it) == **name && !filter.matches(it))
+            && names.iter().any(|it| originals::qualified(it) == **name && !is_copied(it))
     };
     Ok(names
         .iter()
@@ -220,7 +223,10 @@ impl Service<'_> {
             let is_inherited = |name: &String| {
                 self.host.catalog().by_id(id).is_some_and(|topic| topic.originals().any(|it| it == name))
             };
-            if inherited(mirror, &result.configs)?.iter().all(is_inherited) {
+            if inherited(mirror, |name| self.host.catalog().by_name(name).is_some(), &result.configs)?
+                .iter()
+                .all(is_inherited)
+            {
                 Ok(())
             } else {
                 Err(format!("its records wait until the setting {ACL_INHERIT_FROM} is copied"))
@@ -418,7 +424,11 @@ impl Service<'_> {
         let replication_factor =
             local.map_or_else(|| default_replication_factor(&catalog), |topic| topic.replication_factor);
         let (mut settings, mut notes) = translate(described, replication_factor);
-        let inherited = inherited(mirror, described)?;
+        let inherited = inherited(
+            mirror,
+            |name| metadata.topics.contains_key(name) || catalog.by_name(name).is_some(),
+            described,
+        )?;
         if !inherited.is_empty() {
             // Unless the mirror copies an original's ACLs, a topic of this cluster's own may have its name, now or later.
             let filter = Filter::of_topics(mirror)?;

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use ringmain_keys::Entry;
 use ringmain_wire::batch::{BatchBuilder, Codec, Record};
 use ringmain_wire::conditions::{
-    DELIVER_KEY, DELIVER_PREFIX, EXPECT_KEY_OFFSET, SCHEDULED_FROM, is_condition,
+    DELIVER_KEY, DELIVER_PREFIX, EXPECT_KEY_OFFSET, SCHEDULED_FROM, SCHEDULED_TIMESTAMP, is_condition,
 };
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::partitioner::partition_for_key;
 
-/// An upper bound on the framing of a record, with one of the broker's headers but for a topic's name.
-const RECORD_OVERHEAD_BYTES: usize = 100;
+/// An upper bound on the framing of a record, with the broker's headers but for a topic's name.
+const RECORD_OVERHEAD_BYTES: usize = 150;
 const HEADER_OVERHEAD_BYTES: usize = 10;
 
 /// Where the schedules of a partition go.
@@ -63,11 +63,12 @@ impl Due {
                 target_key = value.map(<[u8]>::to_vec);
             } else if !(name.starts_with(DELIVER_PREFIX.as_bytes())
                 || is_condition(name)
-                || name == SCHEDULED_FROM.as_bytes())
+                || [SCHEDULED_FROM, SCHEDULED_TIMESTAMP].map(str::as_bytes).contains(&name))
             {
                 headers.push((name.to_vec(), value.map(<[u8]>::to_vec)));
             }
         }
+        headers.push((SCHEDULED_TIMESTAMP.into(), Some(record.timestamp.get().to_string().into())));
         Self { schedule: Schedule { entry, key, bytes }, target_key, value, headers, codec }
     }
 

@@ -74,3 +74,11 @@ impl fmt::Display for Format {
 fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(input: D) -> Result<T, D::Error> {
     Option::deserialize(input).map(Option::unwrap_or_default)
 }
+
+impl Definition {
+    /// Returns the record name of a JSON schema.
+    pub(crate) fn title(&self) -> Option<String> {
+        let root: Value = (self.format == Format::Json).then(|| serde_json::from_str(&self.text))?.ok()?;
+        root["title"].as_str().map(str::to_owned)
+    }
+}

@@ -81,7 +81,7 @@ impl Schema {
     /// Returns the name of a payload's type, which subjects can be named after.
     pub(crate) fn record_name(&self, payload: Payload<'_>) -> Result<&str, Malformed> {
         let name = match &self.0 {
-            Compiled::Avro(schema) => schema.record_name(),
+            Compiled::Avro(schema) => Some(schema.record_name()),
             Compiled::Protobuf(schema) => Some(schema.select(payload)?.0.descriptor.full_name()),
             Compiled::Json(schema) => schema.root()["title"].as_str(),
         };
@@ -137,7 +137,10 @@ fn collect_imports<'a>(
         if imports.iter().all(|(known, _)| known != name) {
             let found = find(reference).filter(|found| found.format == definition.format);
             let found = found.ok_or_else(|| {
-                format!("version {version} of subject {subject:?} is no {} schema", definition.format)
+                format!(
+                    "version {version} of subject {subject:?} is no {} schema, or needs `describe`",
+                    definition.format
+                )
             })?;
             collect_imports(found, find, depth + 1, imports)?;
             imports.push((name, &found.text));

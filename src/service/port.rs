@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 pub use futures_channel::oneshot::Sender;
+use ringmain_access::permissions::Operation;
 use ringmain_coordinators::groups::{self, GroupReply};
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
@@ -78,10 +79,16 @@ pub enum AdminRequest {
     Schemas(RegistryRequest, Option<SubjectFilter>),
 }
 
-/// Says whether a client may see a subject.
-pub struct SubjectFilter(pub Box<SubjectPredicate>);
+/// A client's rights on subjects.
+pub struct SubjectFilter {
+    /// Says whether it may see a subject.
+    pub shows: Box<SubjectPredicate>,
+    /// Says whether an ACL denies it an operation on a topic.
+    pub denies: Box<TopicPredicate>,
+}
 
 type SubjectPredicate = dyn Fn(&Catalog, &str) -> bool + Send;
+type TopicPredicate = dyn Fn(&Catalog, Operation, &str) -> bool + Send;
 
 impl core::fmt::Debug for SubjectFilter {
     fn fmt(&self, out: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {

@@ -23,6 +23,8 @@ pub const DELIVER_AT: &str = "ringmain.deliver.at";
 pub const DELIVER_KEY: &str = "ringmain.deliver.key";
 /// The schedule that a record was delivered from, as `TOPIC/PARTITION/OFFSET`.
 pub const SCHEDULED_FROM: &str = "ringmain.scheduled.from";
+/// The timestamp of a delivered schedule. It tells schedules apart if a restored or recreated topic reuses offsets.
+pub const SCHEDULED_TIMESTAMP: &str = "ringmain.scheduled.timestamp";
 
 const CONFLICT: &str = "conflict in topic ";
 const CURRENT: &str = "; the current offset is ";

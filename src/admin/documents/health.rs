@@ -143,13 +143,17 @@ fn mismatched_tokens(stats: &StatsResponse) -> Option<String> {
     })
 }
 
-/// Warns of replicas that would fail together, and of topics that nobody may read.
+/// Warns of replicas that would fail together, and of topics that nobody may read or write.
 fn catalog_warnings(stats: &StatsResponse) -> impl Iterator<Item = String> {
     let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
     counters.filter(|it| it.value > 0).filter_map(|it| match &*it.name {
         "partitions_sharing_hosts" => Some(format!(
             "replicas share a host in {}; spread them with `ringmain cluster balance` before you stop a host",
             counted(it.value, "partition")
+        )),
+        "topics_without_schemas" => Some(format!(
+            "validation rejects all records of {}, because topic __schemas does not exist; undelete or restore it, or register the first schema",
+            counted(it.value, "topic")
         )),
         "closed_topics" => Some(format!(
             "{} closed to readers for unknown ACLs; `ringmain topic describe` shows a name that ends with .__purged in their acl.inherit.from, and docs/security.md how to open them",

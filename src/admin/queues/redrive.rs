@@ -120,6 +120,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     let wider = readers::compare(client, request.dead_letter_topic, &names).await?;
     let mut targets = Targets::new();
     for name in names {
+        client.refreshed_topic(&name).await?;
         targets.insert(name.clone(), Topic::describe(client, &name).await?);
     }
     let limit = |topic: &Topic| topic.settings.get("max.message.bytes")?.parse::<usize>().ok();
@@ -173,9 +174,18 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         skipped_letters: Vec::new(),
     };
     let (mut pending, mut bytes) = (Vec::<(Record, Provenance)>::new(), 0);
-    while report.sent < request.count
-        && let Some(letter) = request.next(&mut letters).await?
-    {
+    let mut damage = None;
+    while report.sent < request.count {
+        let letter = match request.next(&mut letters).await {
+            Ok(Some(letter)) => letter,
+            Ok(None) => break,
+            // The earlier letters and those of other partitions are still sent.
+            Err(error) if error.code() == ErrorCode::PartitionDamaged => {
+                damage = Some(error);
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
         let Some(mut origin) = Provenance::of(&letter).filter(|it| it.group == request.group) else {
             continue;
         };
@@ -223,7 +233,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             let size = if size > batch_bytes { TRANSACTION_BYTES_MAX } else { size };
             let is_full = pending.len() >= TRANSACTION_LETTERS_MAX || bytes + size > TRANSACTION_BYTES_MAX;
             if pending.last().is_some_and(|(_, last)| is_full || last.topic != origin.topic) {
-                send(client, producer, &journal, &pending, only_group).await?;
+                send(&targets, producer, &journal, &pending, only_group).await?;
                 (pending, bytes) = (Vec::new(), 0);
             }
             bytes += size;
@@ -233,7 +243,12 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     if let Some(producer) = &mut producer
         && !pending.is_empty()
     {
-        send(client, producer, &journal, &pending, only_group).await?;
+        send(&targets, producer, &journal, &pending, only_group).await?;
+    }
+    if let Some(error) = damage {
+        let verb = if request.dry_run { "would be sent" } else { "sent" };
+        let message = format!("{error}, with --from (letters {verb}: {})", report.sent);
+        return Err(ClientError::Refused { code: error.code(), message });
     }
     let topics = client.metadata(Some(vec![request.dead_letter_topic.to_owned()])).await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -429,7 +444,7 @@ fn obstacle(
 }
 
 async fn send(
-    client: &Client,
+    targets: &Targets,
     producer: &mut TransactionalProducer,
     journal: &str,
     letters: &[(Record, Provenance)],
@@ -442,14 +457,19 @@ async fn send(
         transaction.send(journal, &ProduceRecord::new(&serde_json::json!(ids).to_string())).await?;
         transaction.flush().await?;
         for (letter, origin) in letters {
-            let partitions = client.topic(&origin.topic).await?.partitions();
+            let topic = transaction.resolve_topic(&origin.topic).await?;
+            if targets.get(&origin.topic).is_none_or(|checked| checked.id != topic.id.to_string()) {
+                let message =
+                    format!("topic {:?} was created again during the redrive; run that again", origin.topic);
+                return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
+            }
             let only = only_group.map(|group| format!("{}/{group}", origin.topic));
             let mut headers = original_headers(letter);
             headers.extend(
                 only.as_ref().map(|only| (dead_letter::ONLY_GROUP.as_bytes(), Some(only.as_bytes()))),
             );
             let record = ProduceRecord {
-                partition: Some(origin.partition).filter(|index| index.get() < partitions),
+                partition: Some(origin.partition).filter(|index| index.get() < topic.partitions()),
                 timestamp: None,
                 key: letter.key.as_deref(),
                 value: letter.value.as_deref(),

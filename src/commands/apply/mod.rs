@@ -178,7 +178,7 @@ pub fn export(arguments: &ExportArguments, format: Format) -> Result<(), Failure
             .map_err(|failure| failure.hint("--only exports fewer sections"))?;
         scope.restrict(&mut state);
         let subjects = if sections.contains(&Section::Subjects) {
-            subjects::export(&client, &scope, format).await?
+            subjects::export(&client, &scope).await?
         } else {
             None
         };

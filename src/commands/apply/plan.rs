@@ -169,8 +169,13 @@ impl Plan {
     fn compare_topic(&mut self, name: &str, desired: &Topic, actual: &Topic, removals: &Removals<'_>) {
         let mut conflict = |problem: String| self.conflicts.push(format!("topic {name:?} {problem}"));
         match actual.partitions.zip(desired.partitions) {
-            Some((from, to)) if from < to && SettingsInForce::of(&actual.config).keys.has_index => {
-                conflict(format!("has a key index, so its {from} partitions cannot be raised to {to}"));
+            Some((from, to))
+                if from < to
+                    && [actual, desired].iter().any(|it| SettingsInForce::of(&it.config).keys.has_index) =>
+            {
+                conflict(format!(
+                    "has or gets a key index, so its {from} partitions cannot be raised to {to}"
+                ));
             }
             Some((from, to)) if from < to => {
                 self.changes.push(Change::AddPartitions { topic: name.to_owned(), from, to });
@@ -227,9 +232,10 @@ impl Plan {
 
     pub(super) fn remove(&mut self, change: Change, removals: &Removals<'_>) {
         let is_owned = match &change {
-            Change::DeleteTopic(name)
-            | Change::Subject(name, _)
-            | Change::Configure(Owner::Group(name), _) => removals.scope.has_name(name),
+            Change::Subject(name, _) => removals.scope.has_subject(name),
+            Change::DeleteTopic(name) | Change::Configure(Owner::Group(name), _) => {
+                removals.scope.has_name(name)
+            }
             Change::Configure(Owner::Quota(entity), _) => removals.scope.has_quota(entity),
             Change::RemoveAcl(acl) => removals.scope.has_acl(acl),
             _ => true,

@@ -143,7 +143,7 @@ impl Change {
             }
             Self::AddPartitions { from, to, .. } => vec![number("partitions", Some(*from), *to)],
             Self::Configure(_, edits) => edits.clone(),
-            Self::Subject(_, SubjectChange::Compatibility(edit) | SubjectChange::Register(edit, _)) => {
+            Self::Subject(_, SubjectChange::Compatibility(edit) | SubjectChange::Register(edit, ..)) => {
                 vec![edit.clone()]
             }
             Self::DeleteTopic(_)

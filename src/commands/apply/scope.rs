@@ -28,6 +28,10 @@ impl Scope {
         self.0.iter().any(|it| it == name) || self.has_prefix(name)
     }
 
+    pub(super) fn has_subject(&self, name: &str) -> bool {
+        self.has_name(name) || self.has_name(ringmain_schemas::registry::topic_of(name))
+    }
+
     fn has_prefix(&self, prefix: &str) -> bool {
         self.0.iter().filter_map(|it| it.strip_suffix(ANY)).any(|it| prefix.starts_with(it))
     }

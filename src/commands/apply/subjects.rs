@@ -12,8 +12,7 @@ use serde_json::{Value, json};
 use super::plan::{Change, Edit, Plan, Removals};
 use super::scope::Scope;
 use super::state::Section;
-use crate::common;
-use crate::failure::{Failure, note};
+use crate::failure::Failure;
 use crate::schema::{check, file, get, request};
 
 const LEVELS: [&str; 7] =
@@ -31,6 +30,8 @@ pub(super) struct SubjectEntry {
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct VersionEntry {
+    /// The number that it must get, since references name it.
+    version: Option<i32>,
     #[serde(rename = "type")]
     format: Option<Format>,
     /// Relative to the manifest.
@@ -51,8 +52,18 @@ struct ListedVersion {
 pub(super) enum SubjectChange {
     Compatibility(Edit),
     /// The edit only shows where the schema is from.
-    Register(Edit, Definition),
+    Register(Edit, Registration),
     Delete,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Registration {
+    #[serde(flatten)]
+    definition: Definition,
+    version: Option<i32>,
+    /// It is one of the exported versions of a new subject. They may have been accepted under another level, and have no readers yet.
+    #[serde(skip)]
+    is_history: bool,
 }
 
 impl SubjectChange {
@@ -64,8 +75,15 @@ impl SubjectChange {
             (Self::Compatibility(Edit { to, .. }), name) => {
                 ("PUT", format!("/config/{name}"), json!({ "compatibility": to }))
             }
-            (Self::Register(_, definition), name) => {
-                ("POST", format!("/subjects/{name}/versions"), json!(definition))
+            (Self::Register(_, registration), name) => {
+                let (target, body) =
+                    (format!("/subjects/{name}/versions?allowGap=true"), json!(registration));
+                match send::<Value>(client, "POST", target.clone(), &body).await? {
+                    Err(error) if error.status() == 409 && registration.is_history => {
+                        ("POST", target + "&import=true", body)
+                    }
+                    result => return Ok(result.map(drop)?),
+                }
             }
             (Self::Delete, name) => ("DELETE", format!("/subjects/{name}"), Value::Null),
         };
@@ -81,36 +99,27 @@ async fn own_level(client: &Client, name: &str) -> Result<Option<String>, Failur
 }
 
 /// Returns the subjects with their live versions. A broker without a registry has none.
-pub(super) async fn export(
-    client: &Client,
-    scope: &Scope,
-    output: common::Format,
-) -> Result<Option<Vec<SubjectEntry>>, Failure> {
+pub(super) async fn export(client: &Client, scope: &Scope) -> Result<Option<Vec<SubjectEntry>>, Failure> {
     let names: Vec<String> = match send(client, "GET", "/subjects".to_owned(), &Value::Null).await {
         Err(error) if matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion) => {
             Vec::new()
         }
         names => names??,
     };
-    let (mut entries, mut renumbered) = (Vec::new(), BTreeSet::new());
-    for name in names.into_iter().filter(|name| scope.has_name(name)) {
+    let mut entries = Vec::new();
+    for name in names.into_iter().filter(|name| scope.has_subject(name)) {
         let (path, mut versions) = (format!("/subjects/{}/versions", encode(&name)), Vec::new());
         for number in get::<Vec<i32>>(client, path.clone()).await? {
             let Definition { format, text, references, .. } = get(client, format!("{path}/{number}")).await?;
-            renumbered.extend((number as usize != versions.len() + 1).then(|| (name.clone(), number)));
-            versions.push(VersionEntry { format: Some(format), file: None, schema: Some(text), references });
+            versions.push(VersionEntry {
+                version: Some(number),
+                format: Some(format),
+                file: None,
+                schema: Some(text),
+                references,
+            });
         }
         entries.push(SubjectEntry { compatibility: own_level(client, &name).await?, name, versions });
-    }
-    for Reference { subject, version, .. } in
-        entries.iter().flat_map(|it| &it.versions).flat_map(|it| &it.references)
-    {
-        if renumbered.remove(&(subject.clone(), *version)) {
-            let message = format!(
-                "version {version} of {subject:?} is referenced, and would get another number elsewhere; use `schema import`"
-            );
-            note(output, "warning", &message);
-        }
     }
     Ok((!entries.is_empty()).then_some(entries))
 }
@@ -174,7 +183,8 @@ async fn plan_subject<'a>(
     plan: &mut Plan,
 ) -> Result<(), Failure> {
     let invalid = |problem: &str| Failure::failed("config_invalid", format!("subject {name:?}: {problem}"));
-    match (own_level(client, name).await?, compatibility.as_deref().map(str::to_uppercase)) {
+    let (own, wanted) = (own_level(client, name).await?, compatibility.as_deref().map(str::to_uppercase));
+    match (own, wanted) {
         (_, Some(to)) if !LEVELS.contains(&&*to) => {
             return Err(invalid(&format!("its compatibility is one of {}", LEVELS.join(", "))));
         }
@@ -183,14 +193,17 @@ async fn plan_subject<'a>(
         }
         (from, to) if from != to => {
             changed.insert(name);
-            plan.changes.push(Change::Subject(
-                name.clone(),
-                SubjectChange::Compatibility(Edit { key: "compatibility".to_owned(), from, to }),
-            ));
+            let edit = Edit { key: "compatibility".to_owned(), from, to };
+            plan.changes.push(Change::Subject(name.clone(), SubjectChange::Compatibility(edit)));
         }
         _ => {}
     }
-    for (VersionEntry { format, file, schema, references }, position) in versions.iter().zip(1..) {
+    let is_history = versions.len() > 1
+        && versions.iter().all(|it| it.version.is_some())
+        && send::<Value>(client, "GET", format!("/subjects/{}/versions", encode(name)), &Value::Null)
+            .await?
+            .is_err_and(|error| error.status() == 404);
+    for (VersionEntry { version, format, file, schema, references }, position) in versions.iter().zip(1..) {
         let (mut definition, origin) = match (file, schema) {
             (Some(file), None) => {
                 (file::read(&manifest.with_file_name(file), *format)?, file.display().to_string())
@@ -208,7 +221,14 @@ async fn plan_subject<'a>(
         definition.references.clone_from(references);
         match send::<Value>(client, "POST", format!("/subjects/{}", encode(name)), &json!(definition)).await?
         {
-            Ok(_) => continue,
+            Ok(found) => {
+                let is_renumbered = version.is_some()
+                    && versions
+                        .iter()
+                        .all(|it| it.schema != *schema || json!(it.version) != found["version"]);
+                plan.conflicts.extend(is_renumbered.then(|| format!("subject {name:?} has {origin} as version {}; correct that number and the references to it", found["version"])));
+                continue;
+            }
             Err(error) if matches!(error.status(), 404 | 422) => {}
             Err(error) => return Err(error.into()),
         }
@@ -219,7 +239,8 @@ async fn plan_subject<'a>(
             plan.conflicts.push(format!("subject {name:?} cannot take {origin}: {}", failure.text()));
         }
         let edit = Edit { key: "version".to_owned(), from: None, to: Some(origin) };
-        plan.changes.push(Change::Subject(name.clone(), SubjectChange::Register(edit, definition)));
+        let registration = Registration { definition, version: *version, is_history };
+        plan.changes.push(Change::Subject(name.clone(), SubjectChange::Register(edit, registration)));
     }
     Ok(())
 }

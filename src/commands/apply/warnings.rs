@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_admin::queues::{COMPACTED, PendingLetters, topics_of_queue};
 use ringmain_client::Client;
-use ringmain_metadata::config::{DEAD_LETTERS, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
+use ringmain_metadata::config::{DEAD_LETTERS, IN_SYNC_MIN, READ_ONLY, SettingsInForce, keyed};
+use ringmain_metadata::schedules::check_target;
 use ringmain_metadata::share_settings::{DEAD_LETTER_TOPIC, JOURNAL_SUFFIX};
 
 use super::plan::{Change, Owner, Plan};
@@ -37,6 +38,19 @@ pub(super) async fn find(
     let mut warnings = Vec::from_iter(
         listed.filter_map(|(name, topic)| check_replicas(name, topic).or_else(|| check_journal(name, topic))),
     );
+    for (name, topic) in &after.topics {
+        let Some(target) = keyed::target(&topic.config).map(str::to_owned) else { continue };
+        let problem = match after.topics.get(&target) {
+            _ if deleted.contains(&target) => Some("its target is deleted by this file".to_owned()),
+            _ if !desired.topics.contains_key(name) && !desired.topics.contains_key(&target) => None,
+            Some(target) => {
+                check_target(&SettingsInForce::of(&topic.config), &SettingsInForce::of(&target.config)).err()
+            }
+            None => Some("its target does not exist, or is hidden from you".to_owned()),
+        };
+        warnings
+            .extend(problem.map(|problem| format!("topic {name:?} would deliver no schedule: {problem}")));
+    }
     for group in actual.groups.keys().filter(|it| has_letters(actual, it) && !has_letters(&after, it)) {
         warnings.extend(PendingLetters::of(client, group).await.describe_loss(group));
     }

@@ -38,7 +38,7 @@ impl ReversedDocument {
         let mut text = format!("reversed mirror {}: {old_primary} now copies this cluster\n", mirror.name);
         for (action, label) in [
             ("adopted", "continued in place"),
-            ("replaced", "moved to the trash and copied again"),
+            ("replaced", "moved to the trash, unless that is off, and copied again"),
             ("absent", "not on the old primary, and copied again"),
         ] {
             let names: Vec<_> = topics.iter().filter(|it| it.action == action).map(|it| &*it.name).collect();

@@ -1,7 +1,9 @@
 //! `schema import`: copies another registry over its REST API. It changes no mode, so it can stop anywhere and run again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -12,7 +14,10 @@ use ringmain_admin::schemas::{encode, send};
 use ringmain_client::{Client, Tls};
 use ringmain_http::Proxies;
 use ringmain_schemas::Reference;
+use ringmain_schemas::registry::{Registry, Request};
+use ringmain_wire::native::schemas::RegistryRequest;
 use ringmain_wire::plural::counted;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use url::Url;
@@ -29,8 +34,11 @@ const ATTEMPTS: u32 = 6;
 #[derive(Debug, Args)]
 pub struct ImportArguments {
     /// The other registry, with a user if it needs one: https://USER@HOST:8081.
-    #[arg(long, value_name = "URL")]
-    from: Url,
+    #[arg(long, value_name = "URL", required_unless_present = "from_records")]
+    from: Option<Url>,
+    /// What `topic consume __schemas --format json` has printed of a damaged registry. Delete that topic with --now afterwards, and then import.
+    #[arg(long, value_name = "FILE", conflicts_with = "from")]
+    from_records: Option<PathBuf>,
     /// The file with that user's password, or without a user with a bearer token; - reads stdin.
     #[arg(long, value_name = "FILE")]
     from_password_file: Option<String>,
@@ -41,7 +49,12 @@ pub struct ImportArguments {
     pub(super) broker: BrokerArguments,
 }
 
-struct Source {
+enum Source {
+    Remote(Box<Remote>),
+    Records(Box<Registry>),
+}
+
+struct Remote {
     http: ringmain_http::Client,
     base: String,
     authorization: Option<String>,
@@ -49,9 +62,10 @@ struct Source {
 
 type Versions = BTreeMap<(String, i32), Value>;
 
-impl Source {
+impl Remote {
     fn new(
-        ImportArguments { from, from_password_file, from_ca, .. }: &ImportArguments,
+        from: &Url,
+        ImportArguments { from_password_file, from_ca, .. }: &ImportArguments,
     ) -> Result<Self, Failure> {
         if !["http", "https"].contains(&from.scheme()) {
             return Err(Failure::usage("--from begins with http:// or https://"));
@@ -110,24 +124,71 @@ impl Source {
         }
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.find(path).await?.ok_or_else(|| self.failure(path, &"404 Not Found"))
-    }
-
     fn failure(&self, path: &str, cause: &dyn core::fmt::Display) -> Failure {
         Failure::failed("source", format!("cannot read {}{path}: {cause}", self.base))
     }
+}
 
-    async fn read_subject(&self, subject: &str, versions: &mut Versions) -> Result<(), Failure> {
+impl Source {
+    fn of_records(path: &Path) -> Result<Self, Failure> {
+        #[derive(Deserialize)]
+        struct Line {
+            key: String,
+            value: Option<String>,
+        }
+        let failure = |cause: &dyn core::fmt::Display| {
+            Failure::failed("source", format!("cannot read {}: {cause}", path.display()))
+        };
+        let (file, mut registry) = (File::open(path).map_err(|error| failure(&error))?, Registry::default());
+        for line in serde_json::Deserializer::from_reader(BufReader::new(file)).into_iter() {
+            let Line { key, value } = line.map_err(|error| failure(&error))?;
+            let applied = registry.apply(key.as_bytes(), value.as_deref().map(str::as_bytes));
+            applied.ok_or_else(|| failure(&format!("the record {key:?} is not a registry's")))?;
+        }
+        Ok(Self::Records(registry.into()))
+    }
+
+    /// Returns `None` for the status 404.
+    async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+        let registry = match self {
+            Self::Remote(remote) => return remote.find(path).await,
+            Self::Records(registry) => registry,
+        };
+        let request = Request::parse(RegistryRequest {
+            method: "GET".to_owned(),
+            target: path.to_owned(),
+            body: Vec::new(),
+        })?;
+        match registry.handle(&request, &|_| true, 0) {
+            Err(error) if error.status() == 404 => Ok(None),
+            decision => serde_json::from_str(&decision?.body)
+                .map_err(|error| Failure::failed("source", format!("{path}: {error}"))),
+        }
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.find(path).await?.ok_or_else(|| {
+            Failure::failed("source", format!("cannot read {path} of the source: 404 Not Found"))
+        })
+    }
+
+    /// Returns the numbers of the versions that are listed, but have no schema.
+    async fn read_subject(&self, subject: &str, versions: &mut Versions) -> Result<Vec<i32>, Failure> {
         let path = format!("/subjects/{}/versions", encode(subject));
         let all: Vec<i32> = self.get(&format!("{path}?deleted=true")).await?;
         let live: Vec<i32> = self.find(&path).await?.unwrap_or_default();
+        let mut missing = Vec::new();
         for number in all {
-            let mut version = Value::Object(self.get(&format!("{path}/{number}?deleted=true")).await?);
+            let Some(mut version) =
+                self.find(&format!("{path}/{number}?deleted=true")).await?.map(Value::Object)
+            else {
+                missing.push(number);
+                continue;
+            };
             (version["version"], version["deleted"]) = (number.into(), (!live.contains(&number)).into());
             versions.insert((subject.to_owned(), number), version);
         }
-        Ok(())
+        Ok(missing)
     }
 }
 
@@ -136,20 +197,36 @@ pub(super) async fn run(
     arguments: &ImportArguments,
     format: Format,
 ) -> Result<(String, Value), Failure> {
-    let (source, mut versions, mut failed) = (Source::new(arguments)?, Versions::new(), 0);
+    let source = match (&arguments.from, &arguments.from_records) {
+        (Some(url), _) => Source::Remote(Remote::new(url, arguments)?.into()),
+        (None, path) => Source::of_records(path.as_ref().expect("one of both is required"))?,
+    };
+    let (mut versions, mut failed, mut refused) = (Versions::new(), 0, BTreeSet::new());
     let subjects: Vec<String> = source.get("/subjects?deleted=true").await?;
     for subject in &subjects {
-        source.read_subject(subject, &mut versions).await?;
+        for number in source.read_subject(subject, &mut versions).await? {
+            note(
+                format,
+                "not_imported",
+                &format!("version {number} of {subject:?} has no schema at the source"),
+            );
+            refused.insert((subject.clone(), number));
+            failed += 1;
+        }
     }
     let total = versions.len();
-    let mut store = async |what: String, method, target, body: &Value| {
+    let mut store = async |what: String, method: &str, target, body: &Value| {
         match send::<Value>(client, method, target, body).await? {
+            Ok(_) if method == "DELETE" => {
+                note(format, "removed", &format!("{what} is removed, since the source has none"))
+            }
             Ok(stored) if stored["warning"].is_null() => {}
             Ok(stored) => note(
                 format,
                 "warning",
                 &format!("{what} is served, but cannot be checked or decoded here: {}", stored["warning"]),
             ),
+            Err(error) if error.status() == 404 && method == "DELETE" => {}
             Err(error) if error.status() == 422 => {
                 note(format, "not_imported", &format!("{what} is not imported: {:?}", error.message));
                 failed += 1;
@@ -159,7 +236,6 @@ pub(super) async fn run(
         }
         Ok(true)
     };
-    let mut refused = BTreeSet::new();
     for ((subject, number), version) in in_order(versions) {
         let what = format!("version {number} of {subject:?}");
         // It would refer to this registry's own version of that number.
@@ -177,9 +253,9 @@ pub(super) async fn run(
             refused.insert((subject, number));
         }
     }
-    for path in
-        subjects.iter().map(|subject| format!("/config/{}", encode(subject))).chain(["/config".to_owned()])
-    {
+    let config_path = |subject: &String| format!("/config/{}", encode(subject));
+    let refused = BTreeSet::from_iter(refused.iter().map(|(subject, _)| config_path(subject)));
+    for path in subjects.iter().map(config_path).chain(["/config".to_owned()]) {
         let config = source.find::<Map<_, _>>(&path).await?.unwrap_or_default().into_iter();
         let (known, others): (Map<_, _>, _) = config.partition(|(key, _)| {
             ["compatibilityLevel", "compatibilityPolicy", "normalize"].contains(&&**key)
@@ -187,9 +263,12 @@ pub(super) async fn run(
         for key in others.iter().filter(|(_, value)| !value.is_null() && **value != false).map(|it| it.0) {
             note(format, "warning", &format!("{key:?} of {path} is not supported"));
         }
-        if !known.is_empty() {
-            store(path.clone(), "PUT", path + "?import=true", &known.into()).await?;
+        // A subject with a refused version may be another one here.
+        if known.is_empty() && refused.contains(&path) {
+            continue;
         }
+        let method = if known.is_empty() { "DELETE" } else { "PUT" };
+        store(path.clone(), method, path + "?import=true", &known.into()).await?;
     }
     if failed > 0 {
         return Err(Failure::failed(

@@ -158,6 +158,13 @@ pub(super) fn delete(arguments: &DeleteArguments, format: Format) -> Result<(), 
     } else {
         change(broker, name, async |client: Client| client.delete_topic(name).await)?
     };
+    if name == ringmain_access::internal_topics::SCHEMAS_TOPIC {
+        note(
+            format,
+            "warning",
+            "the schema registry is empty now, and topics with validation reject all records",
+        );
+    }
     match format {
         Format::Json => write_document(&DeletedDocument { name: name.clone(), id: id.to_string() }),
         Format::Text => write_text(&format!("deleted {name}\n")),

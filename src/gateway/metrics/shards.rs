@@ -275,6 +275,11 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "Partitions with several replicas on one host while another host has none.",
     ),
     ("closed_topics", "closed_topics", "Topics that are closed to readers because their ACLs are unknown."),
+    (
+        "topics_without_schemas",
+        "topics_without_schemas",
+        "Validating topics that reject all records because there is no registry.",
+    ),
     ("metadata_log_start", "metadata_log_start", "Offset of the snapshot that the metadata log begins with."),
     ("metadata_log_end", "metadata_log_end", "Offset of the next record of the metadata log."),
     (

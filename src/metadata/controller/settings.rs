@@ -91,6 +91,7 @@ fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, Strin
     if let (Some(former), None) = (keyed::target(&topic.configs), keyed::target(&configs)) {
         configs.insert(keyed::SCHEDULE_TARGET.to_owned(), former.to_owned());
         keyed::remove_target(&mut configs);
+        configs.retain(|key, _| !request.unset.contains(key) || request.set.iter().any(|it| it.key == *key));
     }
     for change in &request.lists {
         if change.key == keyed::SCHEDULE_TARGET {
@@ -139,7 +140,7 @@ pub(super) fn check_may_grow(topic: &Topic) -> Result<(), Refusal> {
         return Ok(());
     }
     let message = format!(
-        "topic {:?} has a key index, and its keys would move away from their records; copy them to a new topic with more partitions",
+        "topic {:?} has a key index, and its keys would move away from their records; copy them to a new topic with more partitions and key.index=true",
         topic.name
     );
     Err(Refusal { reason: Reason::InvalidPartitions, message })

@@ -62,11 +62,20 @@ impl<'a> AclEvaluator<'a> {
     /// Returns [`Self::shows`] for subjects, in a form for another thread. `None` if the client sees all.
     pub fn subject_filter(self, from: &Requester) -> Option<SubjectFilter> {
         let (demand, from) = (self.demand, self.restricts(from).then(|| from.clone())?);
-        Some(SubjectFilter(Box::new(move |catalog, name| {
-            let acls = AclEvaluator::new(catalog, demand);
-            acls.shows(&from, Resource::topic(topic_of(name)))
-                && acls.denied_topic_of(&from, Operation::Describe, name).is_none()
-        })))
+        let client = from.clone();
+        Some(SubjectFilter {
+            denies: Box::new(move |catalog, operation, topic| {
+                matches!(
+                    AclEvaluator::new(catalog, demand).decide(&client, operation, Resource::topic(topic)),
+                    (false, Some(_))
+                )
+            }),
+            shows: Box::new(move |catalog, name| {
+                let acls = AclEvaluator::new(catalog, demand);
+                acls.shows(&from, Resource::topic(topic_of(name)))
+                    && acls.denied_topic_of(&from, Operation::Describe, name).is_none()
+            }),
+        })
     }
 
     /// Returns the topic of a subject that is named `TOPIC-RECORD`, if a deny ACL on that applies.

@@ -358,6 +358,7 @@ impl ShardHost {
             [
                 ("partitions_sharing_hosts", it.partitions_sharing_hosts()),
                 ("closed_topics", it.closed_topics()),
+                ("topics_without_schemas", it.topics_without_schemas()),
             ]
         });
         let warnings = warnings.map(|(name, count)| (name, count as u64));

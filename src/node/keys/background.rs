@@ -9,7 +9,7 @@ use ringmain_metadata::storage::ClusterRestore;
 use ringmain_schedules::{Context, Effect, Route};
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
-use ringmain_shard::partition::Isolation;
+use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
@@ -177,6 +177,9 @@ impl Slots {
                 Err(error) => error.to_string(),
             },
             Err(reason) if !reason.may_pass() && reason != Reason::OffsetOutOfRange => reason.to_string(),
+            Err(Reason::NotLeader) if lacks_master_key(state, log) => {
+                "this node lacks its master key; restart it with a --master-key-file that has it".to_owned()
+            }
             _ => return slot.next_read_at = now + RETRY_DELAY,
         };
         let error =
@@ -189,6 +192,14 @@ impl Slots {
             (slot.load_error, slot.next_read_at) = (Some(error), now + RELOAD_DELAY);
         }
     }
+}
+
+/// Returns whether nothing but a missing key explains why a leader refuses to read.
+fn lacks_master_key(state: &ShardState, log: &Partition) -> bool {
+    state.catalog.topic_of(log.id()).is_some_and(|topic| topic.settings_in_force().is_encrypted)
+        && log.is_leading()
+        && !state.awaits_founder()
+        && !ringmain_tier::shard::awaits_resume(state.tier_port(), &state.catalog, log)
 }
 
 fn route<'a>(source: &'a Topic, id: PartitionId, target: &Topic) -> Route<'a> {

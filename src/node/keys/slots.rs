@@ -255,12 +255,14 @@ impl Slot {
         let is_loading = !self.has_loaded || self.load_error.is_some();
         let late_ms = if is_loading || self.is_paused { 0 } else { self.scheduler.late_ms(now) };
         let late = self.delivery_error.as_deref().or(self.scheduler.problem(now)).filter(|_| late_ms > 0);
+        let misplaced = (!is_loading && self.index.has_misplaced_schedules())
+            .then_some("schedules outside their key's partition are not delivered; copy the topic to one with key.index=true");
         KeyStatus {
             is_loading,
             keys: self.index.keys() as u64,
             pending: self.scheduler.pending() as u64,
             late_ms,
-            problem: self.load_error.as_deref().or(late).map(str::to_owned),
+            problem: self.load_error.as_deref().or(late).or(misplaced).map(str::to_owned),
         }
     }
 }

@@ -57,8 +57,8 @@ struct Field {
 }
 
 impl Schema {
-    pub(crate) fn record_name(&self) -> Option<&str> {
-        self.types[self.root].names().map(|names| &*names.name)
+    pub(crate) fn record_name(&self) -> &str {
+        self.types[self.root].name()
     }
 }
 

@@ -113,11 +113,15 @@ impl Request {
                 &**subject,
             ),
             Route::Config(_, subject) if !self.flag("import") => (Operation::AlterConfigs, &**subject),
-            // An import chooses ids, which all subjects share.
-            Route::Config(..) | Route::Mode(..) | Route::Subject(_, SubjectRoute::Import) => {
+            Route::Subject(subject, SubjectRoute::Register) if !self.flag("import") => {
+                (Operation::Write, &**subject)
+            }
+            // An import chooses ids, which all subjects share, and is not checked for compatibility.
+            Route::Config(..)
+            | Route::Mode(..)
+            | Route::Subject(_, SubjectRoute::Import | SubjectRoute::Register) => {
                 (Operation::AlterConfigs, "")
             }
-            Route::Subject(subject, SubjectRoute::Register) => (Operation::Write, &**subject),
             Route::Subject(subject, SubjectRoute::Delete(_)) => (Operation::Delete, &**subject),
             Route::Subject(subject, _) => (Operation::Describe, &**subject),
         };
@@ -194,6 +198,14 @@ impl Request {
 
     pub(super) fn parameter(&self, name: &str) -> &str {
         self.query.get(name).map_or("", String::as_str)
+    }
+
+    /// Like [`Registry::titled_topics`](super::Registry::titled_topics), for the schema in the body.
+    pub fn titled_topic(&self) -> Option<&str> {
+        let subject = Some(self.subject()).filter(|it| it.matches('-').count() > 1)?;
+        subject
+            .strip_suffix(&self.body::<crate::Definition>(Error::INVALID_SCHEMA).ok()?.title()?)?
+            .strip_suffix('-')
     }
 
     pub(super) fn flag(&self, name: &str) -> bool {

@@ -62,6 +62,8 @@ pub(super) struct Stored {
     /// Set once a topic validates records with it.
     #[serde(skip)]
     compiled: OnceLock<Option<Box<Schema>>>,
+    #[serde(skip)]
+    title: OnceLock<Option<String>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +98,7 @@ impl Stored {
             guid: Uuid::from_bytes(guid.finalize().into()),
             fingerprint,
             compiled: OnceLock::new(),
+            title: OnceLock::new(),
         }
     }
 
@@ -243,8 +246,29 @@ impl Registry {
     }
 
     pub(super) fn compile(&self, definition: &Definition) -> Result<Schema, String> {
+        self.compile_with(definition, &|_| true)
+    }
+
+    /// Compiles a schema if all subjects that it uses, directly or not, are visible. Errors and comparisons name their fields.
+    pub(super) fn compile_with(
+        &self,
+        definition: &Definition,
+        is_visible: &dyn Fn(&str) -> bool,
+    ) -> Result<Schema, String> {
         Schema::compile(definition, &|it| {
-            Some(&self.schemas.get(&self.subjects.get(&it.subject)?.get(&it.version)?.id)?.definition)
+            let versions = self.subjects.get(&it.subject).filter(|_| is_visible(&it.subject))?;
+            Some(&self.schemas.get(&versions.get(&it.version)?.id)?.definition)
+        })
+    }
+
+    /// Returns the topics for which `subject` is `TOPIC-TITLE`, where its name alone does not show that: a title may have hyphens.
+    pub fn titled_topics<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a str> {
+        let versions = self.subjects.get(subject).filter(|_| subject.matches('-').count() > 1);
+        versions.into_iter().flatten().filter_map(move |(_, version)| {
+            let stored = self.schemas.get(&version.id)?;
+            subject
+                .strip_suffix(stored.title.get_or_init(|| stored.definition.title()).as_ref()?)?
+                .strip_suffix('-')
         })
     }
 

@@ -14,6 +14,8 @@ use crate::{Definition, Format, REFERENCES_MAX, SCHEMA_BYTES_MAX, Schema, Schema
 
 /// A subject's deletion is one batch.
 const VERSIONS_MAX: usize = 10_000;
+/// New ids continue above the highest, so an import must leave some.
+const IMPORTED_ID_MAX: i32 = 2_100_000_000;
 
 /// What a request says besides its definition.
 #[derive(Deserialize)]
@@ -64,7 +66,8 @@ impl Context<'_> {
     }
 
     fn compile(self, definition: Definition) -> Result<(Stored, Schema), Error> {
-        let schema = self.registry.compile(&definition).map_err(Error::invalid_schema)?;
+        let schema =
+            self.registry.compile_with(&definition, self.is_visible).map_err(Error::invalid_schema)?;
         if schema.text().len() > SCHEMA_BYTES_MAX {
             return Err(Error::new(
                 Error::TOO_LARGE,
@@ -155,7 +158,7 @@ impl Context<'_> {
                     ),
                 )
             };
-            let old = self.registry.compile(&self.registry.stored(*id)?.definition);
+            let old = self.registry.compile_with(&self.registry.stored(*id)?.definition, self.is_visible);
             let old = old.map_err(|problem| fail(format!("version {number} cannot be compiled"), problem))?;
             if !matches!(level, Level::Forward | Level::ForwardTransitive) {
                 new.check_reads(&old, is_lenient).map_err(|problem| {
@@ -186,11 +189,17 @@ impl Context<'_> {
             if is_importing {
                 return Err(wrong_mode);
             }
-            let number = self.next_number(subject)?;
+            let number = self
+                .next_number(subject)?
+                .max(version.filter(|_| self.request.flag("allowGap")).unwrap_or(0));
             if version.is_some_and(|wanted| wanted > 0 && wanted != number) {
-                return Err(Error::invalid_schema(format!("the next version is {number}")));
+                return Err(Error::invalid_schema(format!(
+                    "the next version is {number}; give that `version`, or none"
+                )));
             }
-            self.check_compatible(subject, &schema, &self.registry.versions(subject, false))?;
+            if !self.request.flag("import") {
+                self.check_compatible(subject, &schema, &self.registry.versions(subject, false))?;
+            }
             // The text of an equal schema may have other comments, which are only for those who can see it.
             let is_equal = |&id: &i32| {
                 self.registry.schemas.get(&id).is_some_and(|it| {
@@ -212,9 +221,12 @@ impl Context<'_> {
     /// Takes a version of another registry as it is. Records need its id, so even a schema that cannot be compiled here is stored.
     pub(super) fn import(self, subject: &str) -> Result<Decision, Error> {
         let (definition, Attributes { id, version, guid, deleted, .. }) = self.definition(true)?;
-        let id = id
-            .filter(|&id| id >= 0)
-            .ok_or_else(|| Error::new(Error::NOT_ALLOWED, "An imported schema needs its id"))?;
+        let id = id.filter(|id| (0..=IMPORTED_ID_MAX).contains(id)).ok_or_else(|| {
+            Error::new(
+                Error::NOT_ALLOWED,
+                format!("An imported schema needs its id, from 0 to {IMPORTED_ID_MAX}"),
+            )
+        })?;
         let compiled = self.compile(definition.clone());
         let warning = compiled.as_ref().err().map(|error| error.message.clone());
         let mut new = match compiled {

@@ -20,7 +20,8 @@ use crate::registry::Registry;
 use crate::{Malformed, Part, Schema, SchemaId};
 
 /// The message of the retriable error.
-pub const LOADING: &str = "this node is still reading the record's schema from the registry; try again";
+pub const LOADING: &str =
+    "the record's schema is not registered for the topic, or this node has not read it yet; try again";
 /// The most batches whose retry a shard expects. Beyond it, they take a further retry.
 const PENDING_MAX: usize = 16_384;
 /// The most schemas that one batch requests.
@@ -56,6 +57,8 @@ pub struct Check<'a> {
     settings: Validation,
     /// The records are schedules, and the rules are those of their target.
     is_for_target: bool,
+    /// Tombstones are not delivered, and the broker's own have no schema header.
+    has_schedules: bool,
     /// For keys and for values: the last id that was found under the topic's subject, with its schema if payloads are checked.
     last: [Option<(SchemaId, Option<&'a Schema>)>; 2],
     /// The result.
@@ -97,6 +100,7 @@ impl Validator {
             topic: &ruling.name,
             settings,
             is_for_target: ruling.id != topic.id,
+            has_schedules: topic.settings_in_force().keys.has_schedules,
             last: [None; 2],
             findings: Findings { is_trial: settings.is_trial, ..Findings::default() },
         })
@@ -149,7 +153,7 @@ impl<'a> Check<'a> {
     /// # Errors
     /// Returns why it must be rejected, if [`Validator::finish`] confirms that.
     pub fn add(&mut self, record: &Record<'_>) -> Result<(), Violation> {
-        let mut key = record.key;
+        let mut key = record.key.filter(|_| !self.has_schedules || record.value.is_some());
         if self.is_for_target {
             let other = record.headers.clone().filter(|(name, _)| *name == DELIVER_KEY.as_bytes()).last();
             key = record.value.and(other.map_or(key, |(_, key)| key));

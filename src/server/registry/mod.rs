@@ -13,8 +13,10 @@ use std::time::Duration;
 use futures_util::stream::FusedStream;
 use futures_util::{FutureExt, StreamExt};
 use ringmain_access::internal_topics::SCHEMAS_TOPIC;
+use ringmain_access::permissions::Operation;
 use ringmain_gateway::Broker;
 use ringmain_metadata::catalog::Catalog;
+use ringmain_schemas::SchemaId;
 use ringmain_schemas::registry::{Decision, Error, Registry, Request};
 use ringmain_schemas::validation::{Publisher, Requests, Subscription};
 use ringmain_service::Node;
@@ -32,6 +34,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// How often the topic is read at least, and how often at most for the shards.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(5);
+/// Further ids stay in the shards' queue until a read has ended.
+const LATER_IDS_MAX: usize = 4_096;
 /// The memory of the requests in progress, and what each counts for besides its body.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 const REQUEST_OVERHEAD_BYTES: usize = 16 << 10;
@@ -62,8 +66,12 @@ impl Service {
     /// Serves the shards, and follows the topic so that known ids can be served while it has no leader.
     pub(crate) async fn run(&self, node: &Node) -> Infallible {
         let (mut requests, mut has_failed) = (self.requests.lock().await, false);
+        // The ids that were requested during the last read.
+        let mut later = BTreeSet::new();
         loop {
-            let requested = if self.publisher.latest().1.subject_names().next().is_some() || exists(node) {
+            let requested = if !later.is_empty() {
+                None
+            } else if self.publisher.latest().1.subject_names().next().is_some() || exists(node) {
                 timeout(POLL_INTERVAL, requests.next()).await.ok().flatten()
             } else {
                 // An unused registry sets no timer. Every change of the catalog wakes the services' one task.
@@ -78,23 +86,40 @@ impl Service {
                 // The shards have stopped.
                 return pending().await;
             }
-            let ids = BTreeSet::from_iter(
-                requested.into_iter().chain(core::iter::from_fn(|| requests.next().now_or_never()?)),
-            );
-            let error = within_timeout(self.refresh()).await.err();
+            let mut ids = core::mem::take(&mut later);
+            ids.extend(requested.into_iter().chain(core::iter::from_fn(|| requests.next().now_or_never()?)));
+            // Known schemas do not wait for a topic that has no leader.
+            let prepare_known = async {
+                self.prepare(ids.clone()).await;
+                while later.len() < LATER_IDS_MAX
+                    && let Some(id) = requests.next().await
+                {
+                    later.insert(id);
+                    self.prepare([id].into()).await;
+                }
+                pending().await
+            };
+            let error = tokio::select! {
+                read = within_timeout(self.refresh(node)) => read.err(),
+                never = prepare_known => never,
+            };
             if !core::mem::replace(&mut has_failed, error.is_some())
                 && let Some(error) = error
             {
                 warn!("the schema registry cannot be read: {}", error.message);
             }
-            let (_, registry) = self.publisher.latest();
-            if !ids.is_empty()
-                && let Err(error) =
-                    spawn_blocking(move || ids.into_iter().for_each(|id| registry.prepare(id))).await
-            {
-                warn!("a schema cannot be compiled: {error}");
-            }
+            self.prepare(ids).await;
             sleep(REFRESH_INTERVAL_MIN).await;
+        }
+    }
+
+    async fn prepare(&self, ids: BTreeSet<SchemaId>) {
+        let (_, registry) = self.publisher.latest();
+        if !ids.is_empty()
+            && let Err(error) =
+                spawn_blocking(move || ids.into_iter().for_each(|id| registry.prepare(id))).await
+        {
+            warn!("a schema cannot be compiled: {error}");
         }
     }
 
@@ -126,19 +151,32 @@ impl Service {
         filter: Option<&SubjectFilter>,
     ) -> Result<Decision, Error> {
         let decide = async |registry: Arc<Registry>| {
+            if let Some((filter, (operation, _))) = filter.zip(request.permission())
+                && let mut topics = registry.titled_topics(request.subject()).chain(request.titled_topic())
+                && let Some(topic) = topics.find(|topic| (filter.denies)(&node.catalog(), operation, topic))
+            {
+                return Err(Error::new(
+                    40301,
+                    format!(
+                        "This is not permitted: the subject belongs to topic {topic:?}, which an ACL denies"
+                    ),
+                ));
+            }
+            let shows = |name: &str| {
+                let catalog = node.catalog();
+                filter.is_none_or(|it| {
+                    (it.shows)(&catalog, name)
+                        && !registry
+                            .titled_topics(name)
+                            .any(|topic| (it.denies)(&catalog, Operation::Describe, topic))
+                })
+            };
             if request.is_cheap() {
-                return registry.handle(
-                    &request,
-                    &|name| filter.is_none_or(|it| it.0(&node.catalog(), name)),
-                    0,
-                );
+                return registry.handle(&request, &shows, 0);
             }
             let (thread, request) = (Arc::clone(&self.thread).lock_owned().await, Arc::clone(&request));
-            let visible = filter.map(|SubjectFilter(shows)| {
-                let catalog = node.catalog();
-                BTreeSet::from_iter(
-                    registry.subject_names().filter(|name| shows(&catalog, name)).map(str::to_owned),
-                )
+            let visible = filter.map(|_| {
+                BTreeSet::from_iter(registry.subject_names().filter(|name| shows(name)).map(str::to_owned))
             });
             let decision = spawn_blocking(move || {
                 let _thread = thread;
@@ -162,10 +200,16 @@ impl Service {
         }
         let _writer = if request.describe_change().is_some() { Some(self.writer.lock().await) } else { None };
         loop {
-            let current = self.refresh().await?;
+            let current = self.refresh(node).await?;
             let decision = decide(Arc::clone(&current.registry)).await?;
             if decision.writes.is_empty() {
                 return Ok(decision);
+            }
+            if is_name_taken(node) {
+                let message = format!(
+                    "Topic {SCHEMAS_TOPIC} was created by a user, and the registry needs its name; copy its records to another topic, then delete and purge it"
+                );
+                return Err(Error::new(Error::NOT_ALLOWED, message));
             }
             if !current.exists() && is_away(&node.catalog()) {
                 let message = format!(
@@ -175,19 +219,23 @@ impl Service {
             }
             if current.append(&self.broker, &decision.writes).await? {
                 // This node's shards then need no retry. The change is made, whatever becomes of that.
-                let _ = timeout(POLL_INTERVAL, self.refresh()).await;
+                let _ = timeout(POLL_INTERVAL, self.refresh(node)).await;
                 return Ok(decision);
             }
         }
     }
 
     /// Returns a state with all that was committed before the call. Concurrent calls share a read.
-    async fn refresh(&self) -> Result<Store, Error> {
+    async fn refresh(&self, node: &Node) -> Result<Store, Error> {
         let called = self.publisher.draw();
         let mut store = self.store.lock().await;
         if self.publisher.latest().0 < called || !store.is_whole() {
             let ticket = self.publisher.draw();
-            store.read_to_end(&self.broker).await?;
+            if is_name_taken(node) {
+                *store = Store::default();
+            } else {
+                store.read_to_end(&self.broker).await?;
+            }
             self.publisher.publish(ticket, Arc::clone(&store.registry));
         }
         Ok(store.clone())
@@ -196,6 +244,11 @@ impl Service {
 
 fn exists(node: &Node) -> bool {
     node.catalog().by_name(SCHEMAS_TOPIC).is_some()
+}
+
+/// Returns whether the topic is a user's, from a release without a registry.
+fn is_name_taken(node: &Node) -> bool {
+    node.catalog().by_name(SCHEMAS_TOPIC).is_some_and(|topic| !topic.settings_in_force().keys.has_index)
 }
 
 /// Returns whether the registry's topic exists without being visible.

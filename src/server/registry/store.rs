@@ -119,6 +119,10 @@ impl Store {
                 .create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new(TOPIC, 1) })
                 .await
             {
+                Err(error) if error.code() == ErrorCode::InvalidConfig => Err(Error::new(
+                    Error::STORAGE,
+                    format!("The registry needs all nodes to run this release; finish the upgrade ({error})"),
+                )),
                 Err(error) if error.code() != ErrorCode::TopicExists => Err(storage_error(error)),
                 _ => Ok(false),
             };
@@ -182,5 +186,8 @@ async fn find_head(client: &Client) -> Result<Option<Option<Record>>, ClientErro
 }
 
 fn storage_error(error: ClientError) -> Error {
-    Error::new(Error::STORAGE, format!("Topic {TOPIC}: {error}"))
+    let is_damaged = error.code() == ErrorCode::PartitionDamaged;
+    let remedy =
+        if is_damaged { "; restore it, or see --from-records of `ringmain schema import`" } else { "" };
+    Error::new(Error::STORAGE, format!("Topic {TOPIC}: {error}{remedy}"))
 }

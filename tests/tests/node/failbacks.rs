@@ -278,3 +278,15 @@ fn a_drill_passes_over_promoted_topics() {
         "{report}"
     );
 }
+
+#[test]
+fn a_renamed_topic_locks_out_no_reader_if_the_pattern_matches_its_former_name() {
+    let (east, west) = start();
+    east.run("topic create old\ntopic delete old\ntopic undelete old --as other");
+    west.run(&format!("{} --topics o.*\nmirror promote dr", mirror_as("root", &east)));
+    assert!(west.run("topic describe other").contains("original.old"));
+    reverse(&west, &east, "").unwrap();
+    west.run("topic alter other --set retention.ms=123456789");
+    let described = wait(|| east.run("topic describe other"), |it| it.contains("123456789"));
+    assert!(!described.contains("original.old"), "{described}");
+}

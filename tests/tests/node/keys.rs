@@ -146,7 +146,11 @@ fn schedules_need_the_rights_of_their_target_and_wait_for_it() {
     let record: serde_json::Value =
         serde_json::from_str(&node.run("topic consume mails -n 1 --format json")).unwrap();
     assert_eq!(record["key"], "ann");
-    assert_eq!(record["headers"], json!([{ "name": "ringmain.scheduled.from", "value": "copy.later/0/0" }]));
+    let timestamp = node.run("topic consume copy.later -n 1 -f %T");
+    assert_eq!(
+        record["headers"],
+        json!([{ "name": "ringmain.scheduled.timestamp", "value": timestamp.trim() }, { "name": "ringmain.scheduled.from", "value": "copy.later/0/0" }])
+    );
     wait_for_output(&node, "topic get copy.later a", "has no key");
     assert!(
         node.run_as("root", "topic alter mails --set append.conditions=required")
@@ -202,4 +206,58 @@ fn a_full_index_takes_due_schedules() {
     assert!(Vec::from_iter(statuses).ends_with(&[400; 20]));
     node.run("topic produce later password -k a --deliver-at +0s");
     wait_for_output(&node, "topic get accounts a", "pencil");
+}
+
+#[test]
+fn a_file_neither_moves_indexed_keys_nor_silently_stops_schedules() {
+    let node = copies::start("");
+    let apply = |topic| {
+        std::fs::write(node.files.path().join("file"), format!("[[topics]]\n{topic}")).unwrap();
+        String::from_utf8(
+            node.command("apply file --user root --password-file password")
+                .output()
+                .map(|it| [it.stdout, it.stderr].concat())
+                .unwrap(),
+        )
+        .unwrap()
+    };
+    assert!(
+        apply("name = 'payroll'\npartitions = 2\nconfig = { 'key.index' = true }")
+            .contains("cannot be raised")
+    );
+    assert!(
+        apply("name = 'later'\nconfig = { 'schedule.target' = 'typo' }")
+            .contains("would deliver no schedule")
+    );
+}
+
+#[test]
+fn an_index_names_the_master_key_that_it_lacks() {
+    let mut node = Served::start("");
+    node.restart_after("head -c 32 /dev/urandom | base64 > key", "--master-key-file key");
+    node.run(&format!(
+        "topic create accounts {KEYED} --config encryption=on\ntopic produce accounts password -k ann"
+    ));
+    node.restart("");
+    wait_for_output(&node, "topic describe accounts", "lacks its master key");
+}
+
+#[test]
+fn a_copy_by_hand_drops_neither_conditions_nor_schedules_silently() {
+    let node = Served::start("");
+    node.run("topic create mails\ntopic create later --partitions 2");
+    std::fs::write(node.files.path().join("file"), r#"{"key": "a", "value": "b", "expect_key_offset": -1}"#)
+        .unwrap();
+    assert!(
+        node.run_as("root", "topic produce mails file --input json")
+            .unwrap_err()
+            .contains("--expect-key-offset")
+    );
+    let schedule = json!({ "key": "a", "value": "b", "headers": { "ringmain.deliver.at": "0" } });
+    std::fs::write(node.files.path().join("file"), schedule.to_string()).unwrap();
+    node.run("topic produce later file --input json -p 0\ntopic produce later file --input json -p 1");
+    node.run("topic alter later --set schedule.target=mails");
+    wait_for_output(&node, "topic describe later", "outside their key's partition");
+    node.run("topic alter later --unset schedule.target --unset key.index");
+    assert!(!node.run("topic describe later").contains("key.index=true"));
 }

@@ -1,11 +1,17 @@
 //! Redrives that meet limits, renames and transactions, and the lag of a queue whose topic is replaced.
 
 use std::fs::File;
+use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
 use std::os::unix::fs::FileExt;
+use std::pin::pin;
 use std::process::Stdio;
+use std::task::Poll;
+use std::time::Duration;
 
+use ringmain_admin::queues::{Redrive, redrive};
+use ringmain_client::{Client, ClientConfig, Login, Start};
 use rustix::process::Signal;
 
 use super::cluster::wait;
@@ -55,6 +61,9 @@ fn letters_behind_an_open_transaction_are_reported() {
     let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
     writeln!(producer.stdin.as_ref().unwrap(), "of an application").unwrap();
     wait(|| node.run("group redrive workers --dry-run"), |report| report.contains("a transaction is open"));
+    let consumed =
+        node.command("topic consume dead -e --user root --password-file password").output().unwrap();
+    assert!(String::from_utf8_lossy(&consumed.stderr).contains("where a transaction is open"));
     drop(producer.stdin.take());
     assert!(producer.wait().unwrap().success());
 }
@@ -129,8 +138,11 @@ fn damage_that_may_hide_jobs_or_letters_is_reported() {
         }
     }
     node.restart("");
-    let report = node.run_as("root", "group redrive workers --dry-run").unwrap_or_else(|it| it);
-    assert!(report.contains("the partition is damaged"), "{report}");
+    let report = node.run_as("root", "group redrive workers --dry-run").unwrap_err();
+    assert!(
+        report.contains("dead/0 is damaged at offset 1") && report.contains("would be sent: 1"),
+        "{report}"
+    );
     let error = node.run_as("root", "topic consume jobs --queue workers -e").unwrap_err();
     assert!(error.contains("cannot be read"), "{error}");
     let json: serde_json::Value =
@@ -143,4 +155,42 @@ fn damage_that_may_hide_jobs_or_letters_is_reported() {
 fn removing_the_dead_letter_topic_says_what_becomes_of_failed_jobs() {
     let printed = Served::start("").run("group configure workers --unset errors.deadletterqueue.topic.name");
     assert!(printed.contains("failed jobs are dropped"), "{printed}");
+}
+
+#[test]
+fn a_topic_that_is_created_again_during_a_redrive_gets_no_letter() {
+    let node = with_letters(&["job".to_owned()]);
+    let request = Redrive {
+        group: "workers",
+        dead_letter_topic: "dead",
+        from: Start::Beginning,
+        topic: None,
+        former_name: None,
+        key: None,
+        value: None,
+        reason: None,
+        count: 1,
+        unprotected: false,
+        only_this_queue: false,
+        dry_run: false,
+        timeout: Duration::from_secs(60),
+    };
+    let result =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let address = node.address("native").to_string();
+            let client =
+                Client::connect_with(&address, ClientConfig::default(), Login::new("root", "pencil")).await?;
+            let mut running = pin!(redrive(&client, &request));
+            // It creates its journal after it has checked the topics, and does not advance unless it is polled.
+            poll_fn(|context| match node.run("topic list").contains("dead.redriven") {
+                true => Poll::Ready(()),
+                false => running.as_mut().poll(context).map(|ended| panic!("{ended:?}")),
+            })
+            .await;
+            node.run("topic delete jobs\ntopic create jobs");
+            client.refreshed_topic("jobs").await?;
+            running.await
+        });
+    assert!(result.unwrap_err().to_string().contains("created again"));
+    assert_eq!(node.run("topic consume jobs -e"), "");
 }

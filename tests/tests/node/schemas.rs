@@ -84,6 +84,7 @@ fn subjects_have_the_rights_of_their_topics() {
     assert_denied(&node, "ann", "schema get payroll-Order");
     assert!(node.run_as("ann", "schema get --id 1").is_err());
 
+    node.run("schema create secret-value other.avsc\nacl deny --user cy --operation all --topic secret");
     let standby = Served::start("");
     standby.run(&format!(
         "user create cy --password-file password\n{} --topics payroll,__schemas",
@@ -91,6 +92,8 @@ fn subjects_have_the_rights_of_their_topics() {
     ));
     wait(|| standby.run_as("cy", "schema get --id 1"), Result::is_ok).unwrap();
     assert!(standby.run_as("cy", "topic consume __schemas -e").is_err());
+    standby.run("acl allow --user cy --operation describe --topic *");
+    assert_denied(&standby, "cy", "schema get secret-value");
 }
 
 #[test]
@@ -102,7 +105,9 @@ fn an_import_and_a_mirror_keep_the_ids() {
         "schema import --from http://root@{} --from-password-file password",
         source.address("schema_registry")
     );
+    imported.run("schema configure gone --compatibility none");
     imported.run(&format!("schema configure --mode READONLY\n{import}\n{import}"));
+    assert!(!imported.run("schema configure gone").contains("NONE"));
     standby.run(&mirror_of(&source));
     for line in ["schema list --deleted --format json", "export --only subjects"] {
         assert_eq!(imported.run(line), source.run(line));
@@ -133,4 +138,65 @@ fn a_file_registers_the_versions_that_are_missing() {
     assert!(node.run("apply file --delete subjects").contains("2 changes"));
     assert!(node.run("apply file --dry-run").contains("matches"));
     assert_fails(&node, PRODUCE, "not registered");
+}
+
+#[test]
+fn an_export_applies_with_the_numbers_of_its_versions() {
+    let (source, copy) = (start(), Served::start(""));
+    source.run(
+        "schema configure --compatibility none
+         schema create payroll-value other.avsc
+         schema delete payroll-value 1
+         schema create payroll-value order.avsc",
+    );
+    let exported = source.run("export --only subjects");
+    fs::write(copy.files.path().join("file"), &exported).unwrap();
+    copy.run("apply file\nschema get payroll-value --version 3");
+    assert_eq!(copy.run("export --only subjects"), exported);
+}
+
+#[test]
+fn neither_a_title_nor_a_reference_opens_the_subjects_of_a_denied_topic() {
+    let node = start();
+    for (name, text) in [("slip.json", r#"{"title":"pay-slip"}"#), ("union.avsc", r#"["null","Order"]"#)] {
+        fs::write(node.files.path().join(name), text).unwrap();
+    }
+    node.run("acl deny --user ann --operation all --topic payroll");
+    assert_denied(&node, "ann", "schema create payroll-pay-slip slip.json");
+    node.run("schema create payroll-pay-slip slip.json\nschema create open union.avsc --reference Order=payroll-value:1");
+    assert_denied(&node, "ann", "schema delete payroll-pay-slip");
+    assert!(node.run_as("ann", "schema get --id 2").is_err());
+    node.run_as("ann", "schema create payroll-eu-Order order.avsc").unwrap();
+    let error = node.run_as("ann", "schema create own union.avsc --reference Open=open:1").unwrap_err();
+    assert!(error.contains("needs `describe`"), "{error}");
+}
+
+#[test]
+fn a_registry_is_rebuilt_from_its_remaining_records() {
+    let node = start();
+    node.run("schema create lost other.avsc");
+    let records = node.run("topic consume __schemas -e --format json");
+    let remaining = Vec::from_iter(records.lines().filter(|line| !line.contains("price")));
+    fs::write(node.files.path().join("file"), remaining.join("\n")).unwrap();
+    node.run("topic delete __schemas --now");
+    assert!(node.run("cluster health").contains("rejects all records of 1 topic"));
+    assert_fails(&node, "schema import --from-records file", "version 1 of \"lost\" has no schema");
+    node.run(PRODUCE);
+    node.run("topic delete payroll\ntopic undelete payroll --as renamed\ntopic produce renamed tea");
+}
+
+#[test]
+fn the_tombstone_of_a_schedule_is_not_validated() {
+    let node = Served::start("");
+    node.run(
+        "topic create later --config schedule.target=mails
+         topic produce later password -k a --deliver-at +0s
+         topic alter later --set confluent.key.schema.validation=true
+         topic create mails",
+    );
+    wait(
+        || node.run_as("root", "topic get later a"),
+        |found| found.as_ref().is_err_and(|it| it.contains("has no key")),
+    )
+    .unwrap_err();
 }

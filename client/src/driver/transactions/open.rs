@@ -177,6 +177,14 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
+    /// Returns the topic to whose partitions this transaction sends under that name, even if the topic is created again meanwhile.
+    ///
+    /// # Errors
+    /// Returns an error if the topic does not exist or the request times out.
+    pub async fn resolve_topic(&mut self, name: &str) -> Result<Arc<Topic>, ClientError> {
+        self.topic(name, &ProduceRecord::new("")).await
+    }
+
     async fn topic(&mut self, name: &str, record: &ProduceRecord<'_>) -> Result<Arc<Topic>, ClientError> {
         let fits = |topic: &Topic| record.partition.is_none_or(|index| index.get() < topic.partitions());
         if let Some(topic) = self.topics.get(name).filter(|topic| fits(topic)) {

@@ -3,6 +3,7 @@
 use ringmain_admin::record_input::{Content, UnknownFields, present};
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::BYTE_ORDER_MARK;
@@ -21,6 +22,9 @@ struct Document<'a> {
     partition: Option<u32>,
     #[serde(default)]
     timestamp_ms: Option<i64>,
+    expect_offset: Option<IgnoredAny>,
+    expect_key_offset: Option<IgnoredAny>,
+    deliver_at: Option<IgnoredAny>,
 }
 
 impl ImportedRecord {
@@ -38,8 +42,19 @@ impl ImportedRecord {
                 "a record is an object in braces, as in {\"key\": \"a\", \"value\": \"tea\"}".to_owned()
             );
         }
-        let Document { value, key, headers, partition, timestamp_ms } =
-            serde_json::from_slice(line).map_err(|error| error.to_string())?;
+        let Document {
+            value,
+            key,
+            headers,
+            partition,
+            timestamp_ms,
+            expect_offset,
+            expect_key_offset,
+            deliver_at,
+        } = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+        if expect_offset.or(expect_key_offset).or(deliver_at).is_some() {
+            return Err("a line has no condition or time of delivery; use --expect-offset, --expect-key-offset or --deliver-at".to_owned());
+        }
         let Content { key, value, headers } =
             Content::parse(key, value, headers, UnknownFields::Ignore).map_err(|error| error.message)?;
         Ok(Some(Self {
