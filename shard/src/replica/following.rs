@@ -206,14 +206,21 @@ impl Replicas {
         };
         let shape = partition.shape();
         let diverges_at = match &message.body {
+            // The logs diverge among records that a snapshot has replaced here.
+            Body::Append(append) if leader_never_had_start(shape.start, append) => Some(append.previous),
             Body::Append(append) => divergence_point(shape, append),
-            Body::Restart(_) => {
+            Body::Restart(restart) => {
                 // Every survivor has voted in the recovery, and a new replica has its log from the leader.
                 let (end, vote) = (shape.end_position(), partition.vote());
                 let has_missed =
                     end.epoch.max(vote.epoch).recovery_generation() < message.epoch.recovery_generation();
                 let is_proven = matches!(&replica.role, Role::Follower(following) if following.proven == end);
-                (has_missed && !is_proven).then_some(shape.start)
+                let start = PartitionState::decode(&restart.state).ok().and_then(|state| {
+                    Some(Position { epoch: state.replication?.log_start_epoch, offset: state.flushed_end })
+                });
+                (has_missed && !is_proven)
+                    .then_some(shape.start)
+                    .or(start.filter(|&start| shape.needs(start)))
             }
             _ => None,
         };

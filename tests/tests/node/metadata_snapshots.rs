@@ -217,3 +217,30 @@ fn a_controller_with_a_corrupt_segment_gives_way_and_is_repaired_by_a_snapshot()
         }
     }
 }
+
+#[test]
+fn a_lost_disk_whose_snapshot_has_changes_that_a_recovery_gave_up_is_not_served() {
+    let (mut cluster, lost) =
+        (Cluster::start_configured(|setup| setup.with_metadata_snapshots(1)), directory());
+    cluster::create(&cluster.client(0), "orders", 1, 3);
+    write(&cluster.client(0), "orders", 0..2);
+    (0..3).for_each(|node| cluster.wait_for(node));
+    cluster.stop_node(0);
+    wait(|| run(Some(cluster.native(2)), "topic alter orders --set retention.ms=-1").0, |&is_ok| is_ok);
+    (0..20).for_each(|number| cluster::create(&cluster.client(2), &format!("lost-{number}"), 1, 3));
+    truncate(&cluster, &[1, 2]);
+    (1..3).for_each(|node| cluster.stop_node(node));
+    copy_disk(&cluster.directory(1).join("."), lost.path());
+    (1..3).for_each(|node| empty_disk(&cluster, node));
+    (0..3).for_each(|node| cluster.start_node(node));
+    recover(&cluster);
+    (0..3).for_each(|node| cluster.wait_for(node));
+    cluster.stop_node(1);
+    empty_disk(&cluster, 1);
+    copy_disk(&lost.path().join("."), cluster.directory(1));
+    cluster.start_node(1);
+    wait(
+        || format!("{:?}", run(Some(cluster.native(1)), "cluster health")),
+        |it| it.contains("gone on without"),
+    );
+}
