@@ -138,7 +138,10 @@ impl Store {
         }
         // A rewrite needs space before its sources free any: on disk, and in the log, where the partition's state is written with every
         // segment.
-        if self.is_disk_full() || self.lacks_log_space(false, self.commit.buffered_bytes()) {
+        if self.is_disk_full()
+            || self.lacks_log_space(false, self.commit.buffered_bytes())
+            || self.retention.is_paused
+        {
             return self.compaction.candidates.clear();
         }
         let mut candidates = core::mem::take(&mut self.compaction.candidates);

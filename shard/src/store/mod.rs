@@ -64,7 +64,7 @@ pub use memory::MemoryOwner;
 pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Terms, Until};
 pub use reads::{Found, Read, ReadCompletion, TimestampQuery, keyring, set_keyring};
 pub use removal::RESERVE;
-pub use retention::{HeldBack, trusted_time};
+pub use retention::{HeldBack, Retention, trusted_time};
 pub use sharing::SharingConfig;
 pub use stages::StoreStages;
 pub use token::is_log_write;
@@ -78,7 +78,6 @@ use paced::Pauses;
 use pending::Pending;
 use reading::{Reading, ReadingConfig};
 use removal::Removal;
-use retention::Retention;
 use settle::{FlushState, SegmentFlushConfig};
 use sharing::{Sharing, Sparse};
 use slot_queue::SlotQueue;
@@ -187,7 +186,8 @@ pub struct Store {
     sparse: Sparse,
     removal: Removal,
     reserve: DiskReserve,
-    retention: Retention,
+    /// When old records are deleted.
+    pub retention: Retention,
     reading: Reading,
     upkeep: Upkeep,
     compaction: Compactions,

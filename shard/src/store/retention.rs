@@ -15,7 +15,9 @@ use super::{PartitionEntry, PartitionLimits, Store};
 
 /// The schedule and clock of retention checks.
 #[derive(Debug)]
-pub(super) struct Retention {
+pub struct Retention {
+    /// The limits may be outdated, so neither retention nor compaction deletes anything.
+    pub is_paused: bool,
     every: Duration,
     due: Option<Mono>,
     /// The time of the first check in this run. All recovered records had arrived by then.
@@ -35,7 +37,14 @@ pub struct HeldBack {
 
 impl Retention {
     pub(super) fn new(every: Duration) -> Self {
-        Self { every, due: None, began: TimestampMs::default(), clock: AgeClock::default(), held_back: None }
+        Self {
+            is_paused: false,
+            every,
+            due: None,
+            began: TimestampMs::default(),
+            clock: AgeClock::default(),
+            held_back: None,
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
@@ -76,6 +85,9 @@ impl Store {
         }
         self.retention.due = Some(now.mono + every);
         let time = self.retention.clock.read(now);
+        if self.retention.is_paused {
+            return;
+        }
         let began = self.retention.began;
         let starts: Vec<(PartitionId, Offset)> = leading(&self.partition_entries)
             .filter_map(|here| Some((here.partition.id(), retention_log_start(here, began, time)?)))

@@ -326,6 +326,11 @@ impl Store {
 
     /// Scrubs the next segment, or ends the pass.
     fn scrub_next<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
+        // Only closed segments are inspected, and the node cannot start without any of the metadata's.
+        let id = PartitionId::METADATA;
+        if self.upkeep.scrub.began.is_none() && !self.flushing.works_on(id, None) {
+            self.close_open_segment(id);
+        }
         let began = *self.upkeep.scrub.began.get_or_insert(now);
         match self.sealed_after(self.upkeep.scrub.last) {
             Some((id, extent)) => {

@@ -216,6 +216,8 @@ mod tests {
             "its directory is left alone"
         );
 
+        assert!(node.shard(0).store().retention.is_paused);
+
         // No later metadata change brings any part of the old metadata back.
         node.apply(&orders());
         assert_eq!(reported(&node), [(false, Reason::NotLeader); 2]);

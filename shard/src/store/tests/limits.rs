@@ -31,3 +31,29 @@ fn a_new_segment_begins_at_the_given_offset() {
         assert_eq!(Vec::from_iter(segments.iter().map(|segment| segment.base)), [Offset::ZERO, offset]);
     }
 }
+
+#[test]
+fn a_scrub_closes_the_last_segment_of_the_metadata() {
+    let (mut node, id) = (Node::new(flush_config(), 7), PartitionId::METADATA);
+    node.store.create(id);
+    while node.store.partition(id).unwrap().segments().open().is_none() {
+        node.produce(id, 1, 1_000).unwrap();
+        node.rest(1);
+    }
+    node.pass(100_001_000);
+    assert!(node.store.partition(id).unwrap().segments().open().is_none());
+}
+
+#[test]
+fn nothing_expires_while_retention_is_paused() {
+    let (mut node, id) = (Node::new(flush_config(), 7), partition_id(0, 0));
+    node.store.create(id);
+    node.store.set_limits(id, PartitionLimits { retention_ms: Some(1), ..PartitionLimits::default() });
+    node.produce(id, 1, 10).unwrap();
+    for (is_paused, start) in [(true, 0), (false, 1)] {
+        node.store.retention.is_paused = is_paused;
+        node.pass(60_000);
+        node.rest(100);
+        assert_eq!(node.store.partition(id).unwrap().log_start_logged(), Offset(start));
+    }
+}
