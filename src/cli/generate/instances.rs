@@ -25,8 +25,14 @@ use crate::cli::serve::checked;
 /// The size of an instance's block of ports. It is fixed, so that a further disk changes no port.
 const PORTS: u16 = 100;
 /// The listeners, in the order of their ports at the start of a block.
-const LISTENERS: [&str; 5] =
-    ["listen.native", "listen.kafka", "listen.kafka_tls", "listen.http", "listen.rpc"];
+const LISTENERS: [&str; 6] = [
+    "listen.native",
+    "listen.kafka",
+    "listen.kafka_tls",
+    "listen.http",
+    "listen.rpc",
+    "listen.schema_registry",
+];
 /// Where in a block the shards' ports for native clients begin.
 const NATIVE_SHARDS_OFFSET: u16 = 10;
 /// Where in a block the shards' ports for other nodes begin.
@@ -293,6 +299,16 @@ mod tests {
         let shared = Values::resolve(&flags, std::iter::empty(), None).unwrap();
         super::plan(&line.map_err(|error| error.to_string())?.arguments, &shared, &[0, 1, 2, 3, 4], 1 << 30)
             .map_err(|failure| failure.text())
+    }
+
+    #[test]
+    fn each_instance_has_its_own_registry_port() {
+        let name = "listen.schema_registry";
+        let instances = plan("/a /b", &[(name, "0.0.0.0:8081")]).unwrap();
+        assert_eq!(
+            Vec::from_iter(instances.iter().map(|it| &*it.settings[name])),
+            ["0.0.0.0:19005", "0.0.0.0:19105"]
+        );
     }
 
     #[test]
