@@ -1,5 +1,6 @@
 //! Authenticates each request before it is processed.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -239,19 +240,28 @@ async fn find_session(
     let Some(session) = app.logins.sessions.find(now(), headers) else { return Ok(None) };
     let address = sender.address.to_canonical();
     let in_session = |who| Some(CallerIdentity { session: Some(session.number), ..who });
+    let end = || {
+        app.logins.sessions.end(headers);
+        app.callers.reject_session(session.number);
+    };
     let password = match session.proof {
         Proof::Password(password) => password,
         Proof::Provider(login, _) => {
             let Some(provider) = &app.logins.provider else { return Ok(None) };
             let (mut login, clock) = (login.lock().await, || TimestampMs(now_ms()));
+            let roles = Arc::clone(&login.identity.roles);
             if let Err(error) = provider.renew(&mut login, clock).await {
                 let problem = app.logins.refuse_login(sender, error);
                 if !problem.is_transient() {
-                    app.logins.sessions.end(headers);
+                    end();
                 }
                 if !problem.is_transient() || login.identity.expires <= clock() {
                     return Err(problem);
                 }
+            }
+            if BTreeSet::from_iter(&*roles) != BTreeSet::from_iter(&*login.identity.roles) {
+                // Its open streams have the earlier roles. Browsers open them again.
+                app.callers.reject_session(session.number);
             }
             return Ok(in_session(CallerIdentity::of_token(login.identity.clone(), address)));
         }
@@ -264,7 +274,7 @@ async fn find_session(
         }
         Err(problem) => {
             if !problem.is_transient() {
-                app.logins.sessions.end(headers);
+                end();
             }
             Err(problem)
         }

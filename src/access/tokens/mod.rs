@@ -210,7 +210,10 @@ impl TokenVerifier {
             if nonce.is_some_and(|nonce| claims["nonce"] != nonce) {
                 return Err(TokenError::Nonce);
             }
-            claims::audiences(claims).any(|name| name == client_id).then_some(()).ok_or(TokenError::Audience)
+            let is_party = claims["azp"].as_str().is_none_or(|name| name == client_id);
+            (is_party && claims::audiences(claims).any(|name| name == client_id))
+                .then_some(())
+                .ok_or(TokenError::Audience)
         })
     }
 

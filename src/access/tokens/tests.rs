@@ -105,8 +105,10 @@ fn keys_for_other_purposes_are_skipped() {
 #[test]
 fn an_id_token_is_for_one_client_and_one_login() {
     let signer = Signer::new("one");
-    let (verifier, token) =
-        (signer.verifier(|| {}), signer.sign(&claims(json!({ "aud": "console", "nonce": "n" }))));
+    let (verifier, token) = (
+        signer.verifier(|| {}),
+        signer.sign(&claims(json!({ "aud": ["console", "second"], "azp": "console", "nonce": "n" }))),
+    );
     let error = |client, nonce| {
         verifier.verify_id_token(&token, client, Some(nonce), NOW).err().map(|refusal| refusal.error)
     };
@@ -114,6 +116,7 @@ fn an_id_token_is_for_one_client_and_one_login() {
         [error("console", "n"), error("console", "m"), error("other", "n")],
         [None, Some(TokenError::Nonce), Some(TokenError::Audience)]
     );
+    assert_eq!(error("second", "n"), Some(TokenError::Audience));
     assert_eq!(
         verifier.verify(&token, NOW),
         Err(TokenRefusal { error: TokenError::Audience, user: Some("ann".into()) })

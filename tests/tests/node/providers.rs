@@ -386,3 +386,17 @@ fn the_first_console_login_with_a_new_key_waits_for_it() {
     wait(|| node.http().get("/readyz").status, |status| *status == 200);
     assert_eq!(from_console(&node, "GET /v1/topics", &console_cookie(&node), "").status, 200);
 }
+
+#[test]
+fn a_renewal_with_other_roles_or_none_ends_the_streams_of_its_session() {
+    for (later, status) in [(vec!["guests"], 403), (vec![], 401)] {
+        let (node, cookie, roles) = log_in_to_console(true, true);
+        node.run("acl allow --role ops --operation read --topic orders");
+        let mut stream =
+            node.http().follow("/v1/topics/orders/messages", &[("cookie", &cookie), CONSOLE_HEADER]);
+        *roles.lock().unwrap() = later;
+        assert_eq!(from_console(&node, "GET /v1/topics/orders", &cookie, "").status, status);
+        node.produce("orders", "later");
+        assert!(!stream.rest().contains("later"));
+    }
+}

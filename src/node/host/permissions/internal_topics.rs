@@ -13,7 +13,7 @@ use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::runtime_settings::Update;
 use ringmain_shard::reason::Reason;
 
-use super::{AclEvaluator, message};
+use super::AclEvaluator;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -29,7 +29,8 @@ pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Co
         .chain(schedule_permissions(command))
         .find(is_denied)
     {
-        return Some(Refusal { reason: Reason::NotPermitted, message: message(from, operation, resource) });
+        let message = authorizer.evaluator().explain(from, operation, resource);
+        return Some(Refusal { reason: Reason::NotPermitted, message });
     }
     if let Command::Settings(updates) = command {
         // The controller cannot check this: the catalog of a standalone node lists no members.
