@@ -89,6 +89,8 @@ pub enum Invalid {
     ScheduleHeader,
     /// It is a schedule without a valid time.
     Time,
+    /// It is a tombstone with a time, whose writer expects a delivery.
+    ScheduledTombstone,
 }
 
 impl fmt::Display for Invalid {
@@ -116,6 +118,10 @@ impl fmt::Display for Invalid {
             Self::ScheduleHeader => write!(
                 out,
                 "has a header {DELIVER_PREFIX}* that is not {DELIVER_AT} or {DELIVER_KEY}, or has no value"
+            ),
+            Self::ScheduledTombstone => write!(
+                out,
+                "has {DELIVER_AT} but no value; a tombstone cannot be scheduled, and cancels without that header"
             ),
             Self::Time => {
                 write!(out, "needs the header {DELIVER_AT}, in RFC 3339 or in milliseconds since 1970")
@@ -183,6 +189,8 @@ impl Scan {
             if write.entry.due == Entry::NEVER {
                 return Err(Invalid::Time);
             }
+        } else if write.entry.due != Entry::NEVER {
+            return Err(Invalid::ScheduledTombstone);
         }
         self.writes.push(write);
         Ok(())

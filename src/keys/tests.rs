@@ -215,6 +215,9 @@ fn malformed_headers_and_misplaced_keys_are_rejected() {
             Some(Invalid::Time)
         );
     }
+    let rules = Rules { settings: KeySettings { has_schedules: true, ..SETTINGS }, ..RULES };
+    let tombstone = batch(None, &[("a", false, Some((DELIVER_AT, "0")))]);
+    assert_eq!(scan(rules, &tombstone).err(), Some(Invalid::ScheduledTombstone));
     let batch = batch(None, &[("a", true, Some((DELIVER_AT, "1970-01-01T01:00:01.0001+01:00")))]);
     assert_eq!(
         due_time(&RecordReader::new(&batch, 0).unwrap().next().unwrap().unwrap()),

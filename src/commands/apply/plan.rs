@@ -3,6 +3,7 @@
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
@@ -76,13 +77,17 @@ impl Plan {
         for (name, topic) in &desired.topics {
             match actual.topics.get(name) {
                 Some(existing) => plan.compare_topic(name, topic, existing, removals),
+                // An export lists it, but only the broker can create it.
+                None if name == KEYS_TOPIC => {}
                 None => plan.changes.push(Change::CreateTopic(name.clone(), topic.clone())),
             }
         }
         plan.compare_owners(Owner::Group, &desired.groups, &actual.groups, removals);
         plan.compare_owners(Owner::Quota, &desired.quotas, &actual.quotas, removals);
         // Without its journal, a redrive would send all letters again. They may be hidden, renamed, or come back from the trash.
-        let is_wanted = |name: &str| desired.topics.contains_key(name) || name.ends_with(JOURNAL_SUFFIX);
+        let is_wanted = |name: &str| {
+            desired.topics.contains_key(name) || name.ends_with(JOURNAL_SUFFIX) || name == KEYS_TOPIC
+        };
         for name in actual.topics.keys().filter(|name| !is_wanted(name)) {
             plan.remove(Change::DeleteTopic(name.clone()), removals);
         }

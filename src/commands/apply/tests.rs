@@ -134,3 +134,10 @@ fn an_invalid_file_is_refused_with_the_place() {
         assert!(problem.contains(expected), "{problem}");
     }
 }
+
+#[test]
+fn the_topic_of_idempotency_keys_is_neither_created_nor_deleted() {
+    let (listed, empty) = ("[[topics]]\nname = '__idempotency_keys'", "topics = []");
+    assert_eq!(diff(listed, empty, &[], false), [""; 0]);
+    assert_eq!(diff(empty, listed, &[Section::Topics], false), [""; 0]);
+}

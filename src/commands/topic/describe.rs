@@ -164,12 +164,11 @@ fn render_text(topic: &TopicDocument) -> String {
 
 fn keys_text(topic: &TopicDocument) -> String {
     let Some(index) = &topic.key_index else { return String::new() };
-    let mut lines = vec![format!("\nkeys                {}\n", index.keys)];
-    lines.extend(
-        index.pending_schedules.map(|pending| {
-            format!("pending schedules   {pending}\noldest overdue by   {} ms\n", index.late_ms)
-        }),
-    );
+    let bound = if index.incomplete_partitions > 0 { "at least " } else { "" };
+    let mut lines = vec![format!("\nkeys                {bound}{}\n", index.keys)];
+    lines.extend(index.pending_schedules.map(|pending| {
+        format!("pending schedules   {bound}{pending}\noldest overdue by   {} ms\n", index.late_ms)
+    }));
     if index.incomplete_partitions > 0 {
         lines.push(format!(
             "still loading       {} of {} partitions\n",
