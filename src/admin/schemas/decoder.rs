@@ -107,6 +107,11 @@ impl Decoder {
         self.schemas.retain(|_, schema| schema.is_ok());
     }
 
+    /// Has the other schemas requested again, which checks the right to read them.
+    pub fn forget_schemas(&mut self) {
+        self.schemas.retain(|_, schema| schema.is_err());
+    }
+
     async fn fetch(&self, id: SchemaId) -> Result<Result<Schema, String>, ClientError> {
         if let Some(failure) = &self.failure {
             return Ok(Err(failure.clone()));

@@ -1,4 +1,4 @@
-//! `schema import`: copies another registry over its REST API. It changes no mode, so it can stop anywhere and run again.
+//! `schema import`: copies another registry over its REST API. It needs no mode, so it can stop anywhere and run again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -29,6 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// How often a request is sent to a source that is busy or failing.
 const ATTEMPTS: u32 = 6;
+/// How many ids the lost records of a damaged registry are assumed to have given at most.
+const LOST_IDS_MAX: i64 = 100_000;
 
 /// The arguments of `schema import`.
 #[derive(Debug, Args)]
@@ -107,20 +109,28 @@ impl Remote {
                 .fold(request, |request, value| request.header(AUTHORIZATION, value));
             let request = request.body(Vec::new()).map_err(|error| self.failure(path, &error))?;
             let response = async { self.http.send(request).await?.read(RESPONSE_BYTES_MAX).await };
-            let response = response.await.map_err(|error| self.failure(path, &error))?;
+            let cause = match response.await {
+                Err(error) => error.to_string(),
+                Ok(response) => {
+                    match (response.status().as_u16(), serde_json::from_slice::<Value>(response.body())) {
+                        (200, Ok(body)) => {
+                            return serde_json::from_value(body)
+                                .map(Some)
+                                .map_err(|error| self.failure(path, &error));
+                        }
+                        (200, Err(error)) => error.to_string(),
+                        (404, Ok(body)) if body["error_code"].is_number() => return Ok(None),
+                        // A proxy without a backend responds with 404 too.
+                        (404 | 408 | 429 | 500.., _) => response.status().to_string(),
+                        _ => return Err(self.failure(path, &response.status())),
+                    }
+                }
+            };
             attempt += 1;
-            match response.status().as_u16() {
-                200 => {
-                    return serde_json::from_slice(response.body())
-                        .map(Some)
-                        .map_err(|error| self.failure(path, &error));
-                }
-                404 => return Ok(None),
-                429 | 500.. if attempt < ATTEMPTS => {
-                    tokio::time::sleep(Duration::from_millis(100 << attempt)).await;
-                }
-                _ => return Err(self.failure(path, &response.status())),
+            if attempt == ATTEMPTS {
+                return Err(self.failure(path, &cause));
             }
+            tokio::time::sleep(Duration::from_millis(100 << attempt)).await;
         }
     }
 
@@ -236,6 +246,13 @@ pub(super) async fn run(
         }
         Ok(true)
     };
+    // Records may have the id of a version that is refused or lost.
+    let last_id = match &source {
+        Source::Remote(_) => versions.values().filter_map(|version| version["id"].as_i64()).max(),
+        Source::Records(registry) => Some(i64::from(registry.last_id()) + LOST_IDS_MAX),
+    };
+    store("the highest id".to_owned(), "POST", "/schemas/reserve".to_owned(), &json!({ "id": last_id }))
+        .await?;
     for ((subject, number), version) in in_order(versions) {
         let what = format!("version {number} of {subject:?}");
         // It would refer to this registry's own version of that number.
@@ -270,6 +287,16 @@ pub(super) async fn run(
         let method = if known.is_empty() { "DELETE" } else { "PUT" };
         store(path.clone(), method, path + "?import=true", &known.into()).await?;
     }
+    // Another registry is read-only for the move, which says nothing about this one.
+    if matches!(source, Source::Records(_)) {
+        for path in
+            subjects.iter().map(|subject| format!("/mode/{}", encode(subject))).chain(["/mode".to_owned()])
+        {
+            if let Some(mode) = source.find::<Value>(&path).await? {
+                store(path.clone(), "PUT", path + "?force=true", &mode).await?;
+            }
+        }
+    }
     if failed > 0 {
         return Err(Failure::failed(
             "incomplete",
@@ -282,10 +309,9 @@ pub(super) async fn run(
     ))
 }
 
-/// Puts each version after those that it refers to. The highest id comes first otherwise, so that new schemas take none that is still needed.
+/// Puts each version after those that it refers to.
 fn in_order(mut versions: Versions) -> Vec<((String, i32), Value)> {
     let mut pending = Vec::from_iter(versions.keys().map(|key| (key.clone(), None)));
-    pending.sort_by_key(|(key, _)| versions[key]["id"].as_i64());
     let mut ordered = Vec::new();
     while let Some((key, visited)) = pending.pop() {
         if let Some(version) = visited {

@@ -93,6 +93,9 @@ pub struct ConfigureArguments {
     /// READWRITE, READONLY or IMPORT.
     #[arg(long)]
     mode: Option<String>,
+    /// Enter the mode IMPORT although there are versions.
+    #[arg(long, requires = "mode")]
+    force: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
@@ -260,12 +263,16 @@ async fn list(
 }
 
 async fn configure(client: &Client, arguments: &ConfigureArguments) -> Result<(String, Value), Failure> {
-    let ConfigureArguments { subject, compatibility, policy, mode, .. } = arguments;
+    let ConfigureArguments { subject, compatibility, policy, mode, force, .. } = arguments;
     if subject.as_deref() == Some("") {
         return Err(Failure::usage("the subject is empty"));
     }
-    let target =
-        |kind| format!("/{kind}/{}?defaultToGlobal=true", encode(subject.as_deref().unwrap_or_default()));
+    let target = |kind| {
+        format!(
+            "/{kind}/{}?defaultToGlobal=true&force={force}",
+            encode(subject.as_deref().unwrap_or_default())
+        )
+    };
     if compatibility.is_some() || policy.is_some() {
         request::<Value>(
             client,

@@ -9,6 +9,7 @@ use crate::query::Query;
 use crate::traffic::now;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const SCHEMA_LIFETIME: Duration = Duration::from_secs(2);
 
 /// The conditions that a record must meet. An empty filter matches every record.
 #[derive(Debug, Default)]
@@ -25,6 +26,8 @@ pub(super) struct Filter {
     pub(super) decoder: Option<Decoder>,
     /// When a stream next requests the schemas that it lacks.
     retry_at: Option<Instant>,
+    /// When it next requests those that it has.
+    schemas_expire_at: Option<Instant>,
 }
 
 impl Filter {
@@ -43,6 +46,7 @@ impl Filter {
             header,
             decoder: None,
             retry_at: None,
+            schemas_expire_at: None,
         }
     }
 
@@ -58,12 +62,16 @@ impl Filter {
             self.retry_at = Some(now() + RETRY_INTERVAL);
             decoder.forget_errors();
         }
+        if self.schemas_expire_at.take_if(|at| *at <= now()).is_some() {
+            decoder.forget_schemas();
+        }
         // A search must not miss records for lack of their schema.
         let is_search = [&self.key, &self.key_equals, &self.value, &self.text]
             .iter()
             .any(|it| it.as_ref().is_some_and(|it| !it.is_empty()));
         let decoded =
             if is_search { decoder.decode(record).await? } else { decoder.decode_if_possible(record).await };
+        self.schemas_expire_at.get_or_insert_with(|| now() + SCHEMA_LIFETIME);
         Ok(self
             .takes(&decoded.apply_to(record))
             .then(|| RecordDocument::new(record).with_decoded(Some(decoded))))

@@ -71,6 +71,7 @@ impl Registry {
         let mut decision = match &request.route {
             Route::Constant(body) => Ok(Decision { writes: Vec::new(), body: (*body).to_owned() }),
             Route::Subjects => Ok(context.list_subjects()),
+            Route::Reserve => context.reserve(token),
             Route::Schemas => context.list_schemas(),
             Route::Schema(id, view) => context.show_schema(*id, *view),
             Route::Config(action, scope) => context.handle_config(*action, scope),

@@ -32,6 +32,8 @@ pub(super) enum Route {
     Constant(&'static str),
     Subjects,
     Schemas,
+    /// New ids continue above the one in the body.
+    Reserve,
     Schema(SchemaId, View),
     Subject(String, SubjectRoute),
     /// The subject is empty for the whole registry.
@@ -119,6 +121,7 @@ impl Request {
             // An import chooses ids, which all subjects share, and is not checked for compatibility.
             Route::Config(..)
             | Route::Mode(..)
+            | Route::Reserve
             | Route::Subject(_, SubjectRoute::Import | SubjectRoute::Register) => {
                 (Operation::AlterConfigs, "")
             }
@@ -151,6 +154,7 @@ impl Request {
             Action::Delete => Some(format!("{name} reset")),
         };
         let (subject, change) = match &self.route {
+            Route::Reserve => return Some("schema registry: ids reserved".to_owned()),
             Route::Config(action, subject) => (subject, setting("configuration", action)?),
             Route::Mode(action, subject) => (subject, setting("mode", action)?),
             Route::Subject(subject, SubjectRoute::Register) => (subject, "version registered".to_owned()),
@@ -265,6 +269,7 @@ fn route(method: &str, path: &[&str]) -> Result<Option<Route>, Error> {
                 Route::Config(action, scope)
             }));
         }
+        ("POST", ["schemas", "reserve"]) => return Ok(Some(Route::Reserve)),
         ("GET", _) => return Ok(query_route(path)),
         _ => return Ok(None),
     };

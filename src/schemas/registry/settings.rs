@@ -144,7 +144,7 @@ impl Context<'_> {
         {
             return Err(Error::new(
                 Error::NOT_ALLOWED,
-                "There are versions already; IMPORT then needs force=true",
+                "There are versions already; IMPORT then needs force=true, or --force",
             ));
         }
         let write = (new != own).then(|| Write::new(format!("mode/{subject}"), new));

@@ -108,6 +108,10 @@ impl Stored {
 }
 
 impl Write {
+    pub(super) fn head(last_id: i32, token: u64) -> Self {
+        Self::new(HEAD.to_owned(), Some(Head { last_id, token }))
+    }
+
     pub(super) fn new(key: String, value: Option<impl Serialize>) -> Self {
         Self { key, value: value.map(|value| serde_json::to_vec(&value).expect("all keys are text")) }
     }
@@ -184,6 +188,11 @@ impl Registry {
         previous.is_some()
     }
 
+    /// Returns the highest id that has ever been given.
+    pub const fn last_id(&self) -> i32 {
+        self.last_id
+    }
+
     pub(super) fn head_after(&self, writes: &[Write], token: u64) -> Result<Write, Error> {
         let mut after = self.clone();
         writes.iter().for_each(|write| {
@@ -195,7 +204,7 @@ impl Registry {
                 format!("The registry has {BYTES_MAX} bytes; delete versions permanently"),
             ));
         }
-        Ok(Write::new(HEAD.to_owned(), Some(Head { last_id: after.last_id, token })))
+        Ok(Write::head(after.last_id, token))
     }
 
     /// Returns all subjects, also the soft-deleted ones, in no particular order.

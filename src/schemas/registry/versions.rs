@@ -257,6 +257,13 @@ impl Context<'_> {
         Ok(if versions.contains(&version) { Decision { writes: Vec::new(), ..decision } } else { decision })
     }
 
+    /// Keeps the ids of another registry from being given here, even if their schemas are never imported.
+    pub(super) fn reserve(self, token: u64) -> Result<Decision, Error> {
+        let id = self.request.body::<Attributes>(Error::INVALID_SCHEMA)?.id.unwrap_or(0).min(IMPORTED_ID_MAX);
+        let write = (id > self.registry.last_id).then(|| Write::head(id, token));
+        Ok(Decision::new(write.into_iter().collect(), json!({ "id": id.max(self.registry.last_id) })))
+    }
+
     fn next_number(self, subject: &str) -> Result<i32, Error> {
         let versions = self.registry.versions(subject, true);
         let next = versions

@@ -261,7 +261,9 @@ async fn within_timeout<T>(operation: impl Future<Output = Result<T, Error>>) ->
     let timed_out = |_| {
         Error::new(
             Error::TIMED_OUT,
-            format!("Topic {SCHEMAS_TOPIC} has not responded in time; see `ringmain cluster health`"),
+            format!(
+                "Topic {SCHEMAS_TOPIC} has not responded in time, as when it has no leader or a full disk; see `ringmain cluster health`"
+            ),
         )
     };
     timeout(REQUEST_TIMEOUT, operation).await.map_err(timed_out)?

@@ -1,12 +1,15 @@
 //! The schema registry, and where it meets other features.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::sync::Mutex;
 
 use ringmain_tests::http_client::Http;
 use serde_json::json;
 
 use super::cluster::wait;
 use super::copies::{self, assert_denied, mirror_of};
+use super::providers::mock;
 use super::served::Served;
 
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"item","type":"string"}]}"#;
@@ -181,6 +184,9 @@ fn a_registry_is_rebuilt_from_its_remaining_records() {
     node.run("topic delete __schemas --now");
     assert!(node.run("cluster health").contains("rejects all records of 1 topic"));
     assert_fails(&node, "schema import --from-records file", "version 1 of \"lost\" has no schema");
+    node.run(
+        "schema create new other.avsc\nschema get --id 100003\nschema configure new --mode IMPORT --force",
+    );
     node.run(PRODUCE);
     node.run("topic delete payroll\ntopic undelete payroll --as renamed\ntopic produce renamed tea");
 }
@@ -199,4 +205,44 @@ fn the_tombstone_of_a_schedule_is_not_validated() {
         |found| found.as_ref().is_err_and(|it| it.contains("has no key")),
     )
     .unwrap_err();
+}
+
+#[test]
+fn an_import_outlasts_a_failing_proxy_and_keeps_the_id_of_a_refused_version() {
+    let requested = Mutex::new(BTreeSet::new());
+    let url = mock(move |_, request| {
+        let body = match request.split(' ').nth(1).unwrap() {
+            path if requested.lock().unwrap().insert(path.to_owned()) => {
+                return ("404 Not Found".to_owned(), "no backend".to_owned());
+            }
+            "/subjects?deleted=true" => json!(["s"]),
+            "/subjects/s/versions" | "/subjects/s/versions?deleted=true" => json!([1, 2]),
+            "/subjects/s/versions/1?deleted=true" => json!({ "id": 1, "schema": ORDER }),
+            "/subjects/s/versions/2?deleted=true" => {
+                json!({ "id": 7, "schema": ORDER, "ruleSet": { "domainRules": [1] } })
+            }
+            _ => return ("404 Not Found".to_owned(), json!({ "error_code": 40408 }).to_string()),
+        };
+        ("200 OK".to_owned(), body.to_string())
+    });
+    let node = with_files(Served::start(""));
+    assert_fails(&node, &format!("schema import --from {url}"), "ruleSet");
+    node.run("schema get s\nschema create new other.avsc\nschema get --id 8");
+}
+
+#[test]
+fn a_stream_stops_decoding_once_the_subject_is_denied() {
+    let node = start();
+    node.run("topic create open");
+    // ann:pencil
+    let mut stream = node
+        .http()
+        .follow("/v1/topics/open/messages?decode=true", &[("authorization", "Basic YW5uOnBlbmNpbA==")]);
+    let mut is_decoded = || {
+        node.run("topic produce open tea");
+        stream.next_event().1.to_string().contains("item")
+    };
+    assert!(is_decoded());
+    node.run("acl deny --user ann --operation all --topic payroll");
+    wait(is_decoded, |is_decoded| !is_decoded);
 }
