@@ -6,7 +6,7 @@ use crate::steps::{self, Step};
 
 /// The text printed by `--help` and after an invalid argument.
 pub(crate) const USAGE: &str = "\
-Usage: cargo ci [--quick | --full] [--only STEP] [--list]
+Usage: cargo ci [--quick | --full] [--only STEP] [--resume] [--list]
 
 Checks everything that a change must pass. The last line is `N passed, N failed, N skipped`;
 the exit code is 0 only if nothing failed, and under CI=true a skip is a failure.
@@ -14,6 +14,7 @@ the exit code is 0 only if nothing failed, and under CI=true a skip is a failure
   --quick      format, clippy, house rules, unit tests and documentation
   --full       everything, and the README's benchmarks
   --only STEP  one step, and what it needs
+  --resume     leave out the steps that have passed on this commit
   --list       print the steps that would run, and run none
   --help       this text";
 
@@ -35,6 +36,8 @@ pub(crate) struct Arguments {
     pub(crate) full: bool,
     /// Print the plan instead of running it.
     pub(crate) list: bool,
+    /// Leave out the steps that have passed on this commit.
+    pub(crate) resume: bool,
     /// Run this step alone.
     pub(crate) only: Option<&'static str>,
 }
@@ -62,6 +65,7 @@ impl Arguments {
                 "--help" | "-h" => return Ok(Request::Help),
                 "--quick" => arguments.quick = true,
                 "--full" => arguments.full = true,
+                "--resume" => arguments.resume = true,
                 "--list" => arguments.list = true,
                 "--only" => {
                     let name = words.next().ok_or(UsageError::StepMissing)?;
@@ -105,8 +109,14 @@ mod tests {
         assert_eq!(parse(""), Ok(Request::Run(Arguments::default())));
         assert_eq!(parse("--quick"), Ok(Request::Run(Arguments { quick: true, ..Arguments::default() })));
         assert_eq!(
-            parse("--full --list --only rules"),
-            Ok(Request::Run(Arguments { full: true, list: true, only: Some("rules"), quick: false }))
+            parse("--full --list --resume --only rules"),
+            Ok(Request::Run(Arguments {
+                full: true,
+                list: true,
+                resume: true,
+                only: Some("rules"),
+                quick: false
+            }))
         );
         assert_eq!(parse("--quick --help"), Ok(Request::Help));
     }

@@ -10,6 +10,7 @@ mod libtest;
 mod package;
 mod readme;
 mod report;
+mod results;
 mod rules;
 mod run;
 mod skips;
@@ -20,6 +21,7 @@ use std::process::ExitCode;
 
 use crate::arguments::{Arguments, Request, USAGE};
 use crate::report::Report;
+use crate::results::Results;
 use crate::workspace::Workspace;
 
 fn main() -> ExitCode {
@@ -37,13 +39,6 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let plan = steps::plan(&arguments);
-    if arguments.list {
-        for step in plan {
-            println!("{step}");
-        }
-        return ExitCode::SUCCESS;
-    }
     let workspace = match Workspace::locate() {
         Ok(workspace) => workspace,
         Err(error) => {
@@ -51,9 +46,27 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    let (plan, results) = (steps::plan(&arguments), Results::of_commit(&workspace));
+    let (plan, passed) = match &results {
+        _ if !arguments.resume => (plan, Vec::new()),
+        Some(results) => results.split(&plan),
+        None => {
+            eprintln!("cargo ci: --resume needs a git checkout without changes; commit them first");
+            return ExitCode::FAILURE;
+        }
+    };
+    for step in passed {
+        println!("ok      {:<14} in an earlier run on this commit", step.name);
+    }
+    if arguments.list {
+        for step in plan {
+            println!("{step}");
+        }
+        return ExitCode::SUCCESS;
+    }
     let mut report = Report::to_stdout();
     let started = command::now();
-    run::run(&plan, &workspace, &mut report);
+    run::run(&plan, &workspace, results.as_ref(), &mut report);
     let total = report.finish(started.elapsed());
     if total.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

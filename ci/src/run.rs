@@ -9,6 +9,7 @@ use crate::host;
 use crate::libtest;
 use crate::readme;
 use crate::report::{Ended, Report, TAIL_LINES_MAX, Tally};
+use crate::results::Results;
 use crate::rules;
 use crate::skips::{self, Skips};
 use crate::steps::{self, Step, StepConcurrency, Work};
@@ -21,7 +22,12 @@ const LANES: [StepConcurrency; 3] =
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 
 /// Runs `plan`.
-pub(crate) fn run(plan: &[&'static Step], workspace: &Workspace, report: &mut Report) {
+pub(crate) fn run(
+    plan: &[&'static Step],
+    workspace: &Workspace,
+    results: Option<&Results>,
+    report: &mut Report,
+) {
     let report = Mutex::new(report);
     for group in steps::groups(plan) {
         let (waiting, report) = (&Mutex::new(group.to_vec()), &report);
@@ -29,7 +35,7 @@ pub(crate) fn run(plan: &[&'static Step], workspace: &Workspace, report: &mut Re
             for preferred in LANES {
                 scope.spawn(move || {
                     while let Some(step) = begin_next(waiting, preferred, report) {
-                        finish(step, workspace, report);
+                        finish(step, workspace, results, report);
                     }
                 });
             }
@@ -55,13 +61,24 @@ fn take_next(waiting: &mut Vec<&'static Step>, preferred: StepConcurrency) -> Op
     (index < waiting.len()).then(|| waiting.remove(index))
 }
 
-fn finish(step: &'static Step, workspace: &Workspace, report: &Mutex<&mut Report>) {
+fn finish(
+    step: &'static Step,
+    workspace: &Workspace,
+    results: Option<&Results>,
+    report: &Mutex<&mut Report>,
+) {
     let started = command::now();
     let failed = step.needs.filter(|needed| locked(report).has_failed(needed));
-    let ended = match failed {
+    let mut ended = match failed {
         Some(needed) => not_run(needed),
         None => take(step, workspace, report).unwrap_or_else(|error| broken(&error)),
     };
+    // The tree may have been edited since the run began.
+    if let Some(results) = Results::of_commit(workspace).filter(|current| Some(current) == results)
+        && let Err(error) = results.record(step.name, ended.tally.failed + ended.tally.skipped == 0)
+    {
+        ended.remarks.push(format!("the result cannot be recorded for --resume: {error}"));
+    }
     locked(report).handle_end(step.name, started.elapsed(), ended);
 }
 

@@ -139,6 +139,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("fuzz", 900, &["fuzz", "--mutations", "20000"]).at_low_priority(),
     proof("sim-replays", 300, SIM_REPLAYS).at_low_priority(),
     proof("rot", 300, ROT).run_concurrently(),
+    Step { needs: Some("build"), ..check("site", When::Whole, 300, &["ci/site"]) }.run_concurrently(),
     proof("fixture", 300, &["fixture"]).run_concurrently(),
     proof("interop-logins", 300, INTEROP_LOGINS).run_concurrently(),
     proof("partitions", 300, PARTITIONS).run_concurrently(),
