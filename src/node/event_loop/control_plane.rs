@@ -74,8 +74,11 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     host.poll_controller(now.wall, effects);
     let before_writes = effects.len();
     if host.state.frozen_until().is_none() {
-        // The cluster may have raised a retention that this node has not heard of.
-        host.state.store.retention.is_paused = !host.state.has_lease();
+        // The cluster may have raised a retention that this node has not heard of. A lease that another node relays does not exclude that.
+        let is_cut_off =
+            host.state.cluster.as_ref().is_some_and(|it| it.leaders.of(PartitionId::METADATA).is_none())
+                && host.state.catalog.members().len() > 1;
+        host.state.store.retention.is_paused = is_cut_off || !host.state.has_lease();
         host.state.store.finish_turn(now, effects);
     }
     // Reads for lagging replicas are issued after the log's own write.
