@@ -200,9 +200,14 @@ async fn plan_subject<'a>(
     }
     let is_history = versions.len() > 1
         && versions.iter().all(|it| it.version.is_some())
-        && send::<Value>(client, "GET", format!("/subjects/{}/versions", encode(name)), &Value::Null)
-            .await?
-            .is_err_and(|error| error.status() == 404);
+        && send::<Value>(
+            client,
+            "GET",
+            format!("/subjects/{}/versions?deleted=true", encode(name)),
+            &Value::Null,
+        )
+        .await?
+        .is_err_and(|error| error.status() == 404);
     for (VersionEntry { version, format, file, schema, references }, position) in versions.iter().zip(1..) {
         let (mut definition, origin) = match (file, schema) {
             (Some(file), None) => {

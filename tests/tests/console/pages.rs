@@ -35,6 +35,7 @@ fn the_administration_pages_carry_out_their_actions() {
     pages.deleted_topics(&broker);
     pages.backups();
     pages.mirrors(&broker, &source);
+    pages.schemas();
     let mut complaints = pages.browser.take_complaints();
     complaints
         .retain(|complaint| !complaint.contains("status of 400") && !complaint.contains("status of 409"));
@@ -127,6 +128,23 @@ impl Pages {
         self.confirm(MARKUP);
         self.browser.wait_for_text("Users: 2");
         assert_eq!(self.listed("acls"), json!([]));
+    }
+
+    fn schemas(&mut self) {
+        let record = |field| {
+            json!({ "type": "record", "name": "Order", "doc": MARKUP, "fields": [{ "name": field, "type": "int" }] }).to_string()
+        };
+        self.open("schemas", "There are no subjects.");
+        self.browser.click("New subject");
+        self.submit(&[("subject", MARKUP), ("schema", &record("item"))]);
+        self.check("subject", "BACKWARD");
+        self.browser.click("New version");
+        self.browser.submit(&[("schema", &record("price"))]);
+        self.check("subject-incompatible", "Order.price");
+        self.browser.click("Cancel");
+        self.browser.click("Delete subject");
+        self.confirm(MARKUP);
+        self.browser.wait_for_text("There are no subjects.");
     }
 
     fn quotas(&mut self) {
