@@ -112,6 +112,7 @@ fn an_incompatibility_names_its_field() {
          | message N {} | M.N
          oneof o { M a = 1; M c = 3; } | M a = 1; | ok
          oneof o { M a = 1; M b = 2; } | M a = 1; M b = 2; | M.b
+         oneof p { M a = 1; } | oneof o { M a = 1; M b = 2; } | M.b
          oneof o { M a = 1; } | oneof o { M a = 1; M b = 2; } | M.b",
     );
     assert_verdicts(Format::Json, |it| format!("{{{it}}}"),
@@ -120,6 +121,9 @@ fn an_incompatibility_names_its_field() {
          'additionalProperties':false | 'properties':{'a':{}},'additionalProperties':false | #/properties/a
          'oneOf':[{'type':'null'},{'type':'number','minimum':0}] | 'type':['null','integer'],'exclusiveMinimum':0 | ok
          'items':{'$ref':'#'},'maxItems':3 | 'items':{'$ref':'#/$defs/a'},'maxItems':3,'$defs':{'a':{'maxItems':4,'items':false}} | #/items/maxItems
+         'unevaluatedItems':false | 'prefixItems':[{}],'unevaluatedItems':false | #/unevaluatedItems
+         'contains':{} | 'contains':{},'minContains':0 | #/minContains
+         'contains':{},'maxContains':1 | 'contains':{'type':'null'},'maxContains':1 | #/contains/type
          'enum':[1,2] | 'anyOf':[{'const':1},{'const':3}] | #/enum
          'required':['a'] | 'allOf':[{},{'required':['a','b']}] | ok");
 }

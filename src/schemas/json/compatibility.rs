@@ -175,7 +175,20 @@ impl Comparison {
                 Err(format!("/{keyword}: only the reader has this condition"))
             }
             "not" => self.check_at(&[keyword], writer.get(keyword), reader.get(keyword)),
-            "if" => {
+            "contains" if writer.value["minContains"] == 0 && reader.value["minContains"] != 0 => {
+                Err("/minContains: only the reader requires such an item".to_owned())
+            }
+            "unevaluatedItems"
+                if reader.get(keyword).value != true
+                    && (reader.items().0.len() < writer.items().0.len()
+                        || ["items", "contains"]
+                            .iter()
+                            .any(|it| writer.value.get(it).is_some() && reader.value.get(it).is_none())) =>
+            {
+                Err(format!("/{keyword}: the reader lacks items of the writer"))
+            }
+            // Matching more values can reject more, too.
+            "if" | "contains" if keyword == "if" || reader.value.get("maxContains").is_some() => {
                 self.check_at(&[keyword], writer.get(keyword), reader.get(keyword))?;
                 self.check_at(&[keyword], reader.get(keyword), writer.get(keyword))
             }

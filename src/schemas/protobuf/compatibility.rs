@@ -51,12 +51,19 @@ fn compare(
         }
     }
     let reader_oneofs = BTreeSet::from_iter(reader.fields().filter_map(|it| oneof(&it)));
+    // Those of the writer that the reader has, under any name.
+    let in_oneofs = reader.fields().filter(|it| oneof(it).is_some());
+    let kept = BTreeSet::from_iter(in_oneofs.filter_map(|it| oneof(&writer.get_field(it.number())?)));
     // For each of the reader's oneofs, where the writer has its fields.
     let mut origins = BTreeMap::new();
     for written in writer.fields() {
         let read = reader.get_field(written.number());
         let (from, to) = (oneof(&written), read.as_ref().and_then(oneof));
-        if from != to && from.as_ref().is_some_and(|name| reader_oneofs.contains(name)) {
+        if from != to
+            && from
+                .as_ref()
+                .is_some_and(|name| reader_oneofs.contains(name) || to.is_none() && kept.contains(name))
+        {
             return fail(&written, "the reader's oneof lacks this field");
         }
         let Some(read) = read else { continue };
