@@ -16,13 +16,13 @@ function open(address) {
 }
 
 /** Asks for a schema, starting from a version if there is one. A refusal names the field that causes it. */
-function register({ subject: name, schema = "", schemaType = "AVRO", references } = {}) {
+function register({ subject: name, schema = "", schemaType = "AVRO", references, metadata } = {}) {
   dialog(name ? `New version of ${name}` : "New subject", [
     name ? null : field("Subject", h("input", { name: "subject", required: true, autocomplete: "off", placeholder: "orders-value" })),
     field("Type", choice("type", Object.entries(TYPES), schemaType)),
     field("Schema", h("textarea", { name: "schema", class: "mono", rows: 14, required: true, spellcheck: "false" }, laidOut(schema))),
   ], "Register", async (form) => {
-    const body = { schema: form.get("schema"), schemaType: form.get("type"), references };
+    const body = { schema: form.get("schema"), schemaType: form.get("type"), references, metadata };
     const created = await registry(path`/subjects/${name ?? form.get("subject")}/versions`, "POST", body);
     notice(`Version ${created.version} has the id ${created.id}.`);
     open(path`/schemas/${created.subject}/${created.version}`);
