@@ -228,7 +228,7 @@ pub(super) async fn run(
     let mut store = async |what: String, method: &str, target, body: &Value| {
         match send::<Value>(client, method, target, body).await? {
             Ok(_) if method == "DELETE" => {
-                note(format, "removed", &format!("{what} is removed, since the source has none"))
+                note(format, "removed", &format!("{what} is removed, since the source has none"));
             }
             Ok(stored) if stored["warning"].is_null() => {}
             Ok(stored) => note(
