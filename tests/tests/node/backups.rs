@@ -235,7 +235,9 @@ fn a_partition_that_has_lost_its_last_records_stays_backed_up_with_them() {
 
     let (node, client) = start(data, quiet(&tier));
     for _ in 0..2 {
-        assert!(client.back_up().unwrap().warnings.concat().contains("orders/0: unavailable, damaged"));
+        // The partition keeps its end, and the bucket has the lost records, so the backup is whole.
+        let report = client.back_up().unwrap();
+        assert!(report.warnings.is_empty() && report.problems.is_empty(), "{report:?}");
     }
     client.restore_whole_topic("orders", "restored", None).unwrap();
     assert_eq!(read(&client, "restored"), Vec::from_iter(0..6));

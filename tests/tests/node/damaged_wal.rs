@@ -8,7 +8,7 @@ use super::served::Served;
 const CORRUPT: &str =
     "grep -q corrupted data/logs/*.log && LC_ALL=C sed -i s/corrupted/corrupteD/g data/logs/*.log";
 
-/// Corruption in the last write cannot be told from a torn write.
+/// Corruption in the last write is indistinguishable from a torn write.
 fn write_more(node: &Served) {
     node.run("topic create filler --partitions 2\ntopic produce filler password -p 0\ntopic produce filler password -p 1");
 }
