@@ -57,6 +57,7 @@ impl Store {
                         self.counters.log_files_allocated +=
                             u64::from(self.preparation.is_allocated(file.number));
                         self.ready = true;
+                        self.flushing.unblock();
                     }
                     Ok(None) if self.preparation.lacks_first_file(now.mono) => {
                         self.release_disk_reserve(now.mono);

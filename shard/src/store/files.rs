@@ -110,6 +110,11 @@ impl Preparation {
         self.shortage == Some(FileError::Full)
     }
 
+    /// Returns whether a file was requested and is not ready yet.
+    pub(super) fn is_active(&self) -> bool {
+        !matches!(self.step, Step::Idle)
+    }
+
     /// Returns whether the next file is waiting for disk space or a file descriptor.
     pub(super) fn is_stalled(&self) -> bool {
         self.shortage.is_some()
@@ -389,7 +394,9 @@ impl Store {
             let path = self.path(file.number);
             self.preparation.start(file, path, effects);
         }
-        let (wanted_bytes, file_bytes) = (self.commit.prepared_bytes_wanted(), self.config.commit.file_bytes);
+        let wanted_bytes =
+            if self.flushing.has_deferred_relogs() { u64::MAX } else { self.commit.prepared_bytes_wanted() };
+        let file_bytes = self.config.commit.file_bytes;
         let is_bulk = self.sharing.is_bulk();
         if is_bulk
             && self.sharing.is_busy()

@@ -79,7 +79,9 @@ impl Store {
         // Only the disk is behind. A flush cycle would free nothing and would copy data needlessly.
         let has_memory = bytes <= self.config.gathered_bytes_max
             && self.limited_tail_bytes() + gathered <= self.config.tail_bytes_max;
-        let is_costly = self.sharing.is_bulk() || self.flushing.stranded.raises_limits();
+        let is_costly = self.sharing.is_bulk()
+            || self.flushing.stranded.raises_limits()
+            || self.commit.awaits_next_file(bytes);
         if is_costly && has_memory && !lacks_log_space || self.flushing.may_relog_stranded() {
             return;
         }
@@ -122,7 +124,8 @@ impl Store {
     /// A leader with more memory may have accepted a batch that never fits here. Since nothing can be replicated past it, it is accepted
     /// whenever memory is not scarce.
     pub(super) fn follower_pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
-        let code = self.pressure(is_metadata, bytes)?;
+        let awaits_file = !is_metadata && self.ready && self.commit.awaits_next_file(bytes);
+        let code = self.pressure(is_metadata, bytes).or(awaits_file.then_some(Reason::OverBudget))?;
         let gathered = self.commit.buffered_bytes() + bytes;
         let held_max = self.config.tail_bytes_max / FOLLOWER_MEMORY_DIVISOR * (FOLLOWER_MEMORY_DIVISOR + 1);
         let memory_is_full = if bytes > self.config.gathered_bytes_max {
@@ -130,7 +133,8 @@ impl Store {
         } else {
             gathered > self.config.gathered_bytes_max || self.limited_tail_bytes() + gathered > held_max
         };
-        let is_over = self.lacks_next_file() || memory_is_full || self.lacks_log_space(true, gathered);
+        let is_over =
+            awaits_file || self.lacks_next_file() || memory_is_full || self.lacks_log_space(true, gathered);
         is_over.then_some(code)
     }
 

@@ -12,6 +12,7 @@ pub mod job;
 mod obstacles;
 mod pace;
 mod previous_logs;
+mod relog;
 mod salvage;
 mod stranded;
 mod windows;
@@ -26,7 +27,7 @@ use crate::effect::{Effect, Effects, FileId, FileOperation};
 use crate::event::{FileError, FileOutcome};
 use crate::partition::producers::PRODUCER_STATE_BYTES_MAX;
 use crate::partition::tail::{LogPosition, TailBatch};
-use crate::time::{Mono, Now};
+use crate::time::{Mono, Now, earliest};
 
 use self::bucket::TokenBucket;
 use self::cache::{EvictionPoints, GrowthLimit, Leaving};
@@ -71,8 +72,10 @@ pub(super) struct FlushState {
     pub(super) aged: AgedPartitions,
     /// Partitions still to be processed in this cycle.
     queue: VecDeque<PartitionId>,
-    /// Partitions that wait for one of their jobs to end, or for the removal of a file whose name they need.
+    /// Partitions that wait for one of their jobs to end, for the removal of a file whose name they need, or to be relogged.
     blocked: Vec<PartitionId>,
+    /// When the deferred relogs are tried again.
+    relog_at: Option<Mono>,
     jobs: Vec<Option<Running>>,
     bucket: TokenBucket,
     /// When the token bucket will allow the next write.
@@ -122,6 +125,7 @@ impl FlushState {
             aged: AgedPartitions::default(),
             queue: VecDeque::new(),
             blocked: Vec::new(),
+            relog_at: None,
             jobs: (0..config.jobs_max).map(|_| None).collect(),
             bucket: TokenBucket::full(config.bytes_per_second, 4 * job::CHUNK_BYTES as u64),
             paused_until: None,
@@ -192,7 +196,7 @@ impl FlushState {
         }
         let is_aged = self.window.is_none() && !self.aged.is_empty();
         let can_begin = is_aged || !self.queue.is_empty() && self.jobs.iter().any(Option::is_none);
-        if can_begin { Some(Mono::default()) } else { self.paused_until }
+        if can_begin { Some(Mono::default()) } else { earliest([self.paused_until, self.relog_at]) }
     }
 
     /// Requeues a partition that was partly flushed without a job, and the blocked partitions.
@@ -214,6 +218,9 @@ impl Store {
         self.flushing.retry_at = self.flushing.retry_at.filter(|&retry_at| now.mono < retry_at);
         if self.reserve.blocks_flushing() {
             self.flushing.retry_at = Some(now.mono + RETRY_AFTER);
+        }
+        if self.flushing.relog_at.take_if(|due| *due <= now.mono).is_some() {
+            self.flushing.unblock();
         }
         if self.flushing.window.is_none() {
             if self.is_ready() && self.should_begin_cycle() {
@@ -346,17 +353,12 @@ impl Store {
             .collect();
         let Some(first) = run.first() else {
             let upto = self.flushing.window.as_ref().map_or(LogPosition::default(), |window| window.upto);
-            let uncommitted: Vec<TailBatch> = partition.uncommitted_since(upto).cloned().collect();
-            return if uncommitted.is_empty() {
-                self.log_state(id).map(drop)
-            } else {
-                self.flushing.has_relogged_uncommitted = true;
-                self.carry(id, &uncommitted)
-            };
+            return self.relog_uncommitted(id, upto, now.mono);
         };
         let charge: usize = run.iter().map(|batch| batch.charge).sum();
         let gathered = self.commit.buffered_bytes() + charge;
         let fits_prepared_files = !self.preparation.is_disk_full() || self.fits_prepared_files(2 * gathered);
+        let awaits_file = self.preparation.is_active() && !self.fits_prepared_files(gathered);
         let config = &self.config.settle;
         let here = resident(&mut self.partition_entries, slot);
         let partition = &mut here.partition;
@@ -367,6 +369,10 @@ impl Store {
             && window.relogged_bytes + charge <= config.relogged_bytes_max
             && !partition.is_unproven()
             && run.last().is_some_and(|last| last.next_offset == partition.end());
+        if may_carry && awaits_file {
+            self.flushing.defer_relog(id, now.mono);
+            return Ok(());
+        }
         if may_carry {
             window.relogged_bytes += charge;
             return self.carry(id, &run);

@@ -43,7 +43,8 @@ impl FlushState {
     /// Returns whether stranded batches may currently be in the log and in memory twice. A lack of capacity is then temporary, and another
     /// cycle would only rewrite them.
     pub(in crate::store) fn may_relog_stranded(&self) -> bool {
-        self.stranded.raises_limits() && (self.window.is_some() || self.truncation_logged.is_some())
+        self.stranded.raises_limits()
+            && (self.window.is_some() && !self.has_deferred_relogs() || self.truncation_logged.is_some())
     }
 }
 

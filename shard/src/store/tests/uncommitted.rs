@@ -145,7 +145,8 @@ fn start_with_uncommitted(batches: i64) -> Node {
 #[test]
 fn restart_with_more_than_the_log_limit_exceeds_it_until_that_is_committed() {
     let mut node = start_with_uncommitted(400);
-    node.pass(1);
+    go_to_rest(&mut node);
+    node.store.flushing.note_refusal(true);
     node.rest(5);
     assert!(!node.store.needs_previous_logs(), "{:?}", node.store.counters());
     assert!(node.store.log_bytes() > node.store.log_bytes_max());
@@ -167,6 +168,8 @@ fn log_full_of_uncommitted_batches_accepts_metadata_and_shrinks_once_the_replica
     node.store.create_replica(PartitionId::METADATA);
     node.store.begin_epoch(PartitionId::METADATA, LeaderEpoch(1), Voters::default(), false).unwrap();
     node.pass(1);
+    node.rest(1);
+    node.store.flushing.note_refusal(true);
     node.rest(5);
     let (_, mut change) = batch_of(100);
     stamp(&mut change, Offset(0), LeaderEpoch(1));
@@ -220,7 +223,8 @@ fn restart_with_a_nearly_full_log_continues_once_that_is_committed() {
     let most = i64::try_from(log_bytes_max / 1_000).unwrap();
     for batches in most * 3 / 4..=most {
         let mut node = start_with_uncommitted(batches);
-        node.pass(1);
+        go_to_rest(&mut node);
+        node.store.flushing.note_refusal(true);
         node.rest(5);
         node.store.commit(WAITS, Offset(batches));
         let finds_room = (0..20).any(|_| {
@@ -316,4 +320,37 @@ fn batch_that_never_fits_in_memory_is_too_large() {
     let bytes_max = node.store.config.gathered_bytes_max;
     assert_eq!(node.produce(partition_id(0, 0), 1, bytes_max), Err(Reason::MessageTooLarge));
     assert_eq!(node.produce(partition_id(0, 0), 1, 1_000), Ok(()));
+}
+
+#[test]
+fn restart_on_a_full_disk_leaves_log_space_for_votes_and_deletions() {
+    for (batches, free_files) in [(20, 0), (400, 0), (400, 1), (400, 5)] {
+        let mut node = start_with_uncommitted(batches);
+        node.disk.bytes_max = (20 + 32 * free_files) << 10;
+        go_to_rest(&mut node);
+        node.store.vote(WAITS, Vote { epoch: LeaderEpoch(2), candidate: None }).unwrap();
+        go_to_rest(&mut node);
+        assert_eq!(node.store.durable_upto(), node.store.logged_upto(), "{batches}, {free_files}");
+        assert!(node.store.needs_previous_logs(), "only they have the batches");
+        node.store.remove(WAITS, &mut Effects::<()>::new());
+        go_to_rest(&mut node);
+        assert!(!node.store.needs_previous_logs(), "{batches}, {free_files}");
+    }
+}
+
+#[test]
+fn follower_leaves_log_space_for_deletions_until_the_next_file_is_ready() {
+    let mut node = Node::new(flush_config(), 50);
+    go_to_rest(&mut node);
+    node.disk.bytes_max = node.disk.used_bytes();
+    node.store.create_replica(WAITS);
+    node.store.begin_epoch(WAITS, LeaderEpoch(1), Voters::default(), false).unwrap();
+    let appended = (0..30).take_while(|&offset| {
+        let (_, mut batch) = batch_of(1_000);
+        stamp(&mut batch, Offset(offset), LeaderEpoch(1));
+        node.store.append_as_follower(WAITS, &BatchHeader::parse(&batch).unwrap(), &batch).is_ok()
+    });
+    assert!(appended.count() > 0);
+    go_to_rest(&mut node);
+    assert_eq!((node.store.is_disk_full(), node.store.is_log_stalled()), (true, false));
 }
