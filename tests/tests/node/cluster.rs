@@ -40,16 +40,12 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn start() -> Self {
-        let mut cluster = Self::of_three();
-        cluster.start_all();
-        cluster
+        Self::of_three().found()
     }
 
     /// Starts a cluster with `shards` shards per node.
     pub(super) fn start_with(shards: u16) -> Self {
-        let mut cluster = Self { shards, ..Self::of_three() };
-        cluster.start_all();
-        cluster
+        Self { shards, ..Self::of_three() }.found()
     }
 
     /// Starts a cluster whose nodes export spans.
@@ -59,9 +55,7 @@ impl Cluster {
 
     /// Starts a cluster whose nodes have further settings.
     pub(super) fn start_configured(configure: impl Fn(Setup) -> Setup + Send + Sync + 'static) -> Self {
-        let mut cluster = Self { configure: Box::new(configure), ..Self::of_three() };
-        cluster.start_all();
-        cluster
+        Self { configure: Box::new(configure), ..Self::of_three() }.found()
     }
 
     /// Like `start_configured`, for nodes that are ready only once all of them run.
@@ -104,6 +98,18 @@ impl Cluster {
             configure: Box::new(|setup| setup),
             _ports: ports,
         }
+    }
+
+    fn found(mut self) -> Self {
+        self.start_all();
+        self.wait_until_fault_tolerant();
+        self
+    }
+
+    /// Waits until any one node may be stopped.
+    pub(super) fn wait_until_fault_tolerant(&self) {
+        (0..3).for_each(|node_index| self.wait_for(node_index));
+        (0..3).for_each(|node_index| wait_for_voters(&self.client(node_index), 3));
     }
 
     pub(super) fn start_all(&mut self) {
@@ -168,6 +174,18 @@ impl Cluster {
         };
         client.unwrap()
     }
+}
+
+/// Waits until `members` nodes are voters and a node's replicas are in sync. Voters are added one at a time, and two depend on each other.
+pub(super) fn wait_for_voters(client: &Client, members: usize) {
+    let voters = || client.layout(false).unwrap().nodes.iter().filter(|node| node.votes).count();
+    wait(voters, |voters| *voters == members);
+    let names = ["partitions_under_replicated", "partitions_without_leader", "partitions_catching_up"];
+    let lacking = || {
+        let counters = client.stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
+        counters.filter(|it| it.value > 0 && names.contains(&it.name.as_str())).collect::<Vec<_>>()
+    };
+    wait(lacking, Vec::is_empty);
 }
 
 /// Repeats `request` until its result satisfies `is_right`.

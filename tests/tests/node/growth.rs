@@ -79,15 +79,7 @@ impl Nodes {
     /// Waits until `members` nodes are voters, including for the metadata, which the first node keeps to itself briefly after they join.
     fn wait_until_fault_tolerant(&self, members: usize) {
         for client in (0..members).map(|node_index| self.client(node_index)) {
-            let voters = || client.layout(false).unwrap().nodes.iter().filter(|node| node.votes).count();
-            wait(voters, |voters| *voters == members);
-            let names =
-                ["partitions_under_replicated", "partitions_without_leader", "partitions_catching_up"];
-            let lacking = || {
-                let counters = client.stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
-                counters.filter(|it| it.value > 0 && names.contains(&it.name.as_str())).collect::<Vec<_>>()
-            };
-            wait(lacking, Vec::is_empty);
+            super::cluster::wait_for_voters(&client, members);
         }
     }
 

@@ -98,15 +98,7 @@ impl Hosts {
                 || client.describe_cluster().unwrap(),
                 |it| it.problems.is_empty() && it.controller != NO_NODE,
             );
-            let voters = || client.layout(false).unwrap().nodes.iter().filter(|node| node.votes).count();
-            wait(voters, |voters| *voters == 3);
-            let names =
-                ["partitions_under_replicated", "partitions_without_leader", "partitions_catching_up"];
-            let lacking = || {
-                let counters = client.stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
-                counters.filter(|it| it.value > 0 && names.contains(&it.name.as_str())).collect::<Vec<_>>()
-            };
-            wait(lacking, Vec::is_empty);
+            super::cluster::wait_for_voters(&client, 3);
         }
     }
 

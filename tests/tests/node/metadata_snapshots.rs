@@ -62,7 +62,7 @@ fn lagging_and_wiped_nodes_begin_with_a_snapshot_and_can_recover_the_cluster() {
     cluster.stop_node(1);
     empty_disk(&cluster, 1);
     cluster.start_node(1);
-    (0..3).for_each(|node| cluster.wait_for(node));
+    cluster.wait_until_fault_tolerant();
     assert!(log_range(&cluster.client(1)).0 > 0);
 
     // Only the disk of the node that has lagged is left.
@@ -70,7 +70,7 @@ fn lagging_and_wiped_nodes_begin_with_a_snapshot_and_can_recover_the_cluster() {
     (1..3).for_each(|node| empty_disk(&cluster, node));
     (0..3).for_each(|node| cluster.start_node(node));
     recover(&cluster);
-    (0..3).for_each(|node| cluster.wait_for(node));
+    cluster.wait_until_fault_tolerant();
     let client = cluster.client(0);
     assert_eq!(
         ["orders", "other", "replaced"].map(|topic| read(&client, topic)),
@@ -224,7 +224,7 @@ fn a_lost_disk_whose_snapshot_has_changes_that_a_recovery_gave_up_is_not_served(
         (Cluster::start_configured(|setup| setup.with_metadata_snapshots(1)), directory());
     cluster::create(&cluster.client(0), "orders", 1, 3);
     write(&cluster.client(0), "orders", 0..2);
-    (0..3).for_each(|node| cluster.wait_for(node));
+    cluster.wait_until_fault_tolerant();
     cluster.stop_node(0);
     wait(|| run(Some(cluster.native(2)), "topic alter orders --set retention.ms=-1").0, |&is_ok| is_ok);
     (0..20).for_each(|number| cluster::create(&cluster.client(2), &format!("lost-{number}"), 1, 3));
@@ -234,7 +234,7 @@ fn a_lost_disk_whose_snapshot_has_changes_that_a_recovery_gave_up_is_not_served(
     (1..3).for_each(|node| empty_disk(&cluster, node));
     (0..3).for_each(|node| cluster.start_node(node));
     recover(&cluster);
-    (0..3).for_each(|node| cluster.wait_for(node));
+    cluster.wait_until_fault_tolerant();
     cluster.stop_node(1);
     empty_disk(&cluster, 1);
     copy_disk(&lost.path().join("."), cluster.directory(1));
