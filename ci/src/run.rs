@@ -19,6 +19,9 @@ use crate::workspace::Workspace;
 const LANES: [StepConcurrency; 3] =
     [StepConcurrency::Welcome, StepConcurrency::Welcome, StepConcurrency::Polite];
 
+/// How many of a failed program's findings are repeated beside its last line.
+const FINDINGS_MAX: usize = 5;
+
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 
 /// Runs `plan`.
@@ -159,6 +162,11 @@ fn run_command(
         ended.complaints.push(format!("{command}: {}", outcome.ending));
     }
     ended.complaints.extend(libtest::failures(&outcome.output));
+    // Complaints are repeated at the end of the run, which may be all that is left of a long log.
+    if counting == Counting::One && !outcome.ending.succeeded() {
+        let findings = outcome.output.iter().rev().skip(1).filter(|line| line.starts_with("WRONG"));
+        ended.complaints.extend(findings.take(FINDINGS_MAX).chain(outcome.output.last()).cloned());
+    }
     let whole = outcome.output.len();
     ended.output = outcome.output.into_iter().filter(|line| !libtest::is_passed_test(line)).collect();
     if ended.output.len() > TAIL_LINES_MAX {
@@ -242,6 +250,12 @@ mod tests {
         assert_eq!(ended.tally, Tally::FAILED);
         assert_eq!(ended.output, ["test b ... FAILED"]);
         assert!(ended.complaints[0].ends_with(": exit code 101"), "{:?}", ended.complaints);
+    }
+
+    #[test]
+    fn the_complaints_of_a_failed_program_include_its_findings_and_its_last_line() {
+        const SCRIPT: &[&str] = &["bash", "-c", "echo WRONG a; echo b; echo c; exit 1"];
+        assert_eq!(run_script("findings", SCRIPT, Counting::One).complaints[1..], ["WRONG a", "c"]);
     }
 
     #[test]

@@ -147,6 +147,8 @@ pub(crate) const STEPS: &[Step] = &[
     // These run alone: indexing and compaction have idle priority.
     proof("commands-ordinary", 300, &["commands", "ordinary"]),
     proof("interop-compacted", 300, &["interop", "compacted", "--clients", "java,franz-go,librdkafka"]),
+    // Runs alone: a client that has just started must join within seconds.
+    proof("interop-groups", 300, &["interop", "groups", "--clients", "java,franz-go,librdkafka"]),
     Step { when: When::Full, ..proof("fuzz-long", 900, &["fuzz"]) },
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },
@@ -375,7 +377,6 @@ const INTEROP: &[&str] = &[
     "interop",
     "exchange",
     "restart",
-    "groups",
     "recreation",
     "full-disk",
     "cluster",
