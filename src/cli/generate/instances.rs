@@ -100,6 +100,12 @@ fn parse_directory(text: &str) -> Result<PathBuf, String> {
     Err("expected an absolute path of letters, digits and - . _ : + @, without ..".to_owned())
 }
 
+/// Resolves the symbolic links in the part of a path that exists.
+fn resolve_links(path: &Path) -> PathBuf {
+    let resolve = |base: &Path| Some(base.canonicalize().ok()?.join(path.strip_prefix(base).ok()?));
+    path.ancestors().find_map(resolve).unwrap_or_else(|| path.to_owned())
+}
+
 /// Writes the files and prints each instance's share.
 pub(super) fn run(arguments: &InstancesArguments, format: Format) -> Result<(), Failure> {
     let flags = arguments.host.clone().map(|host| (HOST.name, host)).into_iter().collect();
@@ -162,9 +168,9 @@ fn plan(
     }
     let (directories, mut instances) = (&arguments.directories, Vec::new());
     for (index, directory) in directories.iter().enumerate() {
-        if let Some(other) = directories[..index]
-            .iter()
-            .find(|other| other.starts_with(directory) || directory.starts_with(other))
+        let contains = |outer: &Path, inner: &Path| resolve_links(inner).starts_with(resolve_links(outer));
+        if let Some(other) =
+            directories[..index].iter().find(|other| contains(other, directory) || contains(directory, other))
         {
             return Err(Failure::usage(format!("{} and {} overlap", other.display(), directory.display()))
                 .hint("give each node a directory of its own"));
@@ -265,7 +271,7 @@ fn message(instances: &[Instance]) -> String {
             "node.data_dir",
             CORES.name,
             "listen.native",
-            "listen.kafka",
+            if settings.contains_key("listen.kafka") { "listen.kafka" } else { "listen.kafka_tls" },
             "listen.http",
             "listen.rpc",
         ];
@@ -354,6 +360,14 @@ mod tests {
         }
         let is_accepted = |line| check_earlier(out.path(), &plan(line, &[]).unwrap()).is_ok();
         assert_eq!(["/a /b /c", "/b", "/b /a"].map(is_accepted), [true, false, false]);
+    }
+
+    #[test]
+    fn a_directory_is_recognized_behind_a_symbolic_link() {
+        let disk = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(".", disk.path().join("link")).unwrap();
+        let error = plan(&format!("{0}/data {0}/link/data", disk.path().display()), &[]).unwrap_err();
+        assert!(error.contains("overlap"), "{error}");
     }
 
     #[test]
