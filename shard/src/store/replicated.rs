@@ -305,7 +305,7 @@ impl Store {
             self.update_congested_since();
         }
         if has_moved {
-            self.note_committed();
+            self.flushing.note_committed();
             self.wake_watchers(slot);
         }
     }

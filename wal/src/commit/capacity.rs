@@ -23,14 +23,22 @@ impl GroupCommit {
         self.files.ready_bytes()
     }
 
-    /// Returns whether a batch of `bytes` should wait until the next file is ready. The disk may turn out to have no space for that file,
-    /// so records leave a quarter of a first file to deletions. They never wait while its preparation is on schedule.
+    /// Returns the bytes that records leave to deletions, since the disk may turn out to have no space for the next file.
+    fn reserved_bytes(&self) -> u64 {
+        self.config.first_file_bytes / 4
+    }
+
+    /// Returns whether `bytes` more fit into the existing files, and leave the reserve for deletions.
+    #[must_use]
+    pub fn fits_before_reserve(&self, bytes: usize) -> bool {
+        self.ready_bytes() >= (self.buffered_bytes() + bytes) as u64 + self.reserved_bytes()
+    }
+
+    /// Returns whether a batch of `bytes` should wait until the next file is ready. Batches never wait while its preparation is on schedule.
     #[must_use]
     pub fn awaits_next_file(&self, bytes: usize) -> bool {
-        let reserved_bytes = self.config.first_file_bytes / 4;
         // A large batch counts only in part, because preparation does not advance for a batch that is not in the log.
-        self.ready_bytes()
-            < self.buffered_bytes() as u64 + (bytes as u64).min(reserved_bytes) + reserved_bytes
+        !self.fits_before_reserve(bytes.min(self.reserved_bytes() as usize))
     }
 
     /// Returns whether the next group cannot be written until another file is ready.

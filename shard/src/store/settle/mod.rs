@@ -167,6 +167,11 @@ impl FlushState {
         self.states_bytes
     }
 
+    /// Records that more is committed, so there may be something to flush although nothing was appended.
+    pub(super) fn note_committed(&mut self) {
+        self.was_full_flush = false;
+    }
+
     /// Records that a batch was refused for lack of memory or log space.
     pub(super) fn note_refusal(&mut self, lacks_log_space: bool) {
         self.refused_since = true;
@@ -208,6 +213,7 @@ impl FlushState {
     /// Requeues the blocked partitions after a job or a removal has ended.
     pub(super) fn unblock(&mut self) {
         self.queue.extend(self.blocked.drain(..));
+        self.relog_at = None;
     }
 }
 
@@ -219,7 +225,9 @@ impl Store {
         if self.reserve.blocks_flushing() {
             self.flushing.retry_at = Some(now.mono + RETRY_AFTER);
         }
-        if self.flushing.relog_at.take_if(|due| *due <= now.mono).is_some() {
+        if self.flushing.relog_at.is_some_and(|due| due <= now.mono) {
+            // No partial cycle can begin while this one waits.
+            self.flushing.queue.extend(self.flushing.aged.take());
             self.flushing.unblock();
         }
         if self.flushing.window.is_none() {
@@ -306,11 +314,6 @@ impl Store {
         Ok(())
     }
 
-    /// Records that more is committed, so there may be something to flush although nothing was appended.
-    pub(super) fn note_committed(&mut self) {
-        self.flushing.was_full_flush = false;
-    }
-
     /// Processes one partition in this cycle: flushes a run of its batches, relogs its tail, or logs its state again.
     fn flush_partition(&mut self, id: PartitionId, now: Now) -> Result<(), Refused> {
         // Do not wait for the files of a removed partition: there may be thousands.
@@ -358,7 +361,9 @@ impl Store {
         let charge: usize = run.iter().map(|batch| batch.charge).sum();
         let gathered = self.commit.buffered_bytes() + charge;
         let fits_prepared_files = !self.preparation.is_disk_full() || self.fits_prepared_files(2 * gathered);
-        let awaits_file = self.preparation.is_active() && !self.fits_prepared_files(gathered);
+        let awaits_file = self.preparation.is_active()
+            && !self.lacks_next_file()
+            && !self.commit.fits_before_reserve(bytes);
         let config = &self.config.settle;
         let here = resident(&mut self.partition_entries, slot);
         let partition = &mut here.partition;

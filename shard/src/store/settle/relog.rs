@@ -40,13 +40,11 @@ impl Store {
             return self.log_state(id).map(drop);
         }
         let bytes: usize = batches().map(|batch| batch.bytes.len()).sum();
-        let FlushState { depends_on_previous_logs, refused_since, gathered_since, ref aged, .. } =
-            self.flushing;
-        let is_next_cycle_due =
-            refused_since || gathered_since >= self.config.settle.start_bytes || !aged.is_empty();
+        let FlushState { depends_on_previous_logs, refused_since, gathered_since, .. } = self.flushing;
+        let is_next_cycle_due = refused_since || gathered_since >= self.config.settle.start_bytes;
         // What a restart has found may take many files, and is usually committed within seconds.
         let may_wait = depends_on_previous_logs && !is_next_cycle_due;
-        if !self.fits_prepared_files(self.commit.buffered_bytes() + bytes)
+        if !self.commit.fits_before_reserve(bytes)
             && (may_wait || self.preparation.is_active() || self.lacks_next_file())
         {
             self.flushing.defer_relog(id, now);
