@@ -352,3 +352,16 @@ fn rsa_signatures_are_verified() {
     assert!(is_accepted("RS256", &RSA_PKCS1_SHA256) && is_accepted("PS256", &RSA_PSS_SHA256));
     assert!(!is_accepted("RS256", &RSA_PSS_SHA256));
 }
+
+#[test]
+fn tokens_and_roles_beyond_the_size_of_a_handshake_are_refused() {
+    let signer = Signer::new("one");
+    let verifier = signer.verifier(|| {});
+    for (count, expected) in [(100, None), (1_000, Some(TokenError::Malformed))] {
+        let roles = Vec::from_iter((0..count).map(|number| format!("{number:036}")));
+        let token = signer.token("ann", &Vec::from_iter(roles.iter().map(String::as_str)), 2_000);
+        assert_eq!(verifier.verify(&token, NOW).err().map(|refusal| refusal.error), expected);
+        let mut identity = verifier.verify(&signer.token("ann", &[], 2_000), NOW).unwrap();
+        assert_eq!(verifier.add_denials(&mut identity, &token).err().map(|refusal| refusal.error), expected);
+    }
+}

@@ -108,7 +108,7 @@ mod tests {
     use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
     use super::*;
-    use crate::cluster::testing::{append, follower, hear, orders, orders_entry, report};
+    use crate::cluster::testing::{append, follower, grant_lease, hear, orders, orders_entry, report};
     use crate::host::testing::TestNode;
 
     fn at(epoch: i32, offset: i64) -> Position {
@@ -178,6 +178,17 @@ mod tests {
             cluster.replicas.poll_message(&host.state.store).is_none(),
             "it has passed over nothing else"
         );
+    }
+
+    #[test]
+    fn retention_needs_a_controller_as_well_as_a_lease() {
+        let (mut node, voters) = follower();
+        let begun = Entry::EpochStart { epoch: LeaderEpoch(4), voters };
+        grant_lease(node.shard_mut(0));
+        write_records(&mut node, &begun);
+        assert!(node.shard(0).store().retention.is_paused);
+        hear(&mut node, 4, Position::default(), vec![begun], Offset::ZERO);
+        assert!(!node.shard(0).store().retention.is_paused);
     }
 
     #[test]
