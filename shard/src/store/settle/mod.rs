@@ -361,6 +361,8 @@ impl Store {
         let charge: usize = run.iter().map(|batch| batch.charge).sum();
         let gathered = self.commit.buffered_bytes() + charge;
         let fits_prepared_files = !self.preparation.is_disk_full() || self.fits_prepared_files(2 * gathered);
+        // A file with metadata is not linked.
+        let prevents_link = id == PartitionId::METADATA && self.sharing.is_bulk() && !self.is_disk_full();
         let awaits_file = self.preparation.is_active()
             && !self.lacks_next_file()
             && !self.commit.fits_before_reserve(bytes);
@@ -369,6 +371,7 @@ impl Store {
         let partition = &mut here.partition;
         let window = self.flushing.window.as_mut().expect("partitions are looked at in a window");
         let may_carry = !is_aged
+            && !prevents_link
             && fits_prepared_files
             && bytes < config.small_tail_bytes
             && window.relogged_bytes + charge <= config.relogged_bytes_max

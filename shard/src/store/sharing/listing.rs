@@ -1,6 +1,9 @@
 //! Durably appends the table to a log file that will be linked, before any partition links it.
 
+use core::ops::Range;
+
 use bytes::Bytes;
+use ringmain_wal::block::aligned_zeroes;
 
 use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
@@ -30,9 +33,19 @@ enum Step {
 }
 
 impl Listing {
-    /// Creates the table write for log file `number`, which is at `path` and ends at `position`.
-    pub(super) const fn new(number: u32, path: String, position: u64, trailer: Bytes) -> Self {
-        Self { number, path, position, trailer, step: Step::Open, is_in_flight: false }
+    /// Creates the table write for log file `number` at `path`. It also zeroes the `unused` end, which has data of the file's previous use.
+    pub(super) fn new(number: u32, path: String, unused: Range<u64>, tables: &[u8]) -> Self {
+        let zeroes = (unused.end - unused.start) as usize;
+        let mut trailer = aligned_zeroes(zeroes + tables.len());
+        trailer[zeroes..].copy_from_slice(tables);
+        Self {
+            number,
+            path,
+            position: unused.start,
+            trailer: trailer.freeze(),
+            step: Step::Open,
+            is_in_flight: false,
+        }
     }
 
     pub(super) fn start_step<M>(&mut self, effects: &mut Effects<M>) {

@@ -117,6 +117,14 @@ impl Sharing {
         let (bytes, mut large_bytes) = (group.bytes.len() as u64, 0);
         (file.last, file.bytes) = (group.sequence, file.bytes + bytes);
         file.lifetime_ms = file.lifetime_ms.min(contents.lifetime_ms);
+        if group
+            .entries
+            .iter()
+            .any(|it| it.head.partition == PartitionId::METADATA && it.head.kind.is_batch())
+        {
+            // A password in it may be deleted at any time.
+            file.lifetime_ms = 0;
+        }
         for entry in group.entries.iter().filter(|entry| contents.has_large && config.is_large(&entry.head)) {
             *file.large.entry(entry.head.partition).or_default() += u64::from(entry.head.length);
             large_bytes += u64::from(entry.head.length);

@@ -5,6 +5,8 @@ use core::time::Duration;
 use ringmain_wal::names::is_spare_file_name;
 use ringmain_wal::segment::shared::TABLE_BYTES;
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
+use ringmain_wire::ids::TimestampMs;
 
 use super::*;
 
@@ -276,4 +278,31 @@ fn one_damaged_table_costs_nothing_and_two_are_reported() {
     assert_eq!(node.find_in_segment(id, second.base), Err(Reason::PartitionDamaged));
     node.pass(0);
     assert!(node.faults.iter().any(|fault| fault.problem.contains("table")), "{:?}", node.faults);
+}
+
+#[test]
+fn no_linked_file_has_metadata_even_from_an_earlier_use() {
+    for rounds in 10..30 {
+        let mut node = node();
+        load(&mut node, &two()[..1], rounds);
+        let mut change = BatchBuilder::new(Codec::None);
+        change.append(TimestampMs(1), None, Some(b"password"), &[]);
+        let change = change.finish().unwrap();
+        node.store.create(PartitionId::METADATA);
+        node.store.produce(PartitionId::METADATA, &BatchHeader::parse(&change).unwrap(), &change, None, None);
+        node.pass(1);
+        for _ in 0..40 {
+            // These leave the end of each file unused.
+            node.produce(two()[0], 1, 11_000).unwrap();
+            node.rest(0);
+        }
+        let linked = Vec::from_iter(node.disk.paths().filter(|path| path.ends_with(".shared")));
+        assert!(linked.len() > 12, "{rounds}: {linked:?}");
+        for path in linked {
+            assert!(
+                !node.disk.read(path).unwrap().windows(8).any(|it| it == b"password"),
+                "{rounds}: {path}"
+            );
+        }
+    }
 }
