@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
+use ringmain_wal::block::aligned_zeroes;
 use rustix::fs::{AtFlags, IFlags, StatxAttributes, StatxFlags, fstatfs, ioctl_getflags, statx};
 
 use super::files::BLOCK_BYTES;
@@ -20,11 +21,20 @@ const PROBE_NAME: &str = ".direct-io-probe";
 pub fn probe_direct_io(directory: &Path) -> io::Result<bool> {
     let path = directory.join(PROBE_NAME);
     let created = fs::write(&path, b"");
-    // Without a file nothing is known, and only the page cache works on every filesystem.
-    let is_possible = created.is_ok();
-    let outcome = created.and_then(|()| write_block(&path));
-    let is_direct = is_possible && !falls_back_to_page_cache(&path);
+    // A full disk may not take even an empty file.
+    let is_direct =
+        if created.is_ok() { !falls_back_to_page_cache(&path) } else { has_direct_file(directory) };
+    let outcome = created.and_then(|()| open_direct(&path)?.write_all_at(&aligned_zeroes(BLOCK_BYTES), 0));
     interpret(outcome, is_direct, fs::remove_file(&path))
+}
+
+/// Returns whether a file that exists in `directory` can be read in blocks of 4,096 bytes, bypassing the page cache.
+fn has_direct_file(directory: &Path) -> bool {
+    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
+        let has_block = entry.metadata().is_ok_and(|it| it.is_file() && it.len() >= BLOCK_BYTES as u64);
+        let read = || open_direct(&entry.path())?.read_exact_at(&mut aligned_zeroes(BLOCK_BYTES), 0);
+        has_block && read().is_ok() && !falls_back_to_page_cache(&entry.path())
+    })
 }
 
 /// Combines the outcome of the write, what the filesystem reports about the probe file, and the outcome of removing it.
@@ -38,12 +48,8 @@ fn interpret(outcome: io::Result<()>, is_direct: bool, removed: io::Result<()>) 
     }
 }
 
-fn write_block(path: &Path) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).custom_flags(libc::O_DIRECT | libc::O_CLOEXEC).open(path)?;
-    let memory = vec![0_u8; 2 * BLOCK_BYTES];
-    let start = memory.as_ptr().addr();
-    let skip = start.next_multiple_of(BLOCK_BYTES) - start;
-    file.write_all_at(&memory[skip..skip + BLOCK_BYTES], 0)
+fn open_direct(path: &Path) -> io::Result<File> {
+    OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT | libc::O_CLOEXEC).open(path)
 }
 
 /// Returns whether the filesystem accepts `O_DIRECT` but still uses the page cache. ext4 does so with data journaling, and reports it since
@@ -73,6 +79,14 @@ mod tests {
         assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 0);
         let missing = probe_direct_io(&directory.path().join("missing")).expect_err("no such directory");
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn an_existing_file_gives_the_same_result_as_a_new_one() {
+        let directory = tempfile::tempdir().expect("writable");
+        assert!(!has_direct_file(directory.path()));
+        fs::write(directory.path().join("superblock"), [1; BLOCK_BYTES]).expect("writable");
+        assert_eq!(has_direct_file(directory.path()), probe_direct_io(directory.path()).expect("writable"));
     }
 
     #[test]
