@@ -77,7 +77,7 @@ impl World {
     }
 
     fn truncate(&mut self, shard: u16, id: PartitionId) -> Step {
-        let contents = self.contents(shard, id)?;
+        let contents = self.contents_before_cut(shard, id)?;
         let Some(partition) = self.node.shard(shard).host.store().partition(id) else { return Ok(()) };
         let (log_start, end) = (partition.log_start(), partition.end());
         let flushed_end = partition.flushed_end();
@@ -111,7 +111,16 @@ impl World {
         shard: u16,
     ) -> Result<BTreeMap<PartitionId, Contents>, Violation> {
         let wanted = self.node.shard(shard).cuts_wanted.clone();
-        wanted.into_iter().map(|id| Ok((id, self.contents(shard, id)?))).collect()
+        wanted.into_iter().map(|id| Ok((id, self.contents_before_cut(shard, id)?))).collect()
+    }
+
+    /// A partition with a gap has no readable contents. The start that found the gap was checked for reporting it.
+    fn contents_before_cut(&mut self, shard: u16, id: PartitionId) -> Result<Contents, Violation> {
+        let is_damaged = self.node.shard(shard).host.store().partition(id).is_some_and(|it| it.is_damaged());
+        match self.contents(shard, id) {
+            Err(_) if is_damaged && self.node.unreadable.contains(&id) => Ok(Contents::new()),
+            contents => contents,
+        }
     }
 
     /// Handles truncations that completed asynchronously.
