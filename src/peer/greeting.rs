@@ -86,7 +86,7 @@ fn refuse<T>(reason: Reason, message: fmt::Arguments<'_>) -> Result<T, Refusal> 
 pub(super) fn remedy(reason: u16) -> &'static str {
     match Reason::from_number(reason) {
         Some(Reason::Version) => {
-            "; run the same release on both, and upgrade a cluster by one release at a time"
+            "; run the same release on both: upgrade a cluster by one release at a time, and see docs/upgrades.md#rollback-limits"
         }
         Some(Reason::Cluster) => "; one of them has the wrong --data-dir or the wrong --peers",
         Some(Reason::SomebodyElse) => "; give all nodes the same --peers",
