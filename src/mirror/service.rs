@@ -182,13 +182,13 @@ impl<'s> Service<'s> {
     {
         Box::pin(async move {
             self.host.sleep(pause).await;
-            while self.host.catalog().mirrors().by_name.is_empty() {
+            if self.host.catalog().mirrors().by_name.is_empty() {
                 self.host.publish(None);
                 self.state.followers.take();
                 self.state.sessions.take();
                 self.state.throttled_until.take();
                 self.state.access_checked_at.take();
-                self.host.node.catalog_changed.notified().await;
+                self.host.node.wait_for_catalog(|catalog| !catalog.mirrors().by_name.is_empty()).await;
             }
             self.scan().await
         })

@@ -20,7 +20,7 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 
 use crate::port::{AdminRequest, AdminResponse, CatalogUpdate, Event, Request, Role, Status};
 use crate::rpc::{self, Rpc};
-use crate::runtime::{Notify, Runtime};
+use crate::runtime::Runtime;
 use crate::shard::{Counters, ShardPort};
 
 /// The number of partitions in one request to a shard, so that no request delays its iteration for long.
@@ -65,12 +65,12 @@ impl NodePort {
 pub struct Node {
     /// Time, randomness and threads.
     pub runtime: Rc<dyn Runtime>,
-    /// Notified when the catalog changes. Only one task may wait for it.
-    pub catalog_changed: Notify,
     shards: Vec<(mpsc::Sender<Request>, Wake)>,
     catalog: RefCell<Catalog>,
     catalog_updates: mpsc::Receiver<CatalogUpdate>,
     catalog_version: Cell<u64>,
+    /// Dropped when the catalog changes.
+    catalog_waiters: RefCell<Vec<oneshot::Sender<()>>>,
     counters: Counters,
     pub(crate) events: UnboundedSender<Event>,
     pub(crate) rpc: rpc::State,
@@ -83,11 +83,11 @@ impl Node {
         let node = Self {
             rpc: rpc::State::new(runtime.random()),
             runtime,
-            catalog_changed: Notify::default(),
             shards,
             catalog: RefCell::default(),
             catalog_updates,
             catalog_version: Cell::new(0),
+            catalog_waiters: RefCell::default(),
             counters,
             events,
         };
@@ -111,7 +111,7 @@ impl Node {
             Event::CatalogChanged => {
                 // Applies the update, so that none pile up.
                 drop(self.catalog());
-                self.catalog_changed.notify();
+                self.catalog_waiters.take();
             }
         };
         events.0.for_each_concurrent(None, handle).await;
@@ -136,6 +136,15 @@ impl Node {
     /// Returns the number of changes that the catalog has had.
     pub fn catalog_version(&self) -> u64 {
         self.catalog_version.get()
+    }
+
+    /// Waits until the catalog meets a `condition`, without setting a timer.
+    pub async fn wait_for_catalog(&self, condition: impl Fn(&Catalog) -> bool) {
+        while !condition(&self.catalog()) {
+            let (waiter, changed) = oneshot::channel();
+            self.catalog_waiters.borrow_mut().push(waiter);
+            _ = changed.await;
+        }
     }
 
     /// Reads the monotonic clock.

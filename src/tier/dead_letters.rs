@@ -54,6 +54,9 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         } else {
             0
         });
+        if pending.is_empty() {
+            service.node.wait_for_catalog(|_| version != Some(service.node.catalog_version())).await;
+        }
     }
 }
 

@@ -32,7 +32,7 @@ use crate::verify::CONCURRENT_PARTITIONS;
 use crate::{adoption, object, outdated, ownership, port, rewind, rollback, starts};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
-/// How often a node without a tier looks whether its cluster has one.
+/// The interval on a node without a tier, in a cluster that has one.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Begins the problem in the status.
 pub(crate) const RESUMING: &str =
@@ -65,6 +65,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         }
     };
     let scans = futures_util::stream::repeat(()).then(async |()| {
+        service.node.wait_for_catalog(|it| service.tier().is_ok() || it.storage().claim.is_some()).await;
         service.node.sleep(if service.tier().is_ok() { SCAN_INTERVAL } else { IDLE_INTERVAL }).await;
         futures_util::stream::iter(scan(service).await.map_err(report).unwrap_or_default())
     });
