@@ -22,7 +22,7 @@ pub fn append(crc: u32, bytes: &[u8]) -> u32 {
 }
 
 /// Returns the checksum of `first`, followed by `second`.
-#[inline]
+#[inline(always)]
 #[cfg_attr(
     target_arch = "x86_64",
     expect(unsafe_code, reason = "a function that needs a feature of the CPU")
@@ -38,38 +38,47 @@ pub(crate) fn checksum_of_two<const N: usize>(first: &[u8; N], second: &[u8]) ->
 
 #[cfg(target_arch = "x86_64")]
 mod serial {
-    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
+    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u16, _mm_crc32_u32, _mm_crc32_u64};
 
     /// Beyond this size, the crate's three interleaved checksums are faster.
     pub(super) const BYTES_MAX: usize = 2048;
 
     #[target_feature(enable = "sse4.2")]
     pub(super) fn checksum_of_two<const N: usize>(first: &[u8; N], second: &[u8]) -> u32 {
-        append(append(0, first), second)
+        let (words, []) = first.as_chunks() else { unreachable!("a header has whole words") };
+        append(!words.iter().fold(!0, |crc, &word| _mm_crc32_u32(crc, u32::from_le_bytes(word))), second)
     }
 
+    /// Takes the bytes in chunks of decreasing size, each of which is unrolled.
     #[inline]
     #[target_feature(enable = "sse4.2")]
-    pub(super) fn append(crc: u32, bytes: &[u8]) -> u32 {
-        let (blocks, rest) = bytes.as_chunks::<64>();
+    pub(super) fn append(crc: u32, mut bytes: &[u8]) -> u32 {
         let mut crc = u64::from(!crc);
-        for block in blocks {
-            for &word in block.as_chunks().0 {
-                crc = _mm_crc32_u64(crc, u64::from_le_bytes(word));
-            }
-        }
-        let (words, mut rest) = rest.as_chunks();
-        for &word in words {
-            crc = _mm_crc32_u64(crc, u64::from_le_bytes(word));
-        }
+        while take::<128>(&mut crc, &mut bytes) {}
+        take::<64>(&mut crc, &mut bytes);
+        take::<32>(&mut crc, &mut bytes);
+        take::<16>(&mut crc, &mut bytes);
+        take::<8>(&mut crc, &mut bytes);
         let mut crc = crc as u32;
-        if let Some((&word, bytes)) = rest.split_first_chunk() {
-            (crc, rest) = (_mm_crc32_u32(crc, u32::from_le_bytes(word)), bytes);
+        if let Some((&word, rest)) = bytes.split_first_chunk() {
+            (crc, bytes) = (_mm_crc32_u32(crc, u32::from_le_bytes(word)), rest);
         }
-        for &byte in rest {
-            crc = _mm_crc32_u8(crc, byte);
+        if let Some((&word, rest)) = bytes.split_first_chunk() {
+            (crc, bytes) = (_mm_crc32_u16(crc, u16::from_le_bytes(word)), rest);
         }
-        !crc
+        !bytes.first().map_or(crc, |&byte| _mm_crc32_u8(crc, byte))
+    }
+
+    /// Adds the first `N` bytes to `crc`, and returns whether there were as many.
+    #[inline]
+    #[target_feature(enable = "sse4.2")]
+    fn take<const N: usize>(crc: &mut u64, bytes: &mut &[u8]) -> bool {
+        let Some((chunk, rest)) = bytes.split_first_chunk::<N>() else { return false };
+        for &word in chunk.as_chunks().0 {
+            *crc = _mm_crc32_u64(*crc, u64::from_le_bytes(word));
+        }
+        *bytes = rest;
+        true
     }
 }
 

@@ -3,7 +3,7 @@
 use super::header::{CHECKED_FROM, CRC};
 
 /// Below this size, reading a batch again is faster than combining checksums.
-const JOIN_BYTES_MIN: usize = 8 << 10;
+const JOIN_BYTES_MIN: usize = if cfg!(target_arch = "x86_64") { 512 } else { 8 << 10 };
 
 /// Returns the CRC-32C of all bytes of a batch, including those before the part that its own checksum covers. That checksum must be valid.
 ///
@@ -14,21 +14,46 @@ pub fn whole_crc(batch: &[u8]) -> u32 {
         return crate::crc::checksum(batch);
     }
     let own = u32::from_be_bytes(batch[CRC].try_into().expect("the field has four bytes"));
-    let crc = join(crc32c::crc32c(&batch[..CHECKED_FROM]), own, batch.len() - CHECKED_FROM);
+    let crc = join(crate::crc::checksum(&batch[..CHECKED_FROM]), own, batch.len() - CHECKED_FROM);
     debug_assert_eq!(crc, crc32c::crc32c(batch), "the batch's checksum is wrong");
     crc
 }
 
 /// Returns the checksum of two concatenated parts, from the checksum of each and the length of the second (the method of zlib's
 /// `crc32_combine`).
+#[cfg_attr(
+    target_arch = "x86_64",
+    expect(unsafe_code, reason = "a function that needs a feature of the CPU")
+)]
 pub(super) fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
-    let mut shifted = first;
-    for (bit, power) in POWERS.iter().enumerate() {
-        if second_bytes >> bit & 1 == 1 {
-            shifted = multiply(*power, shifted);
-        }
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq") {
+        // SAFETY: the CPU has the features.
+        return second ^ unsafe { extend_carryless(first, second_bytes) };
     }
-    shifted ^ second
+    second ^ extend(first, second_bytes, multiply)
+}
+
+/// Extends a checksum by this many zero `bytes`.
+#[inline(always)]
+fn extend(mut crc: u32, mut bytes: usize, multiply: impl Fn(u32, u32) -> u32) -> u32 {
+    while bytes != 0 {
+        crc = multiply(POWERS[bytes.trailing_zeros() as usize], crc);
+        bytes &= bytes - 1;
+    }
+    crc
+}
+
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "sse4.2,pclmulqdq")]
+fn extend_carryless(crc: u32, bytes: usize) -> u32 {
+    use core::arch::x86_64::{_mm_clmulepi64_si128, _mm_crc32_u32, _mm_cvtsi64_si128, _mm_cvtsi128_si64};
+    extend(crc, bytes, |one, other| {
+        let (one, other) = (_mm_cvtsi64_si128(one.into()), _mm_cvtsi64_si128(other.into()));
+        let product = _mm_cvtsi128_si64(_mm_clmulepi64_si128::<0>(one, other)).cast_unsigned() << 1;
+        // The low half has the powers from 32 on, which the CRC instruction reduces.
+        _mm_crc32_u32(0, product as u32) ^ (product >> 32) as u32
+    })
 }
 
 /// The factors that extend a checksum by 1, 2, 4, … zero bytes, up to more than a batch can have.
@@ -70,6 +95,12 @@ mod tests {
 
     proptest! {
         #![proptest_config(seeded(500))]
+
+        #[test]
+        fn every_cpu_joins_alike(first: u32, second: u32, bytes: u32) {
+            let bytes = bytes as usize;
+            prop_assert_eq!(join(first, second, bytes), second ^ extend(first, bytes, multiply));
+        }
 
         #[test]
         fn the_whole_crc_covers_the_offset_and_the_epoch(offset: i64, bytes in 0..4 * JOIN_BYTES_MIN) {

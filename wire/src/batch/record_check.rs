@@ -55,8 +55,8 @@ impl RecordCheck {
         let reader = RecordReader::in_buffer(batch, decompressed_bytes_max, &mut self.decompressed);
         let checked = reader.and_then(|reader| {
             let base_offset = reader.header().base_offset.get();
-            let mut newest = TimestampMs(i64::MIN);
-            for (record, position) in reader.records().zip(0..) {
+            let (mut newest, mut position) = (TimestampMs(i64::MIN), 0);
+            for record in reader.records() {
                 let record = record?;
                 newest = newest.max(record.timestamp);
                 let facts = RecordFacts {
@@ -66,6 +66,7 @@ impl RecordCheck {
                     has_key: record.key.is_some(),
                 };
                 visit(facts, &record);
+                position += 1;
             }
             Ok(newest)
         });

@@ -149,6 +149,7 @@ impl<'a> IntoIterator for &'a RecordReader<'_> {
 }
 
 impl<'a> Records<'a> {
+    #[inline(always)]
     fn take_record(&mut self) -> Result<Record<'a>, BatchError> {
         let record = Record::take(&mut self.rest, &self.header)?;
         self.found += 1;
@@ -170,6 +171,7 @@ impl<'a> Records<'a> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, BatchError>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.ended {
             return None;
@@ -187,6 +189,7 @@ impl<'a> Iterator for Records<'a> {
 impl FusedIterator for Records<'_> {}
 
 impl<'a> Record<'a> {
+    #[inline(always)]
     fn take(input: &mut &'a [u8], header: &BatchHeader) -> Result<Self, BatchError> {
         let length = read_i32(input)?;
         let mut fields = take_bytes(input, length)?;
@@ -262,7 +265,7 @@ fn take_header<'a>(input: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>),
     Ok((key, take_nullable(input)?))
 }
 
-#[inline]
+#[inline(always)]
 fn take_nullable<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
     const NULL: i32 = -1;
     match read_i32(input)? {

@@ -36,7 +36,7 @@ impl EmptyPartition {
 impl FetchResponseWriter {
     /// Begins a response with this many topics.
     pub fn new(correlation_id: i32, version: i16, session_id: i32, topics: usize) -> Self {
-        let mut writer = begin_response(Api::Fetch, correlation_id, version);
+        let mut writer = begin_response(Vec::new(), Api::Fetch, correlation_id, version);
         0_i32.write(&mut writer);
         if version >= 7 {
             ErrorCode::None.write(&mut writer);

@@ -80,7 +80,7 @@ pub(super) fn encode_request<'a, T: Field<'a>>(
 }
 
 fn begin_request(api: Api, correlation_id: i32, client_id: &str, version: i16) -> Writer {
-    let mut writer = writer(api, version);
+    let mut writer = writer(Vec::new(), api, version);
     let header = RequestHeader { api, version, correlation_id, client_id: client_id.into() };
     header.write(&mut writer);
     writer
@@ -108,13 +108,13 @@ pub(super) fn encode_response<'a, T: Field<'a>>(
     version: i16,
     body: &T,
 ) -> Encoded {
-    let mut writer = begin_response(api, correlation_id, version);
+    let mut writer = begin_response(Vec::new(), api, correlation_id, version);
     body.write(&mut writer);
     writer.finish()
 }
 
-pub(super) fn begin_response(api: Api, correlation_id: i32, version: i16) -> Writer {
-    let mut writer = writer(api, version);
+pub(super) fn begin_response(buffer: Vec<u8>, api: Api, correlation_id: i32, version: i16) -> Writer {
+    let mut writer = writer(buffer, api, version);
     correlation_id.write(&mut writer);
     writer.set_flexible(has_tagged_header(api, version));
     writer.begin_tagged_fields();
@@ -135,7 +135,7 @@ fn reader(api: Api, body: &[u8], version: i16, elements_max: u32) -> Result<Read
     Ok(Reader::new(body, version, api.is_flexible(version), elements_max))
 }
 
-fn writer(api: Api, version: i16) -> Writer {
+fn writer(buffer: Vec<u8>, api: Api, version: i16) -> Writer {
     assert!(api.versions().contains(&version), "{api} has no version {version}");
-    Writer::new(version)
+    Writer::in_buffer(buffer, version)
 }

@@ -124,7 +124,7 @@ impl FrameHeader {
     ///
     /// # Panics
     /// Panics if `bytes` is shorter than the header and body.
-    #[inline]
+    #[inline(always)]
     pub fn verify(&self, bytes: &[u8]) -> Result<(), FrameError> {
         let body = &bytes[HEADER_BYTES..HEADER_BYTES + self.body_length as usize];
         let (stored, computed) = (u32_at(bytes, CRC_AT), checksum(&bytes[..CRC_AT], body));
@@ -166,7 +166,7 @@ impl<T> Body for T where
 /// # Errors
 /// Returns an error if the peer does not speak the protocol, the frame exceeds `frame_bytes_max`, or its checksum is wrong. The rest of the
 /// stream cannot be trusted, so the connection must be closed.
-#[inline]
+#[inline(always)]
 pub fn split(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
     let Some(header) = FrameHeader::parse(bytes)? else {
         return Ok(None);
@@ -215,22 +215,18 @@ pub fn encode<T: Body>(
     body: &T,
     payload_length: u32,
 ) -> Bytes {
-    Bytes::from(encode_in(
-        Vec::with_capacity(FRAME_CAPACITY),
-        (api, response, error, correlation),
-        body,
-        payload_length,
-    ))
+    Bytes::from(encode_in(Vec::new(), (api, response, error, correlation), body, payload_length))
 }
 
 /// Like [`encode`], in the memory of `frame`.
-pub(crate) fn encode_in<T: Body>(
+pub(crate) fn encode_in<T: for<'a> Serialize<HighSerializer<Vec<u8>, ArenaHandle<'a>, Failure>>>(
     mut frame: Vec<u8>,
     header: (u16, bool, u16, u32),
     body: &T,
     payload_length: u32,
 ) -> Vec<u8> {
     frame.clear();
+    frame.reserve(FRAME_CAPACITY);
     frame.extend_from_slice(&[0; HEADER_BYTES]);
     // Only a body beyond the reach of 32-bit pointers can fail to serialise into memory.
     let mut frame =
@@ -240,7 +236,7 @@ pub(crate) fn encode_in<T: Body>(
 }
 
 /// Fills in the zeroed header of `frame`, which ends with the body.
-#[inline]
+#[inline(always)]
 pub(crate) fn write_header(
     frame: &mut [u8],
     (api, response, error, correlation): (u16, bool, u16, u32),
@@ -331,7 +327,7 @@ impl std::error::Error for FrameError {}
 /// Initial capacity, large enough to encode the header and body of a typical request with one allocation.
 const FRAME_CAPACITY: usize = 256;
 
-#[inline]
+#[inline(always)]
 fn checksum(header: &[u8], body: &[u8]) -> u32 {
     crate::crc::checksum_of_two(header.first_chunk::<CRC_AT>().expect("a whole header"), body)
 }
@@ -364,6 +360,17 @@ impl NativeHeader {
     /// Encodes a successful response.
     pub fn encode<T: Body>(self, response: &T) -> Bytes {
         encode(self.api, true, 0, self.correlation, response, 0)
+    }
+
+    /// Encodes a successful response into `buffer`. The caller must send `payload_length` bytes of batches after it.
+    pub fn encode_in<T: Body>(self, buffer: Vec<u8>, response: &T, payload_length: u32) -> Vec<u8> {
+        encode_in(buffer, (self.api, true, 0, self.correlation), response, payload_length)
+    }
+
+    /// Like [`encode_in`](Self::encode_in), for a response whose only field is the list `parts`.
+    pub fn encode_parts_in<T: Body>(self, buffer: Vec<u8>, parts: &[T], payload_length: u32) -> Vec<u8> {
+        let response = rkyv::with::With::<_, rkyv::with::AsVec>::cast(&parts);
+        encode_in(buffer, (self.api, true, 0, self.correlation), response, payload_length)
     }
 }
 

@@ -434,7 +434,7 @@ pub const FIXED_HEAD_BYTES_MAX: usize = frame::HEADER_BYTES + size_of::<rkyv::Ar
 ///
 /// # Panics
 /// Panics if the body is larger than an [`AppendHeader`].
-#[inline]
+#[inline(always)]
 pub fn encode_fixed_head<'a, T>(
     buffer: &'a mut [u8; FIXED_HEAD_BYTES_MAX],
     kind: Kind,

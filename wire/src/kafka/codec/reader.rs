@@ -10,7 +10,10 @@ const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Truncates `text` to `TEXT_BYTES_MAX` at a character boundary.
 pub(super) fn cut(text: &str) -> &str {
-    let end = (0..=TEXT_BYTES_MAX.min(text.len())).rfind(|&end| text.is_char_boundary(end));
+    if text.len() <= TEXT_BYTES_MAX {
+        return text;
+    }
+    let end = (0..=TEXT_BYTES_MAX).rfind(|&end| text.is_char_boundary(end));
     &text[..end.unwrap_or(0)]
 }
 

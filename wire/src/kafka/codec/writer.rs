@@ -23,7 +23,14 @@ pub(in crate::kafka) struct Writer {
 impl Writer {
     /// Starts a frame, reserving space for the size prefix.
     pub(in crate::kafka) fn new(version: i16) -> Self {
-        let mut bytes = Vec::with_capacity(CAPACITY);
+        Self::in_buffer(Vec::new(), version)
+    }
+
+    /// Like [`new`](Self::new), in the memory of `bytes`.
+    #[inline]
+    pub(in crate::kafka) fn in_buffer(mut bytes: Vec<u8>, version: i16) -> Self {
+        bytes.clear();
+        bytes.reserve(CAPACITY);
         bytes.extend([0; SIZE_BYTES]);
         Self { bytes, version, flexible: false, positions: Vec::new(), pieces: Vec::new(), bytes_apart: 0 }
     }
@@ -143,10 +150,21 @@ impl Writer {
     /// # Panics
     /// Panics if the frame would reach 2 GiB. No message comes close to that.
     pub(in crate::kafka) fn finish(mut self) -> Encoded {
+        self.write_size();
+        Encoded { bytes: Bytes::from(self.bytes), positions: self.positions, pieces: self.pieces }
+    }
+
+    /// Finishes a frame of which nothing is sent separately.
+    pub(in crate::kafka) fn into_frame(mut self) -> Vec<u8> {
+        assert_eq!(self.bytes_apart, 0, "records that are sent apart belong into this frame");
+        self.write_size();
+        self.bytes
+    }
+
+    fn write_size(&mut self) {
         let size = self.written().len() + self.bytes_apart;
         let size = i32::try_from(size).expect("messages are bounded far below 2 GiB");
         self.bytes[..SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
-        Encoded { bytes: Bytes::from(self.bytes), positions: self.positions, pieces: self.pieces }
     }
 }
 

@@ -389,3 +389,17 @@ fn hostile_bodies_are_refused_or_read_but_never_panic() {
     }
     assert!(refused > 1_000, "only {refused} refused: the mutations miss");
 }
+
+#[test]
+fn a_list_of_parts_has_the_bytes_of_its_response() {
+    use crate::native::messages::{FetchResponse, FetchedPart, ProduceResponse, ProducedPart};
+    let (header, used) = (NativeHeader { api: 3, correlation: 7 }, || b"an earlier response".to_vec());
+    for count in 0..3 {
+        let part =
+            ProducedPart { message: Some("a text that is not inline".to_owned()), ..Default::default() };
+        let response = ProduceResponse { parts: vec![part; count] };
+        assert_eq!(header.encode_parts_in(used(), &response.parts, 0), header.encode(&response));
+        let response = FetchResponse { parts: vec![FetchedPart { length: 9, ..Default::default() }; count] };
+        assert_eq!(header.encode_parts_in(used(), &response.parts, 9), encode(3, true, 0, 7, &response, 9));
+    }
+}
