@@ -86,12 +86,14 @@ impl LogFiles {
     }
 
     /// Bytes that groups can still take before a file must be forgotten.
+    #[inline]
     pub(super) fn spare_bytes(&self) -> u64 {
         let allowed = self.limit_bytes().saturating_sub(self.live_bytes());
         self.remaining_bytes() + self.coming_bytes() + allowed / self.file_bytes * self.file_bytes
     }
 
     /// Returns the bytes that groups can still take without another file.
+    #[inline]
     pub(super) fn ready_bytes(&self) -> u64 {
         self.remaining_bytes() + self.ahead.map_or(0, |file| file.bytes)
     }
@@ -168,6 +170,7 @@ impl LogFiles {
     }
 
     /// Whether a group of `length` bytes can be placed now.
+    #[inline]
     pub(super) fn has_capacity(&self, length: usize) -> bool {
         let length = length as u64;
         length <= self.remaining_bytes() || self.ahead.is_some_and(|file| length <= file.bytes)
@@ -202,6 +205,7 @@ impl LogFiles {
     }
 
     /// Returns the bytes left in the current file.
+    #[inline]
     fn remaining_bytes(&self) -> u64 {
         self.used.back().map_or(0, |used| used.file.bytes - self.position)
     }

@@ -87,12 +87,20 @@ impl GroupBuffer {
         }
     }
 
+    /// Returns whether no entry waits.
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.heads.is_empty() && self.closed.is_empty()
+    }
+
     /// Returns the bytes of all waiting groups, including padding.
+    #[inline]
     pub(super) fn bytes(&self) -> usize {
         self.closed_bytes + self.open_bytes(0, 0)
     }
 
     /// Returns the size on disk of the first waiting group, if it were written now.
+    #[inline]
     pub(super) fn front_bytes(&self) -> Option<usize> {
         match self.closed.front() {
             Some(group) => Some(group.bytes.len()),
@@ -134,10 +142,11 @@ impl GroupBuffer {
     }
 
     /// Pre-faults the next group's first block. Otherwise the page fault would delay a record.
+    #[inline]
     pub(super) fn prefault_next_block(&mut self) {
-        if self.chunk.is_empty() && self.chunk_left > 0 {
-            self.chunk.put_u8(0);
-            core::hint::black_box(&mut self.chunk).clear();
+        if self.prefaulted_bytes == 0 && self.chunk.is_empty() && self.chunk_left > 0 {
+            core::hint::black_box(self.chunk.spare_capacity_mut()[0].write(0));
+            self.prefaulted_bytes = BLOCK_BYTES;
         }
     }
 
@@ -166,14 +175,17 @@ impl GroupBuffer {
         }
     }
 
-    /// Closes and removes the first waiting group.
-    pub(super) fn pop_front(&mut self) -> Option<BufferedGroup> {
-        if self.closed.is_empty() {
-            self.close();
+    /// Closes and removes the first waiting group. If none waits, returns one without entries.
+    #[inline]
+    pub(super) fn pop_front(&mut self) -> BufferedGroup {
+        if let Some(group) = self.closed.pop_front() {
+            self.closed_bytes -= group.bytes.len();
+            return group;
         }
-        let group = self.closed.pop_front()?;
-        self.closed_bytes -= group.bytes.len();
-        Some(group)
+        if self.heads.is_empty() {
+            self.open(0);
+        }
+        self.seal()
     }
 
     /// Recycles a group's list of heads for the next group, unless that has already begun.
@@ -184,17 +196,8 @@ impl GroupBuffer {
         }
     }
 
-    /// Returns a group without entries.
-    ///
-    /// # Panics
-    /// Panics if entries are waiting, because they would lose their promised position in the log.
-    pub(super) fn empty_group(&mut self) -> BufferedGroup {
-        assert!(self.heads.is_empty() && self.closed.is_empty(), "a mark-only group would overtake entries");
-        self.open(0);
-        self.seal()
-    }
-
     /// Returns the size of the open group with `entries` more entries totalling `entry_bytes`, or 0 if it would have no entries.
+    #[inline]
     fn open_bytes(&self, entries: usize, entry_bytes: usize) -> usize {
         let entries = self.heads.len() + entries;
         let filled = self.chunk.len().saturating_sub(GROUP_HEADER_BYTES);
@@ -202,6 +205,7 @@ impl GroupBuffer {
     }
 
     /// Starts a group at the front of a chunk with capacity for one entry of `entry_bytes`.
+    #[inline(always)]
     fn open(&mut self, entry_bytes: usize) {
         let needed = group_bytes(1, entry_bytes);
         if needed > self.chunk_left {
@@ -231,6 +235,7 @@ impl GroupBuffer {
         }
     }
 
+    #[inline(always)]
     fn seal(&mut self) -> BufferedGroup {
         let heads = std::mem::take(&mut self.heads);
         let directory_position = self.chunk.len();
@@ -276,7 +281,7 @@ mod tests {
             for _ in 0..100 {
                 let left = gather.chunk_left;
                 append(&mut gather, blocks * BLOCK_BYTES - 500);
-                let bytes = gather.pop_front().unwrap().bytes.len();
+                let bytes = gather.pop_front().bytes.len();
                 taken += bytes;
                 unused += if bytes > left { left } else { 0 };
             }
@@ -292,7 +297,7 @@ mod tests {
             append(&mut touching, bytes);
             (0..4).for_each(|_| touching.prefault_more());
             assert!(!touching.needs_prefault());
-            assert_eq!(touching.pop_front().unwrap().bytes, plain.pop_front().unwrap().bytes);
+            assert_eq!(touching.pop_front().bytes, plain.pop_front().bytes);
             assert!(touching.needs_prefault());
         }
     }

@@ -50,8 +50,10 @@ pub struct GroupCommit {
     no_metadata_since: Sequence,
     durable_lsn_reported: Sequence,
     stored_reported: Sequence,
-    /// Since when the log has been idle with an open gap, in nanoseconds.
-    idle_since_ns: Option<u64>,
+    /// When the mark-only group is due, while the log is idle with an open gap.
+    mark_due_ns: Option<u64>,
+    /// An emptied list for the entries of the next write.
+    spare_entries: Vec<PlacedEntry>,
 }
 
 impl GroupCommit {
@@ -73,19 +75,22 @@ impl GroupCommit {
             no_metadata_since: Sequence::ZERO.next(),
             durable_lsn_reported: Sequence::ZERO,
             stored_reported: Sequence::ZERO,
-            idle_since_ns: None,
+            mark_due_ns: None,
+            spare_entries: Vec::new(),
             config,
         }
     }
 
     /// Returns the durable LSN: every group up to it is durable.
     #[must_use]
+    #[inline]
     pub fn mark(&self) -> Sequence {
         self.window.mark()
     }
 
     /// Returns the bytes that wait in memory for their write to begin. The owner stops reading from producers when there are too many.
     #[must_use]
+    #[inline]
     pub fn buffered_bytes(&self) -> usize {
         self.gather.bytes()
     }
@@ -148,6 +153,7 @@ impl GroupCommit {
     ///
     /// # Panics
     /// As [`Self::append_batch`].
+    #[inline]
     pub fn append_batch_with(
         &mut self,
         partition: PartitionId,
@@ -294,6 +300,7 @@ impl GroupCommit {
     ///
     /// # Panics
     /// Panics if that group is not in flight.
+    #[inline]
     pub fn handle_written(&mut self, sequence: Sequence) {
         if self.phase != Phase::Poisoned {
             self.window.complete(sequence);
@@ -369,43 +376,48 @@ impl GroupCommit {
 
     /// Returns the next write to start, if there is one and fewer than K are in flight. After every event, call this until it returns
     /// `None`.
+    #[inline]
     pub fn poll_group(&mut self, now_ns: u64) -> Option<GroupWrite> {
+        let is_idle = self.gather.is_empty()
+            && (!self.window.is_empty()
+                || self.phase == Phase::Open && self.mark_due_ns.is_some_and(|due_ns| now_ns < due_ns));
+        if is_idle { None } else { self.next_group(now_ns) }
+    }
+
+    fn next_group(&mut self, now_ns: u64) -> Option<GroupWrite> {
+        let mark_due_ns = self.mark_due_ns.take();
         if matches!(self.phase, Phase::Abandoned | Phase::Poisoned) || self.window.is_full() {
             return None;
         }
-        if let Some(length) = self.gather.front_bytes() {
-            self.idle_since_ns = None;
-            if !self.files.has_capacity(length) {
-                return None;
-            }
-            let group = self.gather.pop_front().expect("a group waits");
-            return Some(self.start(group, false, now_ns));
-        }
-        let waits = self.phase == Phase::Open
-            && self.idle_since_ns.is_some_and(|since_ns| now_ns < self.empty_group_due_ns(since_ns));
-        if waits || !self.window.is_empty() || !self.files.has_capacity(BLOCK_BYTES) {
+        let waiting_bytes = self.gather.front_bytes();
+        if !self.files.has_capacity(waiting_bytes.unwrap_or(BLOCK_BYTES)) {
             return None;
         }
-        let closed = match self.phase {
-            Phase::Closing => true,
+        match self.phase {
+            _ if waiting_bytes.is_some() => {}
+            Phase::Closing => self.phase = Phase::Closed,
             Phase::Open if self.has_unrecorded_durable_lsn() && self.can_afford_empty_group() => {
-                let idle_since_ns = *self.idle_since_ns.get_or_insert(now_ns);
-                if now_ns < self.empty_group_due_ns(idle_since_ns) {
+                let delay_ns = u64::try_from(self.config.durable_lsn_delay.as_nanos()).unwrap_or(u64::MAX);
+                let due_ns = mark_due_ns.unwrap_or(now_ns.saturating_add(delay_ns));
+                if now_ns < due_ns {
+                    self.mark_due_ns = Some(due_ns);
                     return None;
                 }
-                false
             }
             Phase::Open | Phase::Closed | Phase::Abandoned | Phase::Poisoned => return None,
-        };
-        self.idle_since_ns = None;
-        if closed {
-            self.phase = Phase::Closed;
         }
-        let group = self.gather.empty_group();
-        Some(self.start(group, closed, now_ns))
+        Some(self.start(now_ns))
+    }
+
+    /// Takes back the list of a write's entries, so that the next write allocates none.
+    #[inline]
+    pub fn recycle(&mut self, mut entries: Vec<PlacedEntry>) {
+        entries.clear();
+        self.spare_entries = entries;
     }
 
     /// Pre-faults the next group's first block, off the critical path, so that the next append is slightly faster.
+    #[inline]
     pub fn prefault_next_block(&mut self) {
         self.gather.prefault_next_block();
     }
@@ -422,9 +434,9 @@ impl GroupCommit {
     }
 
     /// Returns the next sync to start, if one is needed. Call this after every event, after [`Self::poll_group`].
-    #[inline]
+    #[inline(always)]
     pub fn poll_sync(&mut self, now_ns: u64) -> Option<SyncLog> {
-        if self.phase == Phase::Poisoned {
+        if self.phase == Phase::Poisoned || !self.window.has_unsynced() {
             return None;
         }
         let is_last =
@@ -434,6 +446,7 @@ impl GroupCommit {
 
     /// Returns the last group whose entries may be acknowledged without a sync, if it is beyond the durable LSN and has advanced since the
     /// last call.
+    #[inline]
     pub fn poll_stored(&mut self) -> Option<Sequence> {
         let stored = self.window.stored();
         if self.phase == Phase::Poisoned || stored <= self.stored_reported.max(self.window.mark()) {
@@ -444,6 +457,7 @@ impl GroupCommit {
     }
 
     /// Returns the durable LSN if it has advanced since the last call. Everything waiting for a group up to it may proceed.
+    #[inline]
     pub fn poll_durable(&mut self) -> Option<Sequence> {
         let mark = self.window.mark();
         if self.phase == Phase::Poisoned || mark == self.durable_lsn_reported {
@@ -457,17 +471,14 @@ impl GroupCommit {
     /// Returns when [`Self::poll_group`] or [`Self::poll_sync`] next has work without an external event, in nanoseconds of the owner's
     /// clock. Call this after both have returned `None`.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn deadline_ns(&self) -> Option<u64> {
-        let is_possible = || {
-            self.phase == Phase::Open && self.files.has_capacity(BLOCK_BYTES) && self.can_afford_empty_group()
-        };
-        let mark =
-            self.idle_since_ns.filter(|_| is_possible()).map(|since_ns| self.empty_group_due_ns(since_ns));
+        let mark = self.mark_due_ns.filter(|_| self.phase == Phase::Open);
         let sync = self.window.sync_due_ns().filter(|_| self.phase != Phase::Poisoned);
         mark.zip(sync).map(|(mark, sync)| mark.min(sync)).or(mark).or(sync)
     }
 
+    #[inline]
     fn append_record_batch(
         &mut self,
         head: EntryHead,
@@ -497,21 +508,22 @@ impl GroupCommit {
         if bytes.len() > bytes_max {
             return Err(Refused::TooLarge { bytes: bytes.len(), bytes_max });
         }
-        self.idle_since_ns = None;
+        self.mark_due_ns = None;
         self.gather.append(head, bytes, options);
         Ok(Sequence(self.window.next_sequence().0 + self.gather.closed_groups() as u64))
     }
 
-    /// Assigns a group its position, writes its header and hands it out.
-    #[inline(never)]
-    fn start(&mut self, group: BufferedGroup, closed: bool, now_ns: u64) -> GroupWrite {
-        let BufferedGroup { mut bytes, heads, directory_position, directory_crc, durability } = group;
+    /// Assigns the first waiting group, or else an empty one, its position, writes its header and hands it out.
+    #[inline]
+    fn start(&mut self, now_ns: u64) -> GroupWrite {
+        let BufferedGroup { mut bytes, heads, directory_position, directory_crc, durability } =
+            self.gather.pop_front();
         let sequence = self.window.next_sequence();
         let length = bytes.len();
         let (file, position) = self.files.place(sequence, length);
         let durable = self.window.start((sequence, durability), (file, position, length as u64), now_ns);
         let header = GroupHeader {
-            closed,
+            closed: self.phase == Phase::Closed,
             generation: self.config.generation,
             log: self.config.log,
             file: Some(FileTag::of(file)),
@@ -535,9 +547,10 @@ impl GroupCommit {
         if !heads.is_empty() {
             self.entries_upto = sequence;
         }
-        let write = GroupWrite::new(sequence, file, position, durable, bytes, &heads);
+        let (bytes, mut entries) = (bytes.freeze(), core::mem::take(&mut self.spare_entries));
+        entries.extend(heads.iter().map(|&head| PlacedEntry { head, bytes: bytes.slice(head.range()) }));
         self.gather.recycle_heads(heads);
-        write
+        GroupWrite { sequence, file, position, durable, bytes, entries }
     }
 
     /// Returns whether there are durable entries that no header on disk records as durable.
@@ -551,11 +564,6 @@ impl GroupCommit {
     fn can_afford_empty_group(&self) -> bool {
         self.files.spare_bytes() >= 2 * self.config.file_bytes
             && self.files.ready_bytes() >= self.config.first_file_bytes / 2
-    }
-
-    fn empty_group_due_ns(&self, idle_since_ns: u64) -> u64 {
-        let delay_ns = u64::try_from(self.config.durable_lsn_delay.as_nanos()).unwrap_or(u64::MAX);
-        idle_since_ns.saturating_add(delay_ns)
     }
 
     fn is_closing(&self) -> bool {

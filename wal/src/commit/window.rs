@@ -40,6 +40,8 @@ struct Unsynced {
 pub(super) struct WriteWindow {
     groups_max: usize,
     groups: VecDeque<InFlight>,
+    /// Their total length.
+    bytes: u64,
     unsynced: VecDeque<Unsynced>,
     mark: Sequence,
     /// Everything up to here is written, and may be acknowledged.
@@ -58,6 +60,7 @@ impl WriteWindow {
         Self {
             groups_max,
             groups: VecDeque::with_capacity(groups_max),
+            bytes: 0,
             unsynced: VecDeque::new(),
             mark: Sequence::ZERO,
             stored: Sequence::ZERO,
@@ -79,15 +82,22 @@ impl WriteWindow {
 
     /// Bytes of the groups that are being written.
     pub(super) fn bytes(&self) -> u64 {
-        self.groups.iter().map(|group| group.length).sum()
+        self.bytes
     }
 
     pub(super) fn is_full(&self) -> bool {
         self.groups.len() == self.groups_max || self.unsynced.len() >= UNSYNCED_MAX
     }
 
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.groups.is_empty() && self.unsynced.is_empty()
+    }
+
+    /// Whether a written group waits for a sync.
+    #[inline]
+    pub(super) fn has_unsynced(&self) -> bool {
+        !self.unsynced.is_empty()
     }
 
     /// Whether all groups handed out are written.
@@ -102,6 +112,7 @@ impl WriteWindow {
     }
 
     /// The sequence of the next group to be handed out.
+    #[inline]
     pub(super) fn next_sequence(&self) -> Sequence {
         let newest = self.groups.back().map(|group| &group.group).or(self.unsynced.back());
         newest.map_or(self.mark, |group| group.sequence).next()
@@ -130,6 +141,7 @@ impl WriteWindow {
         let durable = durability == GroupDurability::Synced && !depends_on_sync;
         let group = Unsynced { sequence, file, durability, started_ns };
         self.groups.push_back(InFlight { group, position, length, durable, written: false });
+        self.bytes += length;
         durable
     }
 
@@ -139,6 +151,7 @@ impl WriteWindow {
         assert!(!group.written, "group {sequence} completed twice");
         group.written = true;
         while let Some(done) = self.groups.pop_front_if(|group| group.written) {
+            self.bytes -= done.length;
             if done.durable {
                 assert!(self.unsynced.is_empty(), "group {} rests on a sync", done.group.sequence);
                 self.advance_durable_lsn(done.group.sequence);
@@ -176,6 +189,7 @@ impl WriteWindow {
     }
 
     /// Returns when a sync is due, unless one is in flight.
+    #[inline]
     pub(super) fn sync_due_ns(&self) -> Option<u64> {
         self.sync_due_ns.filter(|_| self.syncing.is_none())
     }

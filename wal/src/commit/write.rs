@@ -1,6 +1,6 @@
 //! The write and sync requests that group commit hands to its owner.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::group::{EntryHead, Sequence};
 
@@ -19,23 +19,6 @@ pub struct GroupWrite {
     pub bytes: Bytes,
     /// The entries in it, in order.
     pub entries: Vec<PlacedEntry>,
-}
-
-impl GroupWrite {
-    /// Freezes the group's bytes and gives each entry its slice of them.
-    pub(super) fn new(
-        sequence: Sequence,
-        file: u32,
-        position: u64,
-        durable: bool,
-        bytes: BytesMut,
-        heads: &[EntryHead],
-    ) -> Self {
-        let bytes = bytes.freeze();
-        let place = |head: EntryHead| PlacedEntry { head, bytes: bytes.slice(head.range()) };
-        let entries = heads.iter().copied().map(place).collect();
-        Self { sequence, file, position, durable, bytes, entries }
-    }
 }
 
 /// A sync of one log file: everything that was reported written to it must be durable when it is reported done.
