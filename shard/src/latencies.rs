@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use crate::time::Mono;
+
 /// The number of buckets per doubling. A bucket's bounds are within an eighth of any latency in it.
 const BUCKETS_PER_DOUBLING: u64 = 8;
 /// The resolution as a power of two in nanoseconds: 64 ns.
@@ -13,26 +15,32 @@ const BUCKETS: usize = 256;
 #[derive(Clone, Debug)]
 pub struct Latencies {
     counts: Box<[u64; BUCKETS]>,
-    longest: Duration,
+    longest_ns: u64,
 }
 
 impl Default for Latencies {
     fn default() -> Self {
-        Self { counts: Box::new([0; BUCKETS]), longest: Duration::ZERO }
+        Self { counts: Box::new([0; BUCKETS]), longest_ns: 0 }
     }
 }
 
 impl Latencies {
     /// Records `latency` as having occurred `times` times.
     pub fn record(&mut self, latency: Duration, times: u64) {
-        let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
+        self.record_span(Mono(0), Mono(0) + latency, times);
+    }
+
+    /// Records the time from `began` to `ended` as having occurred `times` times.
+    #[inline]
+    pub fn record_span(&mut self, began: Mono, ended: Mono, times: u64) {
+        let nanos = ended.nanos_since(began);
         self.counts[bucket_of(nanos)] += times;
-        self.longest = self.longest.max(latency);
+        self.longest_ns = self.longest_ns.max(nanos);
     }
 
     /// Returns the longest recorded latency.
     pub const fn longest(&self) -> Duration {
-        self.longest
+        Duration::from_nanos(self.longest_ns)
     }
 
     /// Returns the upper bound and count of each non-empty bucket, in ascending order.
@@ -42,6 +50,7 @@ impl Latencies {
     }
 }
 
+#[inline]
 fn bucket_of(nanos: u64) -> usize {
     let units = nanos >> UNIT_BITS;
     let bucket = match units.checked_ilog2() {

@@ -11,8 +11,14 @@ pub struct Mono(pub u64);
 
 impl Mono {
     /// Returns the time since `earlier`, or zero if `earlier` is later.
+    #[inline]
     pub const fn since(self, earlier: Self) -> Duration {
-        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+        Duration::from_nanos(self.nanos_since(earlier))
+    }
+
+    /// Like [`since`](Self::since), without the division that a `Duration` costs.
+    pub const fn nanos_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
     }
 }
 
@@ -20,6 +26,7 @@ impl Add<Duration> for Mono {
     type Output = Self;
 
     /// Saturates at the maximum value, about five hundred years.
+    #[inline]
     fn add(self, span: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
     }

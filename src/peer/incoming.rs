@@ -90,8 +90,23 @@ impl Incoming {
         self.received.len() + self.in_flight_buffer_bytes
     }
 
+    /// Like [`handle_received`](Self::handle_received), if `data` begins with a frame and the connection is in use.
+    #[inline(always)]
+    pub(super) fn try_borrow<'a>(
+        &mut self,
+        now: Mono,
+        connection: ConnectionId,
+        data: &Received<'a>,
+    ) -> Option<Arrived<'a>> {
+        let &Received::Lent(bytes @ [_, ..]) = data else { return None };
+        if !self.is_in_use || !self.received.is_empty() {
+            return None;
+        }
+        self.heard = now;
+        Some(Arrived { connection, from: self.from, data: Data::Lent(bytes), consumed: 0, error: None })
+    }
+
     /// Handles a completed receive. Returns `None` at end of stream.
-    #[inline]
     pub(super) fn handle_received<'a>(
         &mut self,
         now: Mono,
@@ -125,8 +140,8 @@ impl Incoming {
     }
 
     /// Keeps the bytes that were not consumed as frames.
-    #[inline]
-    pub(super) fn retain_unconsumed(&mut self, arrived: Arrived<'_>) {
+    #[inline(always)]
+    pub(super) fn retain_unconsumed(&mut self, arrived: &Arrived<'_>) {
         // This copy is small: a large frame is received exactly to its end.
         if let rest @ [_, ..] = &arrived.data.bytes()[arrived.consumed..] {
             self.received.extend_from_slice(rest);
@@ -134,8 +149,11 @@ impl Incoming {
     }
 
     /// Returns the next receive: into a buffer of the event loop, or directly into the buffer of a large frame.
-    #[inline]
+    #[inline(always)]
     pub(super) fn receive<M>(&mut self, connection: ConnectionId) -> Effect<M> {
+        if self.received.is_empty() {
+            return Effect::Receive { connection, into: None };
+        }
         let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
         let into = rest.map(|frame_bytes| {
             let mut into = core::mem::take(&mut self.received);
@@ -223,13 +241,13 @@ impl Data<'_> {
 
 impl Arrived<'_> {
     /// Returns the next complete frame. Kinds that this version does not know are skipped.
-    #[inline]
+    #[inline(always)]
     pub fn next_frame(&mut self) -> Option<PeerFrame<'_>> {
         self.next_frame_if(|_| true)
     }
 
     /// Returns the next complete frame of a kind that is `wanted`, and skips the others.
-    #[inline]
+    #[inline(always)]
     pub fn next_frame_if(&mut self, wanted: impl Fn(Kind) -> bool) -> Option<PeerFrame<'_>> {
         let from = self.from?;
         loop {
@@ -252,14 +270,14 @@ impl Arrived<'_> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn split<'a>(
     data: &'a Data<'_>,
     consumed: &mut usize,
     error: &mut Option<FrameError>,
     frame_bytes_max: u32,
 ) -> Option<Frame<'a>> {
-    if error.is_some() {
+    if error.is_some() || *consumed == data.bytes().len() {
         return None;
     }
     match frame::split(&data.bytes()[*consumed..], frame_bytes_max) {

@@ -22,6 +22,7 @@ mod partners;
 mod probes;
 mod problems;
 mod proof;
+mod receiving;
 mod send_queue;
 mod sending;
 
@@ -30,7 +31,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use ringmain_shard::effect::{DialToken, Effect, Effects};
-use ringmain_shard::event::{ConnectionId, DialError, Ends, Event, Listener, Received};
+use ringmain_shard::event::{ConnectionId, DialError, Ends, Event, Listener};
 use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
@@ -226,7 +227,7 @@ impl Links {
     }
 
     /// Whether a connection belongs to these links.
-    #[inline]
+    #[inline(always)]
     pub fn has(&self, connection: ConnectionId) -> bool {
         self.incoming.contains_key(&connection)
             || self.outgoing.contains_key(&connection)
@@ -381,61 +382,6 @@ impl Links {
         };
         self.record_problem(now, to, &format!("cannot be reached: {error}"), report_when);
         self.lose(now, to, loss);
-    }
-
-    /// Handles bytes received on one of these connections. The result holds the peer's frames, and must be passed to
-    /// [`give_back`](Self::give_back) afterwards.
-    #[inline(always)]
-    pub fn handle_received<'a, M>(
-        &mut self,
-        now: Mono,
-        connection: ConnectionId,
-        data: Received<'a>,
-        effects: &mut Effects<M>,
-    ) -> Option<Arrived<'a>> {
-        let Some(incoming) = self.incoming.get_mut(&connection) else {
-            match self.outgoing.get(&connection) {
-                Some(&to) => self.handle_response(now, to, connection, &data, effects),
-                None => self.handle_probe_received(now, connection, &data, effects),
-            }
-            return None;
-        };
-        let Some(mut arrived) = incoming.handle_received(now, connection, data) else {
-            self.close_connection(connection, effects);
-            return None;
-        };
-        match arrived.from {
-            None => arrived.from = self.handle_greeting(now, &mut arrived, effects),
-            Some(from) if !core::mem::replace(&mut incoming.is_in_use, true) => {
-                self.reconnected.insert(from.peer);
-            }
-            Some(_) => {}
-        }
-        Some(arrived)
-    }
-
-    /// Continues receiving after the arrived frames have been handled.
-    pub fn give_back<M>(&mut self, now: Mono, arrived: Arrived<'_>, effects: &mut Effects<M>) {
-        let connection = arrived.connection;
-        let Some(incoming) = self.incoming.get_mut(&connection) else { return };
-        match arrived.error {
-            None => {
-                incoming.retain_unconsumed(arrived);
-                if incoming.unverified.is_none() {
-                    effects.push(incoming.receive(connection));
-                }
-            }
-            Some(error) => {
-                let (party, remedy) = match arrived.from {
-                    Some(from) => (Party::Node(from.peer.node), ""),
-                    None => (Party::Client, hello::CLIENT_PORTS_HINT),
-                };
-                let message =
-                    format!("sends data that is not of the protocol between nodes: {error}{remedy}");
-                self.log_problem(now, party, &message, ReportWhen::Immediately);
-                self.close_connection(connection, effects);
-            }
-        }
     }
 
     /// Handles a closed connection.

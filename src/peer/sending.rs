@@ -60,9 +60,17 @@ impl Links {
     }
 
     /// Sends the small frames that their connections take at once. [`poll`](Self::poll) starts the other sends.
-    #[inline]
+    #[inline(always)]
     pub fn try_send(&mut self, transport: &mut dyn Transport) {
-        self.ready_links.retain(|to| self.links.get_mut(to).is_some_and(|link| !link.try_send(transport)));
+        let mut left = 0;
+        for index in 0..self.ready_links.len() {
+            let to = self.ready_links[index];
+            if self.links.get_mut(&to).is_some_and(|link| !link.try_send(transport)) {
+                self.ready_links[left] = to;
+                left += 1;
+            }
+        }
+        self.ready_links.truncate(left);
     }
 
     /// Handles a completed send.

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use bytes::BytesMut;
+use ringmain_shard::event::Received;
 use ringmain_wire::native::frame;
 
 use super::*;

@@ -74,6 +74,7 @@ impl Partition {
     }
 
     /// Returns the log's epochs, start and end.
+    #[inline]
     pub fn shape(&self) -> LogShape<'_> {
         let epoch = self.replication.as_ref().map_or(LeaderEpoch(0), |replicated| replicated.log_start_epoch);
         let start = Position { epoch, offset: self.log_start };
@@ -86,6 +87,7 @@ impl Partition {
     }
 
     /// Returns the latest voter set in the log, if there is one.
+    #[inline]
     pub fn voters(&self) -> Option<&Voters> {
         let named = &self.replication.as_ref()?.voters;
         named.iter().rev().map(|(_, voters)| voters).find(|voters| !voters.0.is_empty())

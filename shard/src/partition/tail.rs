@@ -77,6 +77,7 @@ impl Tail {
 
     /// Returns the number of batches entirely below `offset`. Checks the newest first, because most lookups are for those and a binary
     /// search touches cold memory.
+    #[inline]
     fn below(&self, offset: Offset) -> usize {
         let newest = self.batches.iter().rev().take(LINEAR_SCAN_MAX);
         let behind = newest.take_while(|batch| batch.next_offset > offset).count();

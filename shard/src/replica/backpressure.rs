@@ -11,6 +11,7 @@ use super::replica_state::Role;
 
 impl Replicas {
     /// Records the size of a batch that a replica could not append for lack of capacity, or `None` if it appended everything.
+    #[inline]
     pub(super) fn note_capacity(&mut self, id: PartitionId, lacking: Option<usize>) {
         match lacking {
             Some(bytes) => drop(self.awaiting_capacity.insert(id, bytes)),

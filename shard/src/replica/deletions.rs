@@ -19,6 +19,7 @@ use super::Replicas;
 impl Replicas {
     /// Returns whether this replica receives all relevant tombstones if it continues from the log of the leader of `epoch`, in which those
     /// below `forgotten_upto` may be missing.
+    #[inline(always)]
     pub(super) fn receives_all_tombstones(
         &mut self,
         id: PartitionId,

@@ -325,6 +325,7 @@ impl Follower {
         round.wrapping_sub(self.counts_from) <= u32::MAX / 2
     }
 
+    #[inline(always)]
     pub(super) fn handle_durable(&mut self, now: Mono, epoch: LeaderEpoch, position: Position, end: Offset) {
         self.replaces = false;
         self.reached = Some(position.offset);
@@ -341,8 +342,9 @@ impl Follower {
         if takes || self.accepted.is_some() {
             self.accepted = self.accepted.max(Some(position.offset));
         }
-        while let Some(sent) = self.pending.pop_front_if(|sent| sent.end <= position) {
+        while let Some(sent) = self.pending.front().filter(|sent| sent.end <= position) {
             self.unacked_bytes -= sent.bytes;
+            self.pending.pop_front();
         }
         if self.pending.is_empty() && self.requested == ProbeState::Yes {
             self.requested = ProbeState::No;
@@ -372,6 +374,7 @@ impl Follower {
     /// Returns the offset below which the leader's log may lack tombstones that this follower has not seen.
     ///
     /// The entries that it has accepted are durable, including their tombstones. Later tombstones are not removed until it has them.
+    #[inline]
     pub(super) fn forgotten_upto(&self, partition: &Partition) -> Offset {
         let forgotten_upto = partition.forgotten_upto();
         self.accepted.map_or(forgotten_upto, |accepted| forgotten_upto.min(accepted))

@@ -21,6 +21,7 @@ use super::replica_state::{FollowerState, Role};
 
 impl Replicas {
     /// Handles an append from a leader.
+    #[inline(never)]
     pub(super) fn handle_append<M>(
         &mut self,
         now: Mono,
@@ -91,6 +92,7 @@ impl Replicas {
     }
 
     /// Returns the reason why this replica cannot accept an append from the leader of `epoch`, or `None` if it can.
+    #[inline(always)]
     fn rejection_reason(
         &mut self,
         id: PartitionId,
@@ -115,6 +117,7 @@ impl Replicas {
 
     /// Handles a restart message, sent when the leader's log no longer has what this replica needs next. The replica restarts at the start
     /// of that log, unless it already has that position.
+    #[inline(never)]
     pub(super) fn handle_restart<M>(
         &mut self,
         now: Mono,
@@ -183,6 +186,7 @@ impl Replicas {
 
     /// Reports the durable position to the leader if it has advanced. After an append it is reported regardless, unless part of the append
     /// is still being written.
+    #[inline(always)]
     pub(super) fn acknowledge(&mut self, id: PartitionId, is_requested: bool, store: &Store) {
         let Some(partition) = store.partition(id) else { return };
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
@@ -244,7 +248,11 @@ impl Replicas {
     }
 
     /// Makes this replica a follower of the leader of `epoch`.
+    #[inline(always)]
     fn follow(&mut self, now: Mono, peer: Peer, id: PartitionId, epoch: LeaderEpoch, store: &mut Store) {
+        if self.local_replicas.get(&id).is_some_and(|replica| replica.follows(peer, epoch)) {
+            return;
+        }
         self.observe_epoch(now, id, epoch, store);
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         assert!(!matches!(replica.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
@@ -267,6 +275,7 @@ impl Replicas {
 }
 
 /// Applies the leader's high watermark and log start, up to `proven`, where both logs are known to match.
+#[inline(always)]
 pub(super) fn apply_leader_offsets(
     id: PartitionId,
     append: &Append<&[u8]>,

@@ -43,6 +43,7 @@ impl LagTracker {
     }
 
     /// Records that the follower has everything below `matched`, while the leader's log ends at `end`.
+    #[inline(always)]
     pub(super) fn handle_matched(&mut self, now: Mono, matched: Offset, end: Offset) {
         let (offset, at) = self.mark;
         if matched >= end {
@@ -93,6 +94,7 @@ impl LocalReplica {
     }
 
     /// Returns whether another replica is in sync with this one, which leads or is about to lead again.
+    #[inline(always)]
     fn has_in_sync(&self, now: Mono, other: ReplicaId, end: Offset) -> bool {
         match &self.role {
             Role::Leader(leading) if leading.matched(other).is_some() => {

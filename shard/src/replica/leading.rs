@@ -28,6 +28,9 @@ use super::stream::AppendStream;
 pub(super) struct LeaderState {
     /// Whether a majority has the start of this epoch, so that everything committed before it is known.
     pub(super) is_confirmed: bool,
+    /// Records below this offset are on enough replicas to be acknowledged, so further copies of them commit nothing. `None` if there are
+    /// no such records yet, or the leader is a majority by itself.
+    acknowledged: Option<Offset>,
     /// When it became leader, or last tried to transfer leadership.
     pub(super) since: Mono,
     pub(super) followers: Vec<Follower>,
@@ -46,6 +49,7 @@ impl LeaderState {
         let followers = others.map(|id| Follower::new(id, before, now)).collect();
         Self {
             is_confirmed: false,
+            acknowledged: None,
             since: now,
             followers,
             first_round: 0,
@@ -110,8 +114,15 @@ impl LeaderState {
     }
 
     /// Returns whether a refill or a leadership check waits for followers to confirm this leader.
+    #[inline]
     pub(super) fn awaits_confirmations(&self) -> bool {
         !self.unheard.is_empty() || self.followers.iter().any(|it| it.confirmations.is_outstanding())
+    }
+
+    /// Returns whether nothing more can be committed until a follower responds, however much of this leader's log is durable.
+    #[inline]
+    pub(super) fn awaits_followers(&self) -> bool {
+        self.acknowledged.is_some() && self.followers.iter().all(|it| it.matched <= self.acknowledged)
     }
 
     /// Starts refilling a damaged replica.
@@ -146,6 +157,7 @@ fn reached_by(offsets: &[Offset], count: usize) -> Option<Offset> {
 
 impl Replicas {
     /// Handles a follower's response to an append.
+    #[inline(always)]
     pub(super) fn handle_response(
         &mut self,
         now: Mono,
@@ -177,8 +189,12 @@ impl Replicas {
                 if round == follower.round && position.epoch == epoch {
                     follower.said.get_or_insert_default().handle_matched(now, position.offset, end);
                 }
-                self.commit(id, store);
-                self.advance_transfer(now, id, store);
+                if is_waiting || Some(position.offset) > leading.acknowledged {
+                    self.commit(id, store);
+                }
+                if self.transfers.count() > 0 {
+                    self.advance_transfer(now, id, store);
+                }
                 if !is_waiting {
                     return;
                 }
@@ -230,6 +246,7 @@ impl Replicas {
         };
         let is_first = !core::mem::replace(&mut leading.is_confirmed, true);
         let before = partition.high_watermark();
+        leading.acknowledged = responded.filter(|_| majority > 1);
         store.commit_as_leader(id, committed, responded.unwrap_or(Offset(-1)));
         if responded != Some(committed) {
             self.pending.insert(id);
@@ -239,7 +256,9 @@ impl Replicas {
             self.due.insert(id);
         }
         if committed > before {
-            self.open.insert(id);
+            if !self.open.contains(&id) {
+                self.open.insert(id);
+            }
             if id == PartitionId::METADATA {
                 // Other nodes serve from the committed metadata, so notify them immediately.
                 self.due.insert(id);
@@ -263,10 +282,15 @@ impl Replicas {
             // The stream must not overtake a message.
             let partition = store.partition(id).filter(|_| !self.outbox.has_messages());
             let is_sent = partition.is_some_and(|it| leader.stream(now, it, is_reachable, stream));
-            if is_sent { &mut self.open } else { &mut self.due }.insert(id);
+            let partitions = if is_sent { &mut self.open } else { &mut self.due };
+            if !partitions.contains(&id) {
+                partitions.insert(id);
+            }
         }
         self.handle_store(now, store, effects);
-        while let Some(id) = self.due.pop_first() {
+        while !self.due.is_empty()
+            && let Some(id) = self.due.pop_first()
+        {
             self.send_appends(now, id, store, effects);
         }
         // Catch-up reads come after all new records.

@@ -25,6 +25,7 @@ const RECOVERY_EPOCH_MARGIN: i32 = 1_000;
 
 /// Returns whether the log's newest epoch starts a recovery generation and is not durable yet. After a crash, replicas that had heard of it
 /// would be ahead of the one that has all the data.
+#[inline]
 pub(super) fn has_undurable_recovery_epoch(partition: &Partition) -> bool {
     partition.durable().epoch.recovery_generation() < partition.leader_epoch().recovery_generation()
 }

@@ -289,7 +289,7 @@ impl Replicas {
     }
 
     /// Records that a message of any kind was received from a peer.
-    #[inline]
+    #[inline(always)]
     pub fn handle_peer_activity(&mut self, now: Mono, peer: Peer) {
         if let Some(liveness) = self.liveness.get_mut(&peer) {
             liveness.last = now;
@@ -331,6 +331,7 @@ impl Replicas {
     }
 
     /// Handles a message from a peer.
+    #[inline(always)]
     pub fn handle_message<M>(
         &mut self,
         now: Mono,
@@ -376,6 +377,7 @@ impl Replicas {
     pub fn handle_store<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
         while let Some(id) = store.poll_advanced() {
             match self.local_replicas.get(&id).map(|replica| &replica.role) {
+                Some(Role::Leader(leading)) if leading.awaits_followers() => {}
                 Some(Role::Leader(_)) => self.commit(id, store),
                 Some(_) => {
                     self.acknowledge(id, false, store);
@@ -458,17 +460,18 @@ impl Replicas {
     }
 
     /// Returns when [`poll_timers`](Self::poll_timers) must be called next if no event arrives first.
-    #[inline]
+    #[inline(always)]
     pub fn deadline(&self) -> Option<Mono> {
         let look = (!self.local_replicas.is_empty()).then_some(self.checked_at + HEARTBEAT_EVERY);
         // Replicas waiting for an election slot proceed when an election ends, or at the next periodic check.
-        let timer = self.timers.first().filter(|_| !self.elections.is_full()).map(|&(due, _)| due);
+        let has_timer = !self.timers.is_empty() && !self.elections.is_full();
+        let timer = has_timer.then(|| self.timers.first()).flatten().map(|&(due, _)| due);
         let has_news = self.due.len() + self.changes.len() + self.refilled.len() + self.silent.len() > 0;
         earliest([has_news.then_some(Mono(0)), look, timer, self.catching_up.deadline()])
     }
 
     /// Returns the next message to send.
-    #[inline]
+    #[inline(always)]
     pub fn poll_message(&mut self, store: &Store) -> Option<(NodeId, Message)> {
         self.outbox.poll(store.durable_upto())
     }

@@ -23,11 +23,8 @@ const RESUME_GRACE: Duration = SILENCE_MAX.saturating_add(PEER_CHECK_GAP_MAX);
 /// The time after a pause within which the shard has read the messages that arrived during it.
 const BACKLOG_READ_TIME: Duration = PEER_CHECK_GAP_MAX;
 
-/// Returns whether peers consider a shard lost that is silent for `span`.
-#[inline]
-fn is_considered_lost(span: Duration) -> bool {
-    span + HEARTBEAT_EVERY >= SILENCE_MAX
-}
+/// Peers consider a shard lost that is paused for this long.
+const LOST_AFTER: Duration = SILENCE_MAX.saturating_sub(HEARTBEAT_EVERY);
 
 impl Replicas {
     /// Detects a pause before an event is handled. Other replicas may lead after a pause. Until they have confirmed this one as leader, it
@@ -35,8 +32,8 @@ impl Replicas {
     #[inline]
     pub fn handle_time(&mut self, now: Mono, store: &mut Store) {
         self.forget_pause(now);
-        let span = now.since(self.checked_at);
-        if self.checked_at > Mono::default() && is_considered_lost(span) {
+        if now >= self.checked_at + LOST_AFTER && self.checked_at > Mono::default() {
+            let span = now.since(self.checked_at);
             (self.checked_at, self.resumed_at) = (now, Some(now));
             self.update_live_rate(span, store);
             self.handle_pause(now, span, store);
@@ -57,7 +54,7 @@ impl Replicas {
     /// without events.
     #[inline]
     pub fn forget_pause(&mut self, now: Mono) {
-        self.resumed_at = self.resumed_at.filter(|&resumed_at| now < resumed_at + RESUME_GRACE);
+        self.resumed_at.take_if(|resumed_at| now >= *resumed_at + RESUME_GRACE);
     }
 
     /// Handles a gap of `span` since the last peer check. The peers' messages from that time are still unread, so they do not count as
@@ -72,7 +69,7 @@ impl Replicas {
             liveness.last = now.min(liveness.last + missed);
         }
         // A node that is about to stop hands over its leaderships anyway.
-        if self.availability == Availability::Leaving || !is_considered_lost(span) {
+        if self.availability == Availability::Leaving || span < LOST_AFTER {
             return;
         }
         for replica in self.local_replicas.values_mut() {

@@ -37,6 +37,7 @@ impl LogShape<'_> {
     }
 
     /// Returns whether the log contains this position, including its start. Positions before the start are unknown.
+    #[inline(always)]
     pub fn holds(&self, position: Position) -> bool {
         if position.epoch == LeaderEpoch(0) {
             return position == self.start;

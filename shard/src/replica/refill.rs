@@ -209,14 +209,13 @@ impl Replicas {
     }
 
     /// Restores the vote of a refilled replica once it has caught up.
+    #[inline(always)]
     pub(super) fn restore_vote_if_refilled(&mut self, id: PartitionId, store: &mut Store) {
-        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
-            return;
-        };
+        let Some(partition) = store.partition(id).filter(|it| is_refill_vote(it.vote())) else { return };
+        let Some(replica) = self.local_replicas.get(&id) else { return };
         let Role::Follower(following) = &replica.role else { return };
         let durable = partition.durable();
-        if is_refill_vote(partition.vote())
-            && durable.epoch == replica.epoch
+        if durable.epoch == replica.epoch
             && following.committed.is_some_and(|committed| durable.offset >= committed)
         {
             self.refilled.push_back(id);

@@ -126,6 +126,16 @@ impl LocalReplica {
         }
     }
 
+    /// Returns whether this replica follows `leader` in `epoch`, and has not prepared to replace it since it last heard from it.
+    #[inline]
+    pub(super) fn follows(&self, leader: Peer, epoch: LeaderEpoch) -> bool {
+        let is_electing = self.election_at.is_some()
+            || self.heirs.is_some()
+            || self.elections_started > 0
+            || self.pre_votes_started > 0;
+        self.epoch == epoch && self.leader() == Some(leader) && !is_electing
+    }
+
     /// Returns the leader that this replica follows.
     pub(super) fn leader(&self) -> Option<Peer> {
         match &self.role {

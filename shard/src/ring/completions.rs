@@ -13,7 +13,7 @@ use super::event_loop::EventLoop;
 use super::files::{WriteProgress, file_error, opening_error, should_continue_read, write_progress};
 use super::operations::{FileCall, Operation};
 use super::outgoing::Outgoing;
-use super::tokens::Token;
+use super::tokens::{OperationId, Token};
 use crate::background::Background;
 use crate::effect::FileToken;
 use crate::event::{ConnectionId, Ends, Event, FileError, FileOutcome, Listener, Received};
@@ -28,15 +28,22 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             Token::Woken | Token::CancelFailed => return,
             Token::WakeFailed(shard) => return self.wake_failed(shard, result),
         };
+        match self.engine.finish_receive(id) {
+            Some(connection) => self.received_borrowed(connection, result, buffer, emptied),
+            None => self.complete_other(id, result, emptied),
+        }
+    }
+
+    /// Handles the completion of any operation but a receive into a provided buffer.
+    #[inline(never)]
+    fn complete_other(&mut self, id: OperationId, result: Result<usize, i32>, emptied: bool) {
         match self.engine.finish(id) {
             Operation::Accept { listener, .. } => self.accepted(listener, result),
             Operation::Connect { dial, socket, address } => {
                 let address = address.as_socket().expect("only internet addresses are dialled");
                 self.connected(dial, socket, address, result);
             }
-            Operation::ReceiveProvided { connection, .. } => {
-                self.received_borrowed(connection, result, buffer, emptied);
-            }
+            Operation::ReceiveProvided { .. } => unreachable!("it is finished by the caller"),
             Operation::ReceiveInto { connection, buffer, .. } => {
                 self.received_into(connection, buffer, result, emptied);
             }
@@ -47,7 +54,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     }
 
     /// Handles the completion of a file operation.
-    #[inline(never)]
+    #[inline(always)]
     fn handle_file_completion(&mut self, token: FileToken, call: FileCall, result: Result<usize, i32>) {
         match call {
             FileCall::Open { file, .. } => {

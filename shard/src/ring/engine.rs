@@ -10,6 +10,7 @@ use super::RingCounters;
 use super::error::RingError;
 use super::operations::Operation;
 use super::tokens::{OperationId, Token};
+use crate::event::ConnectionId;
 
 /// Executes operations and owns the memory of those in flight. The carrier is monomorphized for each engine, so having two costs nothing at
 /// run time.
@@ -34,6 +35,9 @@ pub(super) trait Engine: Sized {
     /// # Panics
     /// Panics if the operation is not in flight, which means that it completed twice.
     fn finish(&mut self, id: OperationId) -> Operation;
+
+    /// Like [`finish`](Self::finish), if the operation is a [`ReceiveProvided`](Operation::ReceiveProvided). Returns its connection.
+    fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId>;
 
     /// Cancels a socket operation if it is still running. It produces a completion whether or not it was cancelled.
     fn cancel(&mut self, id: OperationId);
@@ -91,7 +95,6 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::event::ConnectionId;
     use crate::ring::epoll::Epoll;
     use crate::ring::outgoing::Outgoing;
     use crate::ring::pacing::{CHUNK_BYTES, ITERATION_BYTES};

@@ -46,6 +46,8 @@ pub(super) struct EventLoop<H: Host, N: Engine> {
     pub(super) host: H,
     /// Effects that were requested but not yet started.
     pub(super) effects: Effects<H::Mail>,
+    /// The effects that are being started.
+    pub(super) starting: Effects<H::Mail>,
     /// Declared before the descriptor tables, so that it is dropped before them.
     pub(super) engine: N,
     pub(super) listeners: Listeners,
@@ -89,6 +91,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         Self {
             host,
             effects: Effects::new(),
+            starting: Effects::new(),
             engine,
             listeners,
             connections: Connections::at_most(

@@ -31,6 +31,7 @@ impl Files {
     ///
     /// # Panics
     /// Panics if the file is not open, or if memory, position or length is not block-aligned.
+    #[inline(always)]
     pub(super) fn call(&mut self, operation: FileOperation) -> FileCall {
         let directory = self.directory.as_raw_fd();
         match operation {
@@ -88,6 +89,7 @@ impl Files {
         assert!(before.is_none(), "{file:?} was opened twice");
     }
 
+    #[inline]
     fn descriptor(&self, file: FileId) -> RawFd {
         self.open.get(&file).unwrap_or_else(|| panic!("{file:?} is not open")).as_raw_fd()
     }

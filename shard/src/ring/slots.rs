@@ -2,6 +2,7 @@
 
 use super::operations::Operation;
 use super::tokens::{GENERATION_MASK, OperationId};
+use crate::event::ConnectionId;
 
 /// All in-flight operations of a shard. `S` is the engine's state for each operation.
 #[derive(Debug)]
@@ -54,7 +55,9 @@ impl<S: Copy> Slots<S> {
     /// Stores the operation `id` in its reserved slot.
     #[inline(always)]
     pub(super) fn put(&mut self, id: OperationId, operation: Operation) -> &mut Operation {
-        self.slots[id.slot as usize].operation.insert(operation)
+        let slot = &mut self.slots[id.slot as usize].operation;
+        assert!(slot.is_none(), "a reserved slot is empty");
+        slot.insert(operation)
     }
 
     /// Returns the operation `id` and its engine state, unless it has finished or is held elsewhere.
@@ -64,6 +67,18 @@ impl<S: Copy> Slots<S> {
             return None;
         }
         entry.operation.as_mut().map(|operation| (operation, &mut entry.engine_state))
+    }
+
+    /// Like [`finish`](Self::finish), if the operation is a receive into a provided buffer. Returns its connection.
+    #[inline(always)]
+    pub(super) fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId> {
+        let Some(Operation::ReceiveProvided { connection, .. }) = self.slots[id.slot as usize].operation
+        else {
+            return None;
+        };
+        // It owns nothing, and need not be copied out to be dropped.
+        core::mem::forget(self.finish(id));
+        Some(connection)
     }
 
     /// Removes and returns the completed operation `id`.

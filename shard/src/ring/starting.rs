@@ -11,7 +11,7 @@ use super::event_loop::EventLoop;
 use super::operations::Operation;
 use super::outgoing::Outgoing;
 use crate::compaction::{Compacted, CompactionError, CompactionEvent, CompactionRequest};
-use crate::effect::{Effect, Effects};
+use crate::effect::Effect;
 use crate::event::{ConnectionId, Event};
 use crate::host::Host;
 use crate::inspection::{Inspected, InspectionRequest, Unsound};
@@ -28,19 +28,23 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
 
     #[inline(never)]
     fn start_all(&mut self) {
-        let mut effects: Effects<H::Mail> = core::mem::take(&mut self.effects);
-        for effect in effects.drain(..) {
-            if self.stopping.is_none() {
-                self.start(effect);
+        // An effect that cannot start is reported immediately, and the host may respond with more effects.
+        core::mem::swap(&mut self.effects, &mut self.starting);
+        for index in 0..self.starting.len() {
+            match self.starting[index] {
+                _ if self.stopping.is_some() => break,
+                // Every event ends with one of these, so it is started without being moved.
+                Effect::Receive { connection, into: None } => self.receive(connection, None),
+                ref mut effect => {
+                    let effect = core::mem::replace(effect, Effect::StopAccepting);
+                    self.start(effect);
+                }
             }
         }
-        // An effect that could not start was reported immediately, and the host may have responded with more effects.
-        if self.effects.is_empty() {
-            // Reuse the allocation in the next iteration.
-            self.effects = effects;
-        }
+        self.starting.clear();
     }
 
+    #[inline(never)]
     fn start(&mut self, effect: Effect<H::Mail>) {
         match effect {
             Effect::Receive { connection, into } => self.receive(connection, into),
@@ -78,6 +82,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
     }
 
+    #[inline(always)]
     fn receive(&mut self, id: ConnectionId, into: Option<BytesMut>) {
         let connection = self.connections.get(id);
         match connection.phase {
@@ -88,14 +93,13 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         assert_eq!(connection.receive, Receive::Idle, "one receive at a time on {id:?}");
         let socket = connection.as_raw_fd();
         let poll_first = connection.is_drained;
-        let operation = match into {
-            None => Operation::ReceiveProvided { connection: id, socket, poll_first },
+        connection.receive = Receive::UnderWay(match into {
+            None => self.engine.start(Operation::ReceiveProvided { connection: id, socket, poll_first }),
             Some(buffer) => {
                 assert!(buffer.capacity() > buffer.len(), "a receive on {id:?} into a full buffer");
-                Operation::ReceiveInto { connection: id, socket, poll_first, buffer }
+                self.engine.start(Operation::ReceiveInto { connection: id, socket, poll_first, buffer })
             }
-        };
-        connection.receive = Receive::UnderWay(self.engine.start(operation));
+        });
     }
 
     fn send(&mut self, id: ConnectionId, segments: Vec<Bytes>) {

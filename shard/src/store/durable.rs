@@ -15,6 +15,7 @@ use super::{Appended, Completion, PartitionEntry, Store, resident};
 
 impl Store {
     /// Starts writing the gathered commit groups early. [`finish_turn`](Self::finish_turn) also does so, but after all its other work.
+    #[inline(always)]
     pub fn start_groups_early<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.failed || self.abandoned || self.commit.buffered_bytes() == 0 {
             return;
@@ -22,6 +23,7 @@ impl Store {
         self.start_groups(now, effects);
     }
 
+    #[inline(always)]
     pub(super) fn start_groups<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         self.handle_time(now.mono);
         while let Some(group) = self.commit.poll_group(now.mono.0) {
@@ -31,8 +33,7 @@ impl Store {
 
     #[inline(never)]
     pub(super) fn start_group<M>(&mut self, mut group: GroupWrite, now: Now, effects: &mut Effects<M>) {
-        self.pending.handle_started(group.sequence, now.mono);
-        let entries = self.pending.entries(group.sequence);
+        let entries = self.pending.handle_started(group.sequence, now.mono);
         assert_eq!(
             entries.len(),
             group.entries.len(),
@@ -50,7 +51,7 @@ impl Store {
             let bytes = core::mem::take(&mut placed.bytes);
             match entry.kind {
                 PendingKind::Append { .. } => {
-                    self.stages.queue.record(now.mono.since(entry.since), 1);
+                    self.stages.queue.record_span(entry.since, now.mono, 1);
                     let PartitionEntry { partition, limits, .. } =
                         resident(&mut self.partition_entries, entry.slot);
                     contents.add(bytes.len(), limits);
@@ -83,6 +84,7 @@ impl Store {
             self.flushing.note_group(log_position, group.bytes.len(), &self.config.settle);
         }
         self.pauses.unchecked_bytes = self.pauses.unchecked_bytes.saturating_add(group.bytes.len() as u64);
+        self.commit.recycle(group.entries);
         self.counters.groups += 1;
         self.counters.group_bytes += group.bytes.len() as u64;
         self.writing.push_back((group.sequence, group.file));
@@ -116,7 +118,7 @@ impl Store {
             if let Some(ticket) = batch.ticket {
                 let StoredBatch { base_offset, duplicate, started, .. } = batch;
                 if !duplicate {
-                    self.stages.write.record(now.since(started), 1);
+                    self.stages.write.record_span(started, now, 1);
                 }
                 let appended = Appended { base_offset, log_start: partition.log_start(), duplicate };
                 self.completions.push_back(Completion { ticket, result: Ok(appended) });
@@ -139,7 +141,7 @@ impl Store {
             }
             for entry in group.entries.iter().filter(|entry| !entry.cut) {
                 if matches!(entry.kind, PendingKind::Append { ticket: Some(_), .. }) {
-                    self.stages.write.record(now.since(group.started), 1);
+                    self.stages.write.record_span(group.started, now, 1);
                 }
                 self.apply_durable(group.sequence, entry, false, effects);
             }
@@ -162,6 +164,7 @@ impl Store {
         }
     }
 
+    #[inline(always)]
     fn apply_durable<M>(
         &mut self,
         sequence: Sequence,

@@ -33,7 +33,7 @@ impl Store {
             }
             (StoreToken::SyncLog(file), Err(error)) => {
                 self.commit.handle_sync_failed();
-                self.stop(&format!("sync of {} failed: {error}", self.path(file)), effects);
+                self.stop(&format!("sync of {} failed: {error}", self.config.log_path(file)), effects);
             }
             (StoreToken::Group(sequence), Err(FileError::Full)) => {
                 self.under_way.put_off(sequence, now.mono);
@@ -43,10 +43,16 @@ impl Store {
                 self.commit.handle_failed(sequence);
                 let file =
                     self.writing.iter().find(|(writing, _)| *writing == sequence).map(|&(_, file)| file);
-                let path = self.path(file.unwrap_or_default());
+                let path = self.config.log_path(file.unwrap_or_default());
                 self.stop(&format!("write of log group {sequence} to {path} failed: {error}"), effects);
             }
-            (StoreToken::Prepare, result) => {
+            (StoreToken::ZeroFill, Ok(_)) => {
+                self.preparation.advance(now.mono, effects);
+                if !self.abandoned && !self.is_conserving_space() {
+                    self.prepare(now.mono, effects);
+                }
+            }
+            (StoreToken::Prepare | StoreToken::ZeroFill, result) => {
                 let path = self.preparation.path().to_owned();
                 match self.preparation.handle_step(now.mono, result, effects) {
                     Ok(Some(file)) => {

@@ -197,7 +197,7 @@ impl Preparation {
                 wanted_bytes.saturating_sub(*written).clamp(self.chunk_bytes, self.zeroes.len() as u64);
             let (next, operation) = self.zero(target.clone(), *written, behind.min(chunk_bytes as u64));
             self.step = next;
-            effects.push(Effect::File { token: StoreToken::Prepare.encode(), operation });
+            effects.push(Effect::File { token: StoreToken::ZeroFill.encode(), operation });
         }
     }
 
@@ -253,7 +253,7 @@ impl Preparation {
     }
 
     /// Advances after the current step succeeded.
-    fn advance<M>(&mut self, now: Mono, effects: &mut Effects<M>) -> Option<PrepareFile> {
+    pub(super) fn advance<M>(&mut self, now: Mono, effects: &mut Effects<M>) -> Option<PrepareFile> {
         let (next, operation) = match core::mem::replace(&mut self.step, Step::Idle) {
             Step::Opening(target) if target.spare.is_some() => {
                 let operation =
@@ -391,7 +391,7 @@ impl Store {
         // A new file would be zero-filled and the coming spare removed, and discarding that much stalls all IO on the disk.
         let awaits_spare = self.preparation.spares() == 0 && !self.closing && self.removal.is_making_spare();
         if !awaits_spare && let Some(file) = self.commit.poll_prepare() {
-            let path = self.path(file.number);
+            let path = self.config.log_path(file.number);
             self.preparation.start(file, path, effects);
         }
         let wanted_bytes =

@@ -54,14 +54,15 @@ impl Store {
     }
 
     /// Completes waiting deletions now that a majority has everything below `committed` and the start of this leader's epoch.
+    #[inline(always)]
     pub(super) fn complete_deletions(&mut self, slot: Slot, committed: Offset) {
         let here = resident(&mut self.partition_entries, slot);
+        if !here.uncommitted.has_deletions() {
+            return;
+        }
         let committed = Position { epoch: here.partition.leader_epoch(), offset: committed };
         let log_start = here.partition.log_start();
         let deleted = here.uncommitted.take_deleted(committed);
-        if deleted.is_empty() {
-            return;
-        }
         self.completions.extend(deleted.into_iter().map(|(ticket, base_offset)| Completion {
             ticket,
             result: Ok(Appended { base_offset, log_start, duplicate: false }),

@@ -116,6 +116,12 @@ pub struct StoreConfig {
     pub upkeep: UpkeepConfig,
 }
 
+impl StoreConfig {
+    fn log_path(&self, number: u32) -> String {
+        log_file_name(self.commit.generation, self.commit.log, number)
+    }
+}
+
 /// Index of a partition in the store. Reused after the partition is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Slot(usize);
@@ -280,7 +286,7 @@ impl Store {
     }
 
     /// Returns a partition of this shard.
-    #[inline]
+    #[inline(always)]
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
         let slot = *self.slots.get(&id)?;
         self.partition_entries[slot.0].as_ref().map(|resident| &resident.partition)
@@ -357,15 +363,18 @@ impl Store {
 
     /// Returns when [`finish_turn`](Self::finish_turn) must next be called if no event occurs earlier.
     pub fn deadline(&self) -> Option<Mono> {
-        if self.failed {
+        let log = self.commit.deadline_ns().filter(|_| !self.failed).map(Mono);
+        earliest([log, self.maintenance_deadline()])
+    }
+
+    /// The [`deadline`](Self::deadline) without the timers of the log's writes, which the next append moves.
+    #[doc(hidden)]
+    pub fn maintenance_deadline(&self) -> Option<Mono> {
+        if self.failed || self.abandoned {
             return None;
         }
-        let mark = self.commit.deadline_ns().map(Mono);
-        if self.abandoned {
-            return mark;
-        }
         let preparation = self.preparation.deadline().filter(|_| !self.is_conserving_space());
-        let log = earliest([mark, preparation, self.under_way.deadline(), self.removal.deadline()]);
+        let log = earliest([preparation, self.under_way.deadline(), self.removal.deadline()]);
         let segments =
             earliest([self.flushing.deadline(), self.retention.deadline(), self.upkeep.deadline()]);
         let files = earliest([self.compaction.deadline(), self.reserve.deadline(), self.sparse.deadline()]);
@@ -486,6 +495,7 @@ impl Store {
     /// The part of [`finish_turn`](Self::finish_turn) that is enough unless the store [needs maintenance](Self::needs_maintenance).
     ///
     /// Returns the part of the [`deadline`](Self::deadline) that appends and completed writes set, and that must be met exactly.
+    #[inline(always)]
     pub fn finish_writes<M>(&mut self, now: Now, effects: &mut Effects<M>) -> Option<Mono> {
         self.start_groups(now, effects);
         self.sync_log(now, effects);
@@ -494,6 +504,16 @@ impl Store {
             self.commit.prefault_more();
         }
         earliest([self.commit.deadline_ns().map(Mono), self.should_prefault().then(Mono::default)])
+    }
+
+    /// Returns whether there is a completed wait or read, a woken watcher or a fault to poll.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_results(&self) -> bool {
+        !self.completions.is_empty()
+            || !self.woken.is_empty()
+            || self.has_completed_read()
+            || !self.faults.is_empty()
     }
 
     /// Returns the next completed wait.
@@ -509,6 +529,7 @@ impl Store {
     }
 
     /// Returns the next watcher whose partition has changed.
+    #[inline]
     pub fn poll_woken(&mut self) -> Option<Ticket> {
         self.woken.pop()
     }
@@ -524,6 +545,7 @@ impl Store {
         assert!(self.slots.insert(id, slot).is_none(), "partition {id} is here already");
     }
 
+    #[inline(always)]
     fn sync_log<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if let Some(sync) = self.commit.poll_sync(now.mono.0) {
             let operation = FileOperation::Sync { file: FileId(sync.file) };
@@ -554,12 +576,9 @@ impl Store {
     fn log_position(&self, sequence: Sequence) -> LogPosition {
         LogPosition { generation: self.config.commit.generation, sequence }
     }
-
-    fn path(&self, number: u32) -> String {
-        log_file_name(self.config.commit.generation, self.config.commit.log, number)
-    }
 }
 
+#[inline(always)]
 fn resident(partition_entries: &mut [Option<PartitionEntry>], slot: Slot) -> &mut PartitionEntry {
     partition_entries[slot.0].as_mut().expect("entries of a partition are cut before its slot is freed")
 }

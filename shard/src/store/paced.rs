@@ -69,6 +69,7 @@ impl Store {
     }
 
     /// Returns whether now is a good time to pre-fault memory for the next large batch.
+    #[inline]
     pub(super) fn should_prefault(&self) -> bool {
         self.pauses.are_long && self.commit.can_prefault_more()
     }

@@ -100,6 +100,7 @@ impl PendingKind {
 
 impl Pending {
     /// Adds an entry to group `sequence`, which is the newest or the one after.
+    #[inline(always)]
     pub(super) fn push(&mut self, sequence: Sequence, slot: Slot, kind: PendingKind) {
         if self.left.len() <= slot.0 {
             self.left.resize(slot.0 + 1, 0);
@@ -118,20 +119,27 @@ impl Pending {
     /// Sets `now` as the queueing time of the entries added since the last call.
     #[inline]
     pub(super) fn handle_time(&mut self, now: Mono) {
-        if self.untimed == 0 {
-            return;
+        if self.untimed > 0 {
+            self.set_queued_at(now);
         }
+    }
+
+    fn set_queued_at(&mut self, now: Mono) {
         let entries = self.groups.iter_mut().rev().flat_map(|group| group.entries.iter_mut().rev());
         for entry in entries.take(core::mem::take(&mut self.untimed)) {
             entry.since = now;
         }
     }
 
-    /// Records the start of the write of group `sequence`.
-    pub(super) fn handle_started(&mut self, sequence: Sequence, now: Mono) {
-        if let Some(group) = self.groups.iter_mut().find(|group| group.sequence == sequence) {
-            group.started = now;
-        }
+    /// Records the start of the write of group `sequence`, and returns its entries in order. A group that only records the durable LSN has
+    /// none.
+    #[inline]
+    pub(super) fn handle_started(&mut self, sequence: Sequence, now: Mono) -> &[PendingEntry] {
+        let Some(group) = self.groups.iter_mut().rfind(|group| group.sequence == sequence) else {
+            return &[];
+        };
+        group.started = now;
+        &group.entries
     }
 
     /// Makes `ticket` wait for the group that holds the batch of `slot` at `base_offset`. Returns false if no group does.
@@ -158,13 +166,14 @@ impl Pending {
         self.groups.back().map(|group| group.sequence)
     }
 
-    /// Returns the entries of group `sequence`, in order. A group that only records the durable LSN has none.
+    /// Returns the entries of group `sequence`.
+    #[cfg(test)]
     pub(super) fn entries(&self, sequence: Sequence) -> &[PendingEntry] {
-        let group = self.groups.iter().find(|group| group.sequence == sequence);
-        group.map_or(&[], |group| &group.entries)
+        self.groups.iter().find(|group| group.sequence == sequence).map_or(&[], |group| &group.entries)
     }
 
     /// Removes and returns the oldest group if the durable LSN `mark` covers it.
+    #[inline]
     pub(super) fn pop_durable(&mut self, mark: Sequence) -> Option<PendingGroup> {
         if self.groups.front()?.sequence > mark {
             return None;
@@ -180,6 +189,7 @@ impl Pending {
     }
 
     /// Recycles the memory of a durable group after its entries have been applied.
+    #[inline]
     pub(super) fn give_back(&mut self, mut group: PendingGroup) {
         group.entries.clear();
         self.spare = group.entries;
@@ -288,11 +298,13 @@ impl Pending {
         entries.filter(|entry| !entry.cut).filter_map(|entry| entry.kind.ticket()).collect()
     }
 
+    #[inline(always)]
     fn put(&mut self, sequence: Sequence, entry: PendingEntry) {
         self.group(sequence).entries.push(entry);
         self.untimed += 1;
     }
 
+    #[inline(always)]
     fn group(&mut self, sequence: Sequence) -> &mut PendingGroup {
         let newest = self.groups.back().map(|group| group.sequence);
         if newest != Some(sequence) {

@@ -4,7 +4,7 @@ use crate::reason::Reason;
 use ringmain_wal::block::round_up;
 use ringmain_wire::ids::PartitionId;
 
-use super::{PartitionEntry, Slot, Store, Ticket, resident};
+use super::{PartitionEntry, Slot, Store, StoreConfig, Ticket, resident};
 
 /// Batches replicated from other leaders may exceed the memory limit by the limit divided by this.
 const FOLLOWER_MEMORY_DIVISOR: usize = 8;
@@ -12,6 +12,15 @@ const FOLLOWER_MEMORY_DIVISOR: usize = 8;
 const FIRST_BATCH_RESERVE_DIVISOR: usize = 4;
 /// On a full disk, metadata changes leave the size of a first log file, divided by this, to the entries that free log files.
 const DELETION_RESERVE_DIVISOR: u64 = 8;
+
+impl StoreConfig {
+    /// Returns the budget for uncommitted bytes, and the part of it that is reserved for first batches.
+    fn uncommitted_budget(&self) -> (usize, usize) {
+        let file_bytes = usize::try_from(self.commit.file_bytes).unwrap_or(usize::MAX);
+        let bytes_max = file_bytes.min(self.tail_bytes_max / 2);
+        (bytes_max, bytes_max / FIRST_BATCH_RESERVE_DIVISOR)
+    }
+}
 
 impl Store {
     /// Returns whether the disk has no space for the next write. Records are refused until it has.
@@ -30,11 +39,13 @@ impl Store {
     }
 
     /// Returns the bytes that must be written before a new batch.
+    #[inline]
     pub fn unwritten_bytes(&self) -> u64 {
         self.commit.unwritten_bytes()
     }
 
     /// Returns the bytes of a partition that wait for a majority of its replicas.
+    #[inline]
     pub fn uncommitted_bytes(&self, id: PartitionId) -> u64 {
         let slot = (self.uncommitted_bytes > 0).then(|| self.slots.get(&id)).flatten();
         let resident = slot.and_then(|slot| self.partition_entries[slot.0].as_ref());
@@ -123,6 +134,7 @@ impl Store {
     ///
     /// A leader with more memory may have accepted a batch that never fits here. Since nothing can be replicated past it, it is accepted
     /// whenever memory is not scarce.
+    #[inline(always)]
     pub(super) fn follower_pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
         let awaits_file = !is_metadata && self.ready && self.commit.awaits_next_file(bytes);
         let code = self.pressure(is_metadata, bytes).or(awaits_file.then_some(Reason::OverBudget))?;
@@ -159,8 +171,9 @@ impl Store {
     /// use half of what the others leave, and never the reserve for first batches. Very many partitions could fill that reserve too, so
     /// half of it is only for partitions whose replicas have responded since it came into use. Unresponsive replicas of some partitions
     /// thus do not stall the others.
+    #[inline(always)]
     pub(super) fn may_wait_for_majority(&self, here: &PartitionEntry, bytes: usize) -> bool {
-        let (bytes_max, kept_bytes) = self.uncommitted_budget();
+        let (bytes_max, kept_bytes) = self.config.uncommitted_budget();
         let is_responsive =
             self.congested_since.is_some_and(|since| here.uncommitted.has_responded_since(since));
         let first_max = if is_responsive { bytes_max } else { bytes_max - kept_bytes / 2 };
@@ -171,16 +184,9 @@ impl Store {
             || fits && here.uncommitted.has_capacity_for(bytes, share_bytes)
     }
 
-    /// Returns the budget for uncommitted bytes, and the part of it that is reserved for first batches.
-    fn uncommitted_budget(&self) -> (usize, usize) {
-        let file_bytes = usize::try_from(self.config.commit.file_bytes).unwrap_or(usize::MAX);
-        let bytes_max = file_bytes.min(self.config.tail_bytes_max / 2);
-        (bytes_max, bytes_max / FIRST_BATCH_RESERVE_DIVISOR)
-    }
-
     /// Updates `congested_since` after the number of uncommitted bytes has changed.
     pub(super) fn update_congested_since(&mut self) {
-        let (bytes_max, kept_bytes) = self.uncommitted_budget();
+        let (bytes_max, kept_bytes) = self.config.uncommitted_budget();
         let is_crowded = self.uncommitted_bytes > bytes_max - kept_bytes;
         self.congested_since = is_crowded.then(|| self.congested_since.unwrap_or(self.counters.batches));
     }

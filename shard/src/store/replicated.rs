@@ -95,7 +95,7 @@ impl Store {
     /// Returns the next partition in which stored data was found to be corrupt.
     #[inline]
     pub fn poll_damaged(&mut self) -> Option<PartitionId> {
-        self.damaged.pop_first()
+        if self.damaged.is_empty() { None } else { self.damaged.pop_first() }
     }
 
     /// Logs this replica's vote.

@@ -12,6 +12,7 @@ pub(super) struct SlotQueue {
 }
 
 impl SlotQueue {
+    #[inline]
     pub(super) fn insert(&mut self, slot: Slot) {
         if self.is_queued.len() <= slot.0 {
             self.is_queued.resize(slot.0 + 1, false);

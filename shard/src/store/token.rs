@@ -11,7 +11,9 @@ pub(super) enum StoreToken {
     Group(Sequence),
     /// The sync of the log file of this number.
     SyncLog(u32),
-    /// A step in preparing a log file.
+    /// A write of zeroes, other than the first, to a log file that is being prepared.
+    ZeroFill,
+    /// Any other step in preparing a log file.
     Prepare,
     /// A cleanup operation whose result matters only if it failed.
     Cleanup,
@@ -33,12 +35,13 @@ pub(super) enum StoreToken {
 
 const KIND_SHIFT: u32 = 60;
 
-/// Returns whether a token is that of a commit group's write.
+/// Returns whether a token is that of a write to the log: of a commit group, or of the zeroes that precede it.
 pub const fn is_log_write(token: FileToken) -> bool {
-    token.0 >> KIND_SHIFT == 0
+    matches!(token.0 >> KIND_SHIFT, 0 | 11)
 }
 
 impl StoreToken {
+    #[inline]
     pub(super) fn encode(self) -> FileToken {
         let (kind, value) = match self {
             Self::Group(sequence) => (0, sequence.0),
@@ -52,11 +55,13 @@ impl StoreToken {
             Self::Listing => (8, 0),
             Self::Linking(index) => (9, index),
             Self::Sparse => (10, 0),
+            Self::ZeroFill => (11, 0),
         };
         assert!(value < 1 << KIND_SHIFT, "{value} does not fit a token");
         FileToken(kind << KIND_SHIFT | value)
     }
 
+    #[inline]
     pub(super) fn decode(token: FileToken) -> Self {
         let value = token.0 & ((1 << KIND_SHIFT) - 1);
         match token.0 >> KIND_SHIFT {
@@ -71,6 +76,7 @@ impl StoreToken {
             8 => Self::Listing,
             9 => Self::Linking(value),
             10 => Self::Sparse,
+            11 => Self::ZeroFill,
             kind => unreachable!("the store never made a token of kind {kind}"),
         }
     }

@@ -144,6 +144,11 @@ impl Uncommitted {
         self.deletions.push_back(Deletion { upto, end, ticket });
     }
 
+    /// Returns whether a deletion waits to be committed.
+    pub(super) fn has_deletions(&self) -> bool {
+        !self.deletions.is_empty()
+    }
+
     /// Records that everything before `committed` is committed. Returns the completed deletions' tickets and offsets.
     pub(super) fn take_deleted(&mut self, committed: Position) -> Vec<(Ticket, Offset)> {
         let mut deleted = Vec::new();

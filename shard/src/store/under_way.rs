@@ -24,6 +24,8 @@ const SPACE_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
     writes: VecDeque<InFlightWrite>,
+    /// Whether any of them lacks space.
+    lacks_space: bool,
     pub(super) sync: Option<Mono>,
     /// When the postponed writes are retried.
     retry_at: Option<Mono>,
@@ -43,6 +45,7 @@ struct InFlightWrite {
 }
 
 impl InFlightWrite {
+    #[inline(always)]
     fn begin<M>(&mut self, effects: &mut Effects<M>) {
         self.is_deferred = false;
         let token = StoreToken::Group(self.group).encode();
@@ -52,6 +55,7 @@ impl InFlightWrite {
 
 impl UnderWay {
     /// Starts writing a commit group.
+    #[inline]
     pub(super) fn begin<M>(
         &mut self,
         group: Sequence,
@@ -66,14 +70,18 @@ impl UnderWay {
     }
 
     /// Records that a commit group has been written.
+    #[inline]
     pub(super) fn handle_written(&mut self, group: Sequence) {
-        self.writes.retain(|writing| writing.group != group);
+        if self.writes.pop_front_if(|writing| writing.group == group).is_none() {
+            self.writes.retain(|writing| writing.group != group);
+        }
+        self.lacks_space = self.lacks_space && self.writes.iter().any(|writing| writing.lacks_space);
     }
 
     /// Postpones a commit group's write after it failed for lack of disk space.
     pub(super) fn put_off(&mut self, group: Sequence, now: Mono) {
         for writing in self.writes.iter_mut().filter(|writing| writing.group == group) {
-            (writing.lacks_space, writing.is_deferred) = (true, true);
+            (writing.lacks_space, writing.is_deferred, self.lacks_space) = (true, true, true);
         }
         self.retry_at.get_or_insert(now + RETRY_AFTER);
     }
@@ -98,7 +106,7 @@ impl UnderWay {
 
     /// Returns whether a write is stalled for lack of disk space.
     pub(super) fn lacks_space(&self) -> bool {
-        self.writes.iter().any(|writing| writing.lacks_space)
+        self.lacks_space
     }
 
     /// Returns the start time of the oldest unfinished write or sync.
@@ -111,6 +119,7 @@ impl UnderWay {
 impl Store {
     /// Returns whether the disk has no space for entries that the log has accepted, not even to overwrite existing blocks. Nothing becomes
     /// durable until it has.
+    #[inline]
     pub fn is_log_stalled(&self) -> bool {
         self.under_way.lacks_space() || self.preparation.is_disk_full() && self.commit.waits_for_file()
     }

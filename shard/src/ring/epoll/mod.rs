@@ -32,6 +32,7 @@ use super::operations::Operation;
 use super::pacing::Pacing;
 use super::slots::Slots;
 use super::tokens::{OperationId, Token};
+use crate::event::ConnectionId;
 
 /// Events taken from epoll at a time.
 const EVENTS_MAX: usize = 256;
@@ -259,6 +260,10 @@ impl Engine for Epoll {
 
     fn finish(&mut self, id: OperationId) -> Operation {
         self.slots.finish(id)
+    }
+
+    fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId> {
+        self.slots.finish_receive(id)
     }
 
     fn cancel(&mut self, id: OperationId) {

@@ -24,6 +24,8 @@ pub(super) struct ReceiveBuffers {
     memory: *mut u8,
     layout: Layout,
     count: u16,
+    /// The size of the descriptors, which the buffers follow.
+    descriptors_bytes: usize,
     buffer_bytes: u32,
     /// Total number of descriptors put into the ring, wrapping.
     tail: u16,
@@ -37,14 +39,16 @@ impl ReceiveBuffers {
     pub(super) fn register(ring: &IoUring, count: u16, buffer_bytes: u32) -> Result<Self, RingError> {
         assert!(count.is_power_of_two(), "the kernel wants a power of two of receive buffers, not {count}");
         assert!(buffer_bytes > 0, "a receive buffer holds at least a byte");
-        let bytes = descriptors_bytes(count) + usize::from(count) * buffer_bytes as usize;
+        // Whole pages, so that the buffers start at a page boundary.
+        let descriptors_bytes = (usize::from(count) * size_of::<BufRingEntry>()).next_multiple_of(PAGE_BYTES);
+        let bytes = descriptors_bytes + usize::from(count) * buffer_bytes as usize;
         let layout = Layout::from_size_align(bytes, PAGE_BYTES_MAX).expect("at most 32,768 buffers of 4 GiB");
         // SAFETY: the layout is not empty: `count` is at least one.
         let memory = unsafe { alloc_zeroed(layout) };
         if memory.is_null() {
             handle_alloc_error(layout);
         }
-        let mut buffers = Self { memory, layout, count, buffer_bytes, tail: 0 };
+        let mut buffers = Self { memory, layout, count, descriptors_bytes, buffer_bytes, tail: 0 };
         // SAFETY: the descriptors are `count` zeroed, page-aligned entries. They stay allocated while the ring can read them, because their
         // owner frees them only when no operation is in flight, and otherwise leaks them.
         let registered = unsafe {
@@ -100,7 +104,7 @@ impl ReceiveBuffers {
     #[inline]
     fn buffer(&self, buffer: u16) -> *mut u8 {
         assert!(buffer < self.count, "the kernel names a buffer that it was given");
-        let offset = descriptors_bytes(self.count) + usize::from(buffer) * self.buffer_bytes as usize;
+        let offset = self.descriptors_bytes + usize::from(buffer) * self.buffer_bytes as usize;
         // SAFETY: `offset` lies within the allocation because `buffer` is below `count`.
         unsafe { self.memory.add(offset) }
     }
@@ -111,9 +115,4 @@ impl Drop for ReceiveBuffers {
         // SAFETY: allocated by `register` with this layout, and freed only here.
         unsafe { dealloc(self.memory, self.layout) };
     }
-}
-
-/// Returns the size of the descriptors, rounded up to whole pages so that the buffers start at a page boundary.
-const fn descriptors_bytes(count: u16) -> usize {
-    (count as usize * size_of::<BufRingEntry>()).next_multiple_of(PAGE_BYTES)
 }

@@ -30,14 +30,7 @@ pub(super) fn entry(operation: &mut Operation) -> squeue::Entry {
             opcode::Connect::new(types::Fd(socket.as_raw_fd()), address.as_ptr().cast(), address.len())
                 .build()
         }
-        // A length of 0 means the whole of the buffer that is picked.
-        Operation::ReceiveProvided { socket, poll_first, .. } => {
-            opcode::Recv::new(types::Fd(*socket), core::ptr::null_mut(), 0)
-                .buf_group(BUFFER_GROUP)
-                .ioprio(if *poll_first { POLL_FIRST } else { 0 })
-                .build()
-                .flags(squeue::Flags::BUFFER_SELECT)
-        }
+        Operation::ReceiveProvided { socket, poll_first, .. } => provided_receive_entry(*socket, *poll_first),
         Operation::ReceiveInto { socket, poll_first, buffer, .. } => {
             let spare = buffer.spare_capacity_mut();
             let bytes = call_bytes(spare.len().min(CHUNK_BYTES));
@@ -52,6 +45,16 @@ pub(super) fn entry(operation: &mut Operation) -> squeue::Entry {
         }
         Operation::File { call, .. } => file_entry(call),
     }
+}
+
+/// Builds the entry of a receive into the whole of the buffer that the kernel picks.
+#[inline(always)]
+pub(super) fn provided_receive_entry(socket: RawFd, poll_first: bool) -> squeue::Entry {
+    opcode::Recv::new(types::Fd(socket), core::ptr::null_mut(), 0)
+        .buf_group(BUFFER_GROUP)
+        .ioprio(if poll_first { POLL_FIRST } else { 0 })
+        .build()
+        .flags(squeue::Flags::BUFFER_SELECT)
 }
 
 fn file_entry(call: &mut FileCall) -> squeue::Entry {

@@ -15,7 +15,7 @@ use io_uring::{IoUring, cqueue, opcode, squeue, types};
 use ringmain_wire::ids::ShardId;
 
 use self::buffers::ReceiveBuffers;
-use self::entries::entry;
+use self::entries::{entry, provided_receive_entry};
 pub(crate) use self::setup::check_background_executor;
 pub use self::setup::check_io_uring;
 use super::RingCounters;
@@ -25,6 +25,7 @@ use super::operations::Operation;
 use super::pacing::Pacing;
 use super::slots::Slots;
 use super::tokens::{OperationId, Token};
+use crate::event::ConnectionId;
 
 /// Owns the ring, its in-flight operations and its provided buffers.
 ///
@@ -35,8 +36,9 @@ pub(super) struct Uring {
     slots: Slots<()>,
     /// Entries that did not fit into the submission queue, oldest first.
     waiting: VecDeque<squeue::Entry>,
-    /// Receives into provided buffers started since the last submission. They are queued last because they are not urgent.
-    receives: Vec<squeue::Entry>,
+    /// Receives into provided buffers started since the last submission, each with its socket and whether to poll that first. They are
+    /// queued last because they are not urgent.
+    receives: Vec<(OperationId, RawFd, bool)>,
     pacing: Pacing<squeue::Entry>,
     /// A send was started since the last submission.
     has_sends: bool,
@@ -74,15 +76,17 @@ impl Uring {
     }
 
     /// Queues the started receives behind all other entries.
+    #[inline(always)]
     fn queue_receives(&mut self) {
         for index in 0..self.receives.len() {
-            self.push(self.receives[index].clone());
+            let (id, socket, poll_first) = self.receives[index];
+            self.push(provided_receive_entry(socket, poll_first).user_data(Token::Operation(id).encode()));
         }
         self.receives.clear();
     }
 
     /// Queues `entry` behind any earlier entries that did not fit into the submission queue.
-    #[inline]
+    #[inline(always)]
     fn push(&mut self, entry: squeue::Entry) {
         if !self.waiting.is_empty() || !enqueue(&mut self.ring, &entry) {
             self.push_when_full(entry);
@@ -125,17 +129,18 @@ impl Engine for Uring {
 
     // Each caller knows the kind of operation, which leaves one arm of each match.
     #[inline(always)]
-    fn start(&mut self, mut operation: Operation) -> OperationId {
+    fn start(&mut self, operation: Operation) -> OperationId {
+        let id = self.slots.reserve(());
+        if let Operation::ReceiveProvided { connection, socket, poll_first } = operation {
+            self.slots.put(id, Operation::ReceiveProvided { connection, socket, poll_first });
+            self.receives.push((id, socket, poll_first));
+            return id;
+        }
         self.has_sends |= matches!(operation, Operation::Send { .. });
         self.has_urgent |= operation.is_write();
-        let (is_receive, bytes) =
-            (matches!(operation, Operation::ReceiveProvided { .. }), operation.piece_bytes());
-        let id = self.slots.reserve(());
-        let entry = entry(&mut operation).user_data(Token::Operation(id).encode());
-        self.slots.put(id, operation);
-        if is_receive {
-            self.receives.push(entry);
-        } else if let Some(entry) = self.pacing.admit(id, bytes, entry) {
+        let bytes = operation.piece_bytes();
+        let entry = entry(self.slots.put(id, operation)).user_data(Token::Operation(id).encode());
+        if let Some(entry) = self.pacing.admit(id, bytes, entry) {
             self.push(entry);
         }
         id
@@ -144,6 +149,11 @@ impl Engine for Uring {
     #[inline(always)]
     fn finish(&mut self, id: OperationId) -> Operation {
         self.slots.finish(id)
+    }
+
+    #[inline(always)]
+    fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId> {
+        self.slots.finish_receive(id)
     }
 
     fn cancel(&mut self, id: OperationId) {
@@ -225,6 +235,7 @@ impl Engine for Uring {
         outcome.map(|()| true)
     }
 
+    #[inline(always)]
     fn submit_and_wait(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
         if self.pacing.has_deferred() {
             return self.submit();
@@ -274,6 +285,7 @@ fn skip_success(entry: squeue::Entry, failed: Token) -> squeue::Entry {
 }
 
 /// Ignores the benign errors of `io_uring_enter`: a timeout, a signal, or completions that must be reaped first.
+#[inline(always)]
 fn ignore_benign(entered: io::Result<usize>) -> Result<(), RingError> {
     match entered {
         Ok(_) => Ok(()),
@@ -292,7 +304,6 @@ mod tests {
 
     use super::super::pacing::{CHUNK_BYTES, ITERATION_BYTES};
     use super::*;
-    use crate::event::ConnectionId;
 
     #[test]
     fn what_was_held_back_can_be_cancelled() {

@@ -53,6 +53,7 @@ const UNCHECKED_BYTES_MAX: u64 = 256 << 10;
 
 impl Store {
     /// Returns whether there may be more to do than writing the log, although no deadline has come.
+    #[inline(always)]
     pub fn needs_maintenance(&self) -> bool {
         let is_steady =
             self.ready && !self.closing && !self.failed && !self.abandoned && !self.is_log_stalled();
@@ -64,6 +65,7 @@ impl Store {
     }
 
     /// Returns whether a flush cycle should begin.
+    #[inline(always)]
     pub(super) fn should_begin_cycle(&self) -> bool {
         let FlushState {
             depends_on_previous_logs,

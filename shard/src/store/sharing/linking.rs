@@ -108,7 +108,7 @@ impl Store {
                 break;
             }
             base = extent.end;
-            links.push(Link { number, path: self.path(number), extent });
+            links.push(Link { number, path: self.config.log_path(number), extent });
         }
         if links.is_empty() {
             return if waits { Shares::Later } else { Shares::Nothing };

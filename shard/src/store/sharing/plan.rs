@@ -102,7 +102,8 @@ impl Store {
             let table = Table { parts: parts.values().map(|planned| planned.part.clone()).collect() };
             match (!parts.is_empty()).then(|| table.encode()).flatten() {
                 Some(trailer) => {
-                    let (path, unused) = (self.path(file.number), file.bytes..self.config.commit.file_bytes);
+                    let (path, unused) =
+                        (self.config.log_path(file.number), file.bytes..self.config.commit.file_bytes);
                     self.sharing.table_writes.push_back(Listing::new(file.number, path, unused, &trailer));
                 }
                 None => parts.clear(),

@@ -35,7 +35,7 @@ fn beside_log(node: &Node) -> [Vec<usize>; 2] {
     let mut found = [Vec::new(), Vec::new()];
     for (token, operation) in node.disk.under_way() {
         let FileOperation::Write { bytes, .. } = operation else { continue };
-        if *token == StoreToken::Prepare.encode() {
+        if tokens::prepares(*token) {
             found[0].push(bytes.len());
         } else if (0..4).any(|job| *token == StoreToken::Flush(job).encode()) {
             found[1].push(bytes.len());

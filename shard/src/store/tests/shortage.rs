@@ -26,7 +26,7 @@ fn is_removed(operation: &FileOperation) -> bool {
 #[test]
 fn space_to_remove_a_half_created_log_file_is_waited_for() {
     let mut node = Node::new(flush_config(), 31);
-    let is_prepared = |token| token == StoreToken::Prepare.encode();
+    let is_prepared = tokens::prepares;
     for _ in 0..2 {
         refuse_room(&mut node, |token, operation| is_prepared(token) && !is_removed(operation));
         for _ in 0..2 {
@@ -45,10 +45,7 @@ fn space_to_remove_a_half_created_log_file_is_waited_for() {
 #[test]
 fn metadata_changes_fit_however_late_the_next_log_file_finds_the_disk_full() {
     let position = |node: &Node, is_prepared: bool| {
-        node.disk
-            .under_way()
-            .iter()
-            .position(|(token, _)| (*token == StoreToken::Prepare.encode()) == is_prepared)
+        node.disk.under_way().iter().position(|(token, _)| tokens::prepares(*token) == is_prepared)
     };
     for batches_max in 1..=40 {
         let mut node = Node::new(flush_config(), 43);
@@ -104,7 +101,7 @@ fn batch_after_one_refused_for_space_gets_no_sequence_error() {
     assert_eq!(send(&mut node, 0), ProduceOutcome::Waiting);
     node.pass(1);
     node.rest(1);
-    let is_log_file = |token, _: &FileOperation| token == StoreToken::Prepare.encode();
+    let is_log_file = |token, _: &FileOperation| tokens::prepares(token);
     let is_group = |_, operation: &FileOperation| is_group(operation);
     for lacks_room in [&is_log_file as &dyn Fn(FileToken, &FileOperation) -> bool, &is_group] {
         refuse_room(&mut node, lacks_room);
@@ -292,7 +289,7 @@ fn relaxed_records_are_synced_even_if_pending_entries_are_abandoned() {
             node.complete(index);
         }
     }
-    let is_prepared = |(token, _): &(FileToken, FileOperation)| *token == StoreToken::Prepare.encode();
+    let is_prepared = |(token, _): &(FileToken, FileOperation)| tokens::prepares(*token);
     let index = node.disk.under_way().iter().position(is_prepared).expect("a file is being made");
     node.fail(index, FileError::Full);
     let before = shown(&node);

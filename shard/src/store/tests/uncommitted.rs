@@ -240,7 +240,10 @@ fn replication_is_accepted_when_producers_are_refused() {
     let mut node = Node::new(flush_config(), 43);
     // Nothing is flushed, so log and memory fill up.
     let is_logs = |(token, _): &(FileToken, FileOperation)| {
-        matches!(StoreToken::decode(*token), StoreToken::Group(_) | StoreToken::Prepare | StoreToken::Cleanup)
+        matches!(
+            StoreToken::decode(*token),
+            StoreToken::Group(_) | StoreToken::Prepare | StoreToken::ZeroFill | StoreToken::Cleanup
+        )
     };
     let is_full = (0..1_000).any(|_| {
         let is_refused = node.produce(partition_id(0, 0), 2, 1_000).is_err();
