@@ -91,6 +91,7 @@ impl Topic {
     }
 
     /// Returns whether this is an internal topic, which clients may only read.
+    #[inline]
     pub fn is_internal(&self) -> bool {
         is_internal(&self.name)
     }
@@ -236,6 +237,7 @@ impl Catalog {
     }
 
     /// Looks up a topic by id.
+    #[inline]
     pub fn by_id(&self, id: TopicId) -> Option<&Topic> {
         self.topics.get(&id)
     }
@@ -258,6 +260,7 @@ impl Catalog {
     }
 
     /// Returns the topic of a partition, if the partition exists.
+    #[inline]
     pub fn topic_of(&self, partition: PartitionId) -> Option<&Topic> {
         self.by_id(partition.topic).filter(|topic| partition.index.get() < topic.partitions)
     }

@@ -212,11 +212,13 @@ impl Catalog {
     }
 
     /// Looks up a topic by id for a client, to which hidden topics do not exist.
+    #[inline]
     pub fn visible(&self, id: TopicId) -> Option<&Topic> {
         self.by_id(id).filter(|_| !self.storage.hidden.contains_key(&id))
     }
 
     /// Returns the topic of a partition, if the partition exists for clients.
+    #[inline]
     pub fn visible_topic_of(&self, partition: PartitionId) -> Option<&Topic> {
         self.topic_of(partition).filter(|topic| !self.storage.hidden.contains_key(&topic.id))
     }

@@ -47,6 +47,12 @@ impl ControlSchedule {
         core::mem::take(&mut self.unpolled)
     }
 
+    /// Returns whether [`take_unpolled`](Self::take_unpolled) would return anything.
+    #[inline]
+    pub fn has_unpolled(&self) -> bool {
+        self.unpolled != Input::Nothing
+    }
+
     /// Returns whether the data path alone has had input in this iteration.
     #[inline]
     pub const fn may_skip(&self) -> bool {

@@ -40,8 +40,7 @@ impl Stages {
     #[inline]
     pub fn handle_time(&mut self, now: Mono) {
         if self.batches_validated > 0 {
-            let latency = now.since(self.event_began);
-            self.validate.record(latency, core::mem::take(&mut self.batches_validated));
+            self.validate.record_span(self.event_began, now, core::mem::take(&mut self.batches_validated));
         }
         self.event_began = now;
         self.iteration_began.get_or_insert(now);
@@ -64,8 +63,9 @@ impl Stages {
     }
 
     /// Records the start of handling a request whose bytes arrived at `arrived`.
+    #[inline]
     pub fn handle_request(&mut self, now: Mono, arrived: Mono) {
-        self.socket_read.record(now.since(arrived), 1);
+        self.socket_read.record_span(arrived, now, 1);
     }
 
     /// Counts a batch that is being validated.
@@ -75,13 +75,13 @@ impl Stages {
 
     /// Records the arrival of a batch, or its result, that another shard sent at `sent`.
     pub fn handle_mail(&mut self, now: Mono, sent: Mono) {
-        self.mailbox.record(now.since(sent), 1);
+        self.mailbox.record_span(sent, now, 1);
     }
 
     /// Records that the response to a request has been sent.
     pub fn handle_replied(&mut self, now: Mono, times: ProduceTimes) {
-        self.reply.record(now.since(times.settled), 1);
-        self.total.record(now.since(times.arrived), 1);
+        self.reply.record_span(times.settled, now, 1);
+        self.total.record_span(times.arrived, now, 1);
     }
 
     /// Returns the latency of whole requests.

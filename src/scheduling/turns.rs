@@ -11,9 +11,9 @@ use crate::control_plane::ControlSchedule;
 use crate::traffic::TrafficCounters;
 
 /// The target maximum duration of an iteration that does deferrable work.
-const ITERATION_TIME_MAX: Duration = Duration::from_millis(2);
+const ITERATION_NS_MAX: u64 = 2_000_000;
 /// Iterations longer than this are counted.
-const LONG_ITERATION: Duration = Duration::from_millis(10);
+const LONG_ITERATION_NS: u64 = 10_000_000;
 /// The minimum time for which the longest iteration is reported.
 const REPORTING_PERIOD: Duration = Duration::from_secs(60);
 
@@ -36,9 +36,9 @@ pub const fn is_large(bytes: usize) -> bool {
 /// The iteration statistics and work budget of one shard.
 #[derive(Debug)]
 pub struct Iterations {
-    /// The longest iteration since `since`; `previous_longest` is that of the previous period.
-    longest: Duration,
-    previous_longest: Duration,
+    /// The longest iteration since `since`, in nanoseconds; `previous_longest` is that of the previous period.
+    longest: u64,
+    previous_longest: u64,
     since: Mono,
     long_iterations: u64,
     steps: usize,
@@ -54,7 +54,7 @@ pub struct Iterations {
 
 impl Default for Iterations {
     fn default() -> Self {
-        let (longest, previous_longest, since) = (Duration::ZERO, Duration::ZERO, Mono(0));
+        let (longest, previous_longest, since) = (0, 0, Mono(0));
         let (left, postponed) = (Allowance::new(STEPS), Vec::new());
         Self {
             longest,
@@ -72,25 +72,25 @@ impl Default for Iterations {
 
 impl Iterations {
     /// Records a finished iteration. If it was long, for whatever reason, the next one does half as much deferrable work.
+    #[inline]
     pub fn handle(&mut self, began: Mono, ended: Mono) {
-        let took = ended.since(began);
-        if ended.since(self.since) > REPORTING_PERIOD {
+        let took = ended.nanos_since(began);
+        if ended > self.since + REPORTING_PERIOD {
             self.previous_longest = core::mem::take(&mut self.longest);
             self.since = ended;
         }
         self.longest = self.longest.max(took);
-        self.long_iterations += u64::from(took > LONG_ITERATION);
-        if took > ITERATION_TIME_MAX {
+        self.long_iterations += u64::from(took > LONG_ITERATION_NS);
+        if took > ITERATION_NS_MAX {
             self.steps = (self.steps / 2).max(STEPS_MIN);
-        } else if took < ITERATION_TIME_MAX / 2 {
+        } else if took < ITERATION_NS_MAX / 2 && self.steps < STEPS {
             self.steps = (self.steps + self.steps / 8 + 1).min(STEPS);
         }
     }
 
     /// Returns the longest iteration of the last one to two minutes.
     pub fn longest_ms(&self) -> u64 {
-        let longest = self.longest.max(self.previous_longest);
-        u64::try_from(longest.as_millis()).unwrap_or(u64::MAX)
+        self.longest.max(self.previous_longest) / 1_000_000
     }
 
     /// Returns the number of long iterations since startup.

@@ -227,6 +227,7 @@ impl Catalog {
     }
 
     /// Returns whether a node has one of several replicas of a partition that has never moved. Unlike the lists above, it does not allocate.
+    #[inline]
     pub fn is_first_voter(&self, node: NodeId, id: PartitionId) -> bool {
         self.topic_of(id).is_some_and(|topic| topic.placements.is_first_voter(node, id.index))
     }

@@ -84,6 +84,7 @@ impl ReplicaLists {
         Self::of((0..ring.len()).map(|first| ring.iter().cycle().skip(first).take(width).copied().collect()))
     }
 
+    #[inline]
     fn row(&self, index: u32) -> &[ReplicaId] {
         let Some(rows) = self.replicas.len().checked_div(self.width) else { return &[] };
         let begin = index as usize % rows * self.width;
@@ -112,6 +113,7 @@ impl Placements {
         ReplicaLists { width: *width, replicas: replicas.iter().copied().map(current).collect() }
     }
 
+    #[inline]
     pub(super) fn row(&self, index: PartitionIndex) -> &[ReplicaId] {
         let rows = self.first.iter().rfind(|(first, _)| *first <= index.get());
         rows.map_or(&[], |(_, rows)| rows.row(index.get()))
@@ -121,6 +123,7 @@ impl Placements {
         self.row(index).iter().map(|replica| replica.node).collect()
     }
 
+    #[inline]
     pub(super) fn placed(&self, index: PartitionIndex) -> Option<&Placed> {
         self.moved.get(&index)
     }
@@ -142,6 +145,7 @@ impl Placements {
         self.placed(index).map_or_else(|| self.initial_nodes(index), |placed| nodes_of(&placed.settled))
     }
 
+    #[inline]
     pub(crate) fn is_first_voter(&self, node: NodeId, index: PartitionIndex) -> bool {
         let row = self.row(index);
         row.len() > 1 && row.iter().any(|replica| replica.node == node) && self.placed(index).is_none()

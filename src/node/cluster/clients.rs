@@ -155,7 +155,10 @@ impl ShardState {
 
     /// Returns a partition's leader and epoch for clients that connect to leaders; no leader if it is not known for certain.
     pub fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
-        self.known_leader_among(id, &self.catalog.replicas(id))
+        match self.leader(id) {
+            (leader, epoch) if epoch >= LeaderEpoch(0) => (leader, epoch),
+            _ => self.known_leader_among(id, &self.catalog.replicas(id)),
+        }
     }
 
     /// Like `known_leader`, for a partition whose replicas are already known.

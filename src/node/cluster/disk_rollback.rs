@@ -88,6 +88,7 @@ impl RollbackDetector {
     }
 
     /// Whether local replicas may send messages to a node, which must first have reported what it remembers.
+    #[inline(always)]
     pub(super) fn has_report_from(&self, node: NodeId, links: &Links) -> bool {
         // An older version reports nothing.
         self.heard.contains(&node) || (1..DISK_PROGRESS_VERSION).contains(&links.version(node))

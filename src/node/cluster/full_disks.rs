@@ -12,6 +12,7 @@ use crate::host::components::ShardState;
 
 impl ShardState {
     /// Returns an error if a batch that needs replicas on other nodes would have to wait for their disks. Nothing is stored in that case.
+    #[inline(always)]
     pub(crate) fn reject_if_replica_disks_full(&self, partition: PartitionId) -> Option<PartError> {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_stuck(partition));
         is_stuck.then(|| self.disk_full_error())

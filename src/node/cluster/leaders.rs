@@ -6,7 +6,6 @@ use ringmain_metadata::controller::{Refusal, unknown_topic};
 use ringmain_shard::partition::epochs::unreplicated_epoch;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::replica::LeaderChange;
-use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 
@@ -181,11 +180,6 @@ impl ShardState {
         replicated.filter(|partition| !is_led(partition.id())).count() as u64
     }
 
-    /// Returns the number of in-sync replicas of a partition that this shard leads.
-    pub(crate) fn in_sync_replica_count(&self, now: Mono, id: PartitionId) -> usize {
-        self.cluster.as_ref().map_or(1, |cluster| cluster.replicas.in_sync(now, id, &self.store))
-    }
-
     /// Whether other nodes may know topics that this shard does not: it has no controller, has not caught up with it, has no lease, or was
     /// just paused.
     pub fn may_lack_topics(&self) -> bool {
@@ -248,6 +242,7 @@ mod tests {
     use ringmain_shard::event::Event;
     use ringmain_shard::host::Host;
     use ringmain_shard::partition::Partition;
+    use ringmain_shard::time::Mono;
     use ringmain_shard::time::Now;
     use ringmain_wal::state::ReplicaId;
     use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};

@@ -189,12 +189,12 @@ impl Cluster {
         }
     }
 
+    /// Returns the deadline of all but the replicas.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let send_heartbeat =
             self.last_heartbeat.map_or(Mono::default(), |last_heartbeat| last_heartbeat + HEARTBEAT_EVERY);
         earliest([
             Some(send_heartbeat),
-            self.replicas.deadline(),
             self.remote.deadline(),
             self.forwarded.deadline(),
             self.remote_read_cache.deadline(),
@@ -379,6 +379,7 @@ impl ShardHost {
 impl ShardState {
     /// Acts on the log's progress: leaders commit and send what is being written, and followers report. The sends take longer than the
     /// local disk operations, which are the effects from index `start` on, so they go ahead of those.
+    #[inline(always)]
     pub(crate) fn feed_replicas(
         &mut self,
         start: usize,
@@ -430,6 +431,7 @@ impl ShardState {
     }
 
     /// Returns the shard of another node that owns a partition there.
+    #[inline(always)]
     pub fn counterpart(&self, node: NodeId, partition: PartitionId) -> Option<Peer> {
         let shards = self.links.as_ref()?.shards(node)?;
         Some(Peer { node, shard: placement::owner(partition, shards) })

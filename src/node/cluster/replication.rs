@@ -87,6 +87,7 @@ impl ShardHost {
     }
 
     /// Handles one message from a replica on another node.
+    #[inline(always)]
     pub(super) fn handle_replication_message(
         &mut self,
         now: Mono,
@@ -131,6 +132,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Sends those of the local replicas' outgoing messages that have fixed frames, and moves the others to the backlog of each peer.
+    #[inline(always)]
     fn queue_replication_messages(&mut self) {
         while let Some((node, message)) =
             self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_message(&self.store))

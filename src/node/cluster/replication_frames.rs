@@ -28,7 +28,7 @@ const FIXED_PAYLOAD_BYTES_MAX: usize = 8 << 10;
 
 /// Sends a message in a fixed frame, leaving `reserved` bytes of the link's queue. Returns false if the message has no such frame, or the
 /// peer does not take it.
-#[inline]
+#[inline(always)]
 pub(super) fn send_fixed(links: &mut Links, to: Peer, message: &Message, reserved: usize) -> bool {
     let &Message { partition, epoch, from, ref body } = message;
     let at = |round, position| ReplicaPosition {

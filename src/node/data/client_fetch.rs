@@ -142,37 +142,46 @@ impl ShardHost {
     fn read_fetch(&mut self, now: Mono, fetch: ClientFetch, effects: &mut Effects<Mail>) {
         let Some(connection) = self.clients.connections.get(&fetch.reply.key.connection) else { return };
         let (state, request, own_shard) = (&self.state, &fetch.request, self.state.identity.shard);
-        let read = || {
+        let spares = &mut self.requests.spares;
+        let (mut parts, mut batches) = (spares.fetched.take(), spares.batches.take());
+        let mut read = || {
             let Allowance::Bytes(allowance) = self.data.lending.allowance() else { return None };
             if state.identity.shards > 1
                 && request.parts.iter().any(|it| state.owner(it.partition) != own_shard)
             {
                 return None;
             }
-            let bytes_max = request.bytes_max.min(connection.records_bytes_max()).min(allowance);
-            let (mut parts, mut total) = (vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()], 0);
+            let (bytes_max, mut total) =
+                (request.bytes_max.min(connection.records_bytes_max()).min(allowance), 0);
+            request.parts.iter().for_each(|_| parts.push((FetchedPart::PENDING, Vec::new())));
             for position in connection.fetch_order.indexes() {
-                let (part, (fetched, batches)) =
+                let (part, (fetched, segments)) =
                     (&request.parts[position as usize], &mut parts[position as usize]);
                 let partition = state.readable(part).ok().filter(|it| it.is_led_here())?;
                 let budget = bytes_max.saturating_sub(total).min(part.bytes_max as usize);
-                total +=
-                    part.read_memory(partition, budget, total == 0 && part.bytes_max > 0, batches).ok()??;
-                *fetched = part.fetched(partition, batches);
-                decrypt(&state.catalog, &state.store, part.partition, batches).ok()?;
+                let is_first = total == 0 && part.bytes_max > 0;
+                total += part.read_memory(partition, budget, is_first, &mut batches).ok()??;
+                *fetched = part.fetched(partition, &mut batches);
+                decrypt(&state.catalog, &state.store, part.partition, &mut batches).ok()?;
                 (fetched.log_start, fetched.bytes) =
                     (state.start_of(partition), batches.iter().map(Bytes::len).sum());
+                if !batches.is_empty() {
+                    *segments = spares.segments.take();
+                    segments.extend(batches.drain(..).map(|bytes| Segment { bytes, owner: Some(own_shard) }));
+                }
             }
-            (total >= request.bytes_min || fetch.deadline <= now).then_some((parts, total))
+            (total >= request.bytes_min || fetch.deadline <= now).then_some(total)
         };
-        let Some((read, total)) = read() else { return self.gather_fetch(now, fetch, &[], effects) };
-        let lend = |bytes| Segment { bytes, owner: Some(own_shard), times: None };
-        let parts = read.into_iter().zip(&request.parts).map(|((fetched, batches), part)| {
-            self.trace_fetched(part, &batches);
+        let total = read();
+        spares.batches.put(batches);
+        let Some(total) = total else {
+            spares.fetched.put(parts);
+            return self.gather_fetch(now, fetch, &[], effects);
+        };
+        for ((fetched, segments), part) in parts.iter().zip(&request.parts) {
+            self.trace_fetched(part, segments.iter().map(|segment| &segment.bytes));
             self.data.lending.acquire(fetched.bytes);
-            (fetched, batches.into_iter().map(lend).collect())
-        });
-        let parts = parts.collect();
+        }
         self.finish_fetch(fetch, parts, usize::from(total > 0), effects);
     }
 
@@ -203,14 +212,14 @@ impl ShardHost {
         // No tally is needed if a single byte on any shard is enough.
         let progress = (shards > 1 && bytes_min > 1).then(|| FetchProgress::new(bytes_min, shards));
         let step_bytes = progress.as_ref().map(FetchProgress::step_bytes);
-        let number = self.requests.insert(Waiting::Fetch(FetchGather {
-            fetch: Box::new(fetch),
+        let number = self.requests.insert(Waiting::Fetch(Box::new(FetchGather {
+            fetch,
             parts,
             shards: sub_fetches.keys().copied().collect(),
             cancelled: false,
             progress,
             giving: 0,
-        }));
+        })));
         connection.set_fetch(Some(number));
         // Divide the limit among as many shards as had records last time. If more have records now, the excess is dropped.
         let giving = connection.fetch_order.shards_with_records.map_or(shards, |giving| giving.min(shards));
@@ -256,8 +265,7 @@ impl ShardHost {
         };
         gather.giving += usize::from(fetched.iter().any(|(_, part, _)| part.bytes > 0));
         for (position, part, batches) in fetched {
-            let segments =
-                batches.into_iter().map(|bytes| Segment { bytes, owner: Some(from), times: None }).collect();
+            let segments = batches.into_iter().map(|bytes| Segment { bytes, owner: Some(from) }).collect();
             gather.parts[position as usize] = (part, segments);
         }
         gather.shards.remove(&from);
@@ -287,7 +295,7 @@ impl ShardHost {
                 &mut gather.parts,
                 gather.fetch.request.bytes_max,
             );
-            self.finish_fetch(*gather.fetch, gather.parts, gather.giving, effects);
+            self.finish_fetch(gather.fetch, gather.parts, gather.giving, effects);
         } else if !core::mem::replace(&mut gather.cancelled, true) {
             let missing = gather.shards.clone();
             self.cancel_sub_fetches(number, missing, effects);
@@ -357,6 +365,7 @@ impl ShardHost {
             session.finish_fetch(&mut parts);
         }
         let has_session_ended = connection.fetch_session.as_deref().is_some_and(FetchSession::has_ended);
+        self.requests.spares.fetch_parts.put(fetch.request.parts);
         fetch.reply.respond(self, Response::Fetched(parts));
         if has_session_ended {
             self.change_fetch_session(id, SessionChange::Close);
@@ -366,11 +375,13 @@ impl ShardHost {
 
 impl Clients {
     /// Whether a fetch can start on a connection. It cannot until all earlier responses are sent, at which point the connection is resumed.
+    #[inline]
     pub fn can_fetch(&self, id: ConnectionId) -> bool {
         self.connections.get(&id).is_none_or(Connection::is_idle)
     }
 
     /// Returns a connection's fetch session.
+    #[inline]
     pub fn fetch_session(&self, id: ConnectionId) -> Option<&FetchSession> {
         self.connections.get(&id)?.fetch_session.as_deref()
     }

@@ -322,7 +322,7 @@ impl ShardHost {
                     self.state.fetch_error(part.partition, code)
                 }
             };
-            self.trace_fetched(part, &batches);
+            self.trace_fetched(part, batches.iter());
             if let RequestSender::Queue(number) = here.requester {
                 return crate::queues::handle_read(self, number, &fetched_part, &batches);
             }

@@ -29,7 +29,9 @@ impl FetchOrder {
         self.partitions_max = self.partitions_max.max(parts.len());
         self.serving.clear();
         self.serving.extend((0..).zip(parts.iter().map(|part| part.partition)));
-        self.serving.sort_by_cached_key(|(_, partition)| self.last_served.get(partition).copied());
+        if !self.last_served.is_empty() {
+            self.serving.sort_by_cached_key(|(_, partition)| self.last_served.get(partition).copied());
+        }
     }
 
     /// The indexes of the request's parts, in serving order.

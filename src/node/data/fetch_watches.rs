@@ -56,8 +56,8 @@ impl ShardHost {
             parts.iter().for_each(|&part| _ = session.set(part));
             removed.iter().filter_map(|&it| Some((it, session.remove(it)?))).for_each(&mut unwatch);
         }
-        for ended in ended.into_iter().chain(session.take_if(|session| session.has_ended())) {
-            ended.partitions().for_each(&mut unwatch);
+        for ended in [ended, session.take_if(|session| session.has_ended())] {
+            ended.inspect(|ended| ended.partitions().for_each(&mut unwatch));
         }
         let connection = self.clients.connections.get_mut(&id)?;
         connection.fetch_session = session;
@@ -66,27 +66,27 @@ impl ShardHost {
 
     /// Handles changes of parked partitions. All are noted first, so that one response has them all.
     pub(crate) fn wake_fetch_sessions(&mut self, watchers: Vec<Watcher>, effects: &mut Effects<Mail>) {
-        let mut fetches = Vec::new();
-        for watcher in watchers.into_iter().filter(|_| self.life.is_serving()) {
+        let mut fetches = self.requests.spares.numbers.take();
+        for &watcher in watchers.iter().filter(|_| self.life.is_serving()) {
             if watcher.shard != self.state.identity.shard {
                 self.peers.fetch_outbox.push(watcher.shard, FetchMail::Changed { watcher });
                 continue;
             }
-            let id = |generation| ConnectionId { slot: watcher.connection, generation };
-            let Some((_, connection)) = self.clients.connections.range_mut(id(0)..=id(u32::MAX)).next()
-            else {
-                continue;
-            };
+            let first = ConnectionId { slot: watcher.connection, generation: 0 };
+            let found = self.clients.connections.range_mut(first..).next();
+            let Some((_, connection)) = found.filter(|(id, _)| id.slot == first.slot) else { continue };
             if connection.fetch_session.as_mut().is_some_and(|session| session.wake(watcher.slot)) {
                 fetches.extend(connection.fetch());
             }
         }
-        for fetch in fetches {
+        self.requests.spares.watchers.put(watchers);
+        for &fetch in &fetches {
             match self.requests.get(fetch) {
                 Some(Waiting::CaughtUpFetch(_)) => self.resume_fetch(fetch, true, effects),
                 _ => self.expedite_fetch(fetch, effects),
             }
         }
+        self.requests.spares.numbers.put(fetches);
     }
 }
 

@@ -111,7 +111,7 @@ impl ShardHost {
         let kept = parts.iter().flat_map(|(_, segments)| segments);
         let in_response: SortedSet<ShardId> = kept.filter_map(|segment| segment.owner).collect();
         let mut over = Vec::new();
-        for Segment { bytes, owner, .. } in left_out {
+        for Segment { bytes, owner } in left_out {
             match owner.filter(|owner| in_response.contains(owner)) {
                 Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
                 // The sub-fetch on that shard completes only when the response has been sent.
@@ -228,7 +228,7 @@ mod tests {
         let part = |shard, batches: usize| {
             let bytes = Bytes::from(one.repeat(batches));
             let part = FetchedPart { bytes: bytes.len(), ..FetchedPart::PENDING };
-            (part, vec![Segment { bytes, owner: Some(ShardId(shard)), times: None }])
+            (part, vec![Segment { bytes, owner: Some(ShardId(shard)) }])
         };
         let kept = |bytes_max| {
             let mut parts = [part(0, 2), (FetchedPart::PENDING, Vec::new()), part(1, 3), part(0, 1)];

@@ -182,6 +182,7 @@ impl Refusals {
 
 impl ShardHost {
     /// Appends a batch to a partition of this shard, unless an earlier batch of its producer was rejected.
+    #[inline(always)]
     pub(crate) fn produce_in_order(
         &mut self,
         now: Now,

@@ -86,7 +86,8 @@ impl ShardHost {
         let elsewhere = parts.clone().map(|part| (self.state.owner(part.partition), part.batch.len()));
         let elsewhere = elsewhere.filter(|&(owner, _)| owner != here);
         let (sizes, mut lanes) = (elsewhere.clone().map(|(_, bytes)| bytes), &[RequestKind::Produce][..]);
-        let bulk_slots = sizes.clone().max().map_or(0, |largest| {
+        let largest = sizes.clone().max();
+        let bulk_slots = largest.map_or(0, |largest| {
             let outstanding =
                 self.clients.connections.get(&from.connection).map_or(0, Connection::outstanding);
             let per_shard = largest.max(sizes.sum::<usize>() / usize::from(self.state.identity.shards - 1));
@@ -97,9 +98,10 @@ impl ShardHost {
             }
             slots
         });
-        let mut needed = elsewhere.flat_map(|(owner, _)| lanes.iter().map(move |&lane| (owner, lane)));
-        let full = needed.find(|&(owner, lane)| !self.peers.has_room(owner, lane));
-        drop(needed);
+        let full = largest.and_then(|_| {
+            let mut needed = elsewhere.flat_map(|(owner, _)| lanes.iter().map(move |&lane| (owner, lane)));
+            needed.find(|&(owner, lane)| !self.peers.has_room(owner, lane))
+        });
         if let Some((owner, lane)) = full {
             self.data.congestion.keep_admission(from.connection);
             self.peers.stall(owner, lane, from.connection);
@@ -122,19 +124,20 @@ impl ShardHost {
         let has_refused = context.as_ref().is_some_and(|context| context.encoder.has_refused_batches());
         let context = context.filter(|_| acks != Acks::None);
         let reply = context.map(|context| Reply { key: connection.reserve_response(), context });
-        let missing = parts.clone().count();
+        let mut results = self.requests.spares.produced.take();
+        parts.clone().for_each(|_| results.push(ProducedPart::PENDING));
         let number = self.requests.insert(Waiting::Produce(ProduceGather {
             connection: from.connection,
             reply,
-            parts: vec![ProducedPart::PENDING; missing],
-            missing,
+            missing: results.len(),
+            parts: results,
             arrived,
             is_chunk,
             has_refused,
             bulk_slots,
         }));
         self.trace_received(arrived);
-        let mut forwarded: SortedMap<ShardId, Vec<ForwardedBatch>> = SortedMap::new();
+        let mut forwarded: Option<SortedMap<ShardId, Vec<ForwardedBatch>>> = None;
         for (position, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
             if is_for_leader && self.state.is_led_by_other_node(partition) {
                 self.handle_produced(now.mono, number, position, Err(Reason::NotLeader.into()));
@@ -170,7 +173,7 @@ impl ShardHost {
             } else {
                 let position = u32::try_from(position).expect("requests have fewer parts");
                 let (sender, batch) = (sender.cloned(), Bytes::copy_from_slice(batch));
-                forwarded.entry(owner).or_default().push(ForwardedBatch {
+                forwarded.get_or_insert_default().entry(owner).or_default().push(ForwardedBatch {
                     position,
                     partition,
                     order,
@@ -180,6 +183,7 @@ impl ShardHost {
                 });
             }
         }
+        let Some(forwarded) = forwarded else { return Flow::Next };
         for (owner, batches) in forwarded {
             self.peers.handle_request_sent(owner, RequestKind::Produce);
             self.peers.take_bulk_slots(owner, bulk_slots);
@@ -350,7 +354,8 @@ impl ShardHost {
         if is_chunk {
             self.data.chunked_produces.handle_completed(now, connection, parts);
         } else if let Some(reply) = reply {
-            reply.respond(self, Response::Produced(parts, ProduceTimes { arrived, settled: now }));
+            reply.respond(self, Response::Produced(&mut parts, ProduceTimes { arrived, settled: now }));
+            self.requests.spares.produced.put(parts);
         } else if has_failed {
             // There is no response to carry the error. As in Kafka, the client notices the closed connection and refreshes its metadata.
             self.clients.connections.entry(connection).and_modify(Connection::close);
@@ -450,7 +455,11 @@ impl ShardHost {
         }
         let needed = topic.min_insync_replicas();
         if acks == Acks::All && needed > 1 {
-            let in_sync = self.state.in_sync_replica_count(now.mono, partition);
+            let in_sync = self
+                .state
+                .cluster
+                .as_ref()
+                .map_or(1, |it| it.replicas.in_sync(now.mono, partition, &self.state.store));
             // A replica that has stepped down is listed as the leader until the iteration ends. The store reports that it is not.
             if in_sync < needed as usize
                 && self.state.store.partition(partition).is_none_or(Partition::is_leading)
@@ -526,6 +535,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Whether another node is known to lead a partition.
+    #[inline(always)]
     pub(crate) fn is_led_by_other_node(&self, partition: PartitionId) -> bool {
         let is_led_here = self.store.partition(partition).is_some_and(|replica| replica.is_led_here());
         !is_led_here && matches!(self.remote_leader(partition), Ok(Some(_)))

@@ -50,7 +50,7 @@ impl ShardHost {
             wanted.iter().map(|(index, part)| (*index, last_forgotten(&self.state.store, part))).collect();
         let reading = FetchReading { here, found: SortedMap::new(), discarded_aborts, missing: 0, room };
         self.data.lending.acquire(reading.reservation_bytes());
-        let number = self.requests.insert(Waiting::FetchReading(reading));
+        let number = self.requests.insert(Waiting::FetchReading(Box::new(reading)));
         for (index, part) in wanted {
             self.read_segment_for(number, index, part, room, effects);
         }
@@ -169,7 +169,7 @@ impl ShardHost {
                 batches.clear();
             }
         }
-        Some(reading)
+        Some(*reading)
     }
 }
 

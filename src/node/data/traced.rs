@@ -7,7 +7,6 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_traces::{Progress, SpanSink, Traces};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, PartitionId};
-use ringmain_wire::native::messages::Counter;
 
 use super::produce::Begun;
 use super::{Acks, FetchPart, Order, PartError, Within};
@@ -26,12 +25,8 @@ impl ShardHost {
         }
     }
 
-    /// Returns the arrival time that was set last, for a batch that is deferred.
-    pub(crate) fn traced_since(&self) -> Mono {
-        self.traces.as_ref().map(|traces| traces.received).unwrap_or_default()
-    }
-
     /// Calls [`produce_local`](Self::produce_local) and traces the batch's sampled records.
+    #[inline(always)]
     pub(super) fn produce_traced(
         &mut self,
         now: Now,
@@ -102,17 +97,12 @@ impl ShardHost {
     }
 
     /// Records that a fetch returned these batches of a partition.
-    pub(super) fn trace_fetched(&mut self, part: &FetchPart, batches: &[Bytes]) {
+    pub(super) fn trace_fetched<'a>(&mut self, part: &FetchPart, batches: impl Iterator<Item = &'a Bytes>) {
         if let Some(traces) = &mut self.traces
+            && let batches = Vec::from_iter(batches.cloned())
             && !batches.is_empty()
         {
-            traces.handle_fetched(self.stages.event_began(), part.partition, part.offset, batches);
+            traces.handle_fetched(self.stages.event_began(), part.partition, part.offset, &batches);
         }
-    }
-
-    /// Returns the shard's span counters.
-    pub(crate) fn trace_counters(&self) -> impl Iterator<Item = Counter> {
-        let counters = self.traces.iter().flat_map(|traces| traces.counters());
-        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 }

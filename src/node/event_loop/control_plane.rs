@@ -96,11 +96,18 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     debug_assert_eq!(tasks::find_unscheduled(host), None, "a task has work but no timer");
 }
 
+/// Returns the deadline of all work.
+#[inline(never)]
+pub(super) fn deadline(host: &ShardHost) -> Option<Mono> {
+    let store = host.state.frozen_until().or_else(|| host.state.store.deadline());
+    earliest([store, request_deadline(host), background_deadline(host)])
+}
+
 /// Returns the deadline of the work that no produce or fetch request waits for. Records may bring the store's forward, which can go
 /// unnoticed until the control plane's next run.
 pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
     earliest([
-        host.state.frozen_until().or_else(|| host.state.store.deadline()),
+        host.state.frozen_until().or_else(|| host.state.store.maintenance_deadline()),
         host.life.deadline(),
         host.state.controller.as_ref().and_then(Controller::deadline),
         host.state.growth.deadline(),
@@ -108,21 +115,23 @@ pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
         host.groups.deadline(),
         host.transactions.deadline(),
         host.data.queues.deadline(),
+        host.data.congestion.deadline(),
+        host.data.chunked_produces.deadline(),
+        host.state.cluster.as_ref().and_then(Cluster::deadline),
     ])
 }
 
-/// Returns the deadline of the work that requests give rise to.
+/// Returns the deadline of the work that produce and fetch requests and appends give rise to.
+#[inline(always)]
 pub(super) fn request_deadline(host: &ShardHost) -> Option<Mono> {
     earliest([
         host.requests.deadline(),
         host.clients.frame_memory_budget.deadline(),
-        host.data.congestion.deadline(),
-        host.data.chunked_produces.deadline(),
         host.state.timers.deadline(),
         host.throttling.report_deadline(),
         host.clients.turns.deadline(),
         host.state.links.as_ref().and_then(Links::deadline),
-        host.state.cluster.as_ref().and_then(Cluster::deadline),
+        host.state.cluster.as_ref().and_then(|cluster| cluster.replicas.deadline()),
     ])
 }
 
@@ -147,9 +156,10 @@ pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
             || clients.turns.control.runs_by(earliest([
                 host.groups.deadline(),
                 host.transactions.deadline(),
-                data.queues.deadline()
+                data.queues.deadline(),
+                state.cluster.as_ref().and_then(Cluster::deadline)
             ])),
-        "the data path has brought a coordinator's deadline forward"
+        "the data path has brought a deadline of background work forward"
     );
     debug_assert!(
         is_waiting || !has_leftovers(host) && tasks::find_unscheduled(host).is_none(),

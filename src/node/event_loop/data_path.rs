@@ -35,10 +35,12 @@ pub(super) fn poll(
                 state.store.start_groups_early(now, effects);
             }
             state.feed_replicas(before_writes, now.mono, transport, effects);
-            host.handle_store(now.mono, effects);
+            if state.store.has_results() || host.traces.is_some() {
+                host.handle_store(now.mono, effects);
+            }
         }
     }
-    host.clients.try_send(now.mono, transport, &mut host.stages);
+    host.clients.try_send(now.mono, transport, &mut host.stages, &mut host.requests.spares.buffers);
     host.clients.poll_touched(now.mono, effects);
     host.poll_links(now.mono, effects);
     host.peers.poll_outboxes(effects);
@@ -51,7 +53,9 @@ pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects
     if !host.clients.turns.control.may_skip() {
         return false;
     }
-    poll(host, now, &mut NoTransport, effects);
+    if host.clients.turns.control.has_unpolled() {
+        poll(host, now, &mut NoTransport, effects);
+    }
     if !host.clients.turns.control.may_skip() || control_plane::is_waiting(host, now.mono) {
         return false;
     }

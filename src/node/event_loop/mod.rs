@@ -17,7 +17,7 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::{Host, NoTransport, Transport};
 use ringmain_shard::store::is_log_write;
-use ringmain_shard::time::{Mono, Now, earliest};
+use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::ShardId;
 
 use crate::host::ShardHost;
@@ -35,21 +35,75 @@ impl Host for ShardHost {
     }
 
     fn handle(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
-        self.clients.turns.control.note(match &event {
-            Event::Sent { .. } => Input::Sent,
-            // The protocols note the frames that are not about records.
-            Event::Received { .. }
-            | Event::Mail {
-                mail: Mail::Produce { .. } | Mail::Produced { .. } | Mail::Fetches { .. }, ..
-            } => Input::Records,
-            Event::File { token, result: Ok(_) } if is_log_write(*token) => Input::Records,
-            _ => Input::Control,
-        });
         self.stages.handle_time(now.mono);
         self.state.store.handle_time(now.mono);
         if let Some(cluster) = &mut self.state.cluster {
             cluster.replicas.handle_time(now.mono, &mut self.state.store);
         }
+        match event {
+            Event::Received { connection, data } => {
+                // The protocols note the frames that are not about records.
+                self.clients.turns.control.note(Input::Records);
+                match data {
+                    data if self.state.links.as_ref().is_some_and(|links| links.has(connection)) => {
+                        self.handle_link_data(now, connection, data, effects);
+                    }
+                    Received::Lent(data) => self.handle_borrowed_buffer(now, connection, data, effects),
+                    Received::Filled(buffer) => self.handle_filled_buffer(now, connection, buffer, effects),
+                }
+            }
+            Event::File { token, result: Ok(outcome) } if is_log_write(token) => {
+                self.clients.turns.control.note(Input::Records);
+                self.state.store.handle_file(now, token, Ok(outcome), effects);
+            }
+            event => self.handle_other(now, event, effects),
+        }
+    }
+
+    fn poll_awaited(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        data_path::poll(self, now, &mut NoTransport, effects);
+    }
+
+    #[inline]
+    fn poll_with_transport(&mut self, now: Now, transport: &mut dyn Transport, effects: &mut Effects<Mail>) {
+        data_path::poll(self, now, transport, effects);
+    }
+
+    fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        self.stages.handle_time(now.mono);
+        if !data_path::finish_alone(self, now, effects) {
+            control_plane::run(self, now, effects);
+        }
+        self.stages.finish_turn();
+    }
+
+    #[inline]
+    fn handle_turn(&mut self, began: Mono, ended: Mono) {
+        self.clients.turns.handle(began, ended);
+    }
+
+    #[inline]
+    fn handle_work(&mut self, took: Duration) {
+        self.hot.handle_work(took);
+    }
+
+    #[inline]
+    fn deadline(&self) -> Option<Mono> {
+        self.clients.turns.control.deadline().or_else(|| control_plane::deadline(self))
+    }
+}
+
+impl ShardHost {
+    /// Handles the events that not every record causes.
+    #[inline(never)]
+    fn handle_other(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
+        self.clients.turns.control.note(match &event {
+            Event::Sent { .. } => Input::Sent,
+            Event::Mail {
+                mail: Mail::Produce { .. } | Mail::Produced { .. } | Mail::Fetches { .. }, ..
+            } => Input::Records,
+            _ => Input::Control,
+        });
         if self.state.links.as_ref().is_some_and(|links| links.concern(&event)) {
             return self.handle_link(now, event, effects);
         }
@@ -72,12 +126,7 @@ impl Host for ShardHost {
                 };
                 self.handle_accepted(now.mono, client, protocol, effects);
             }
-            Event::Received { connection, data: Received::Lent(data) } => {
-                self.handle_borrowed_buffer(now, connection, data, effects);
-            }
-            Event::Received { connection, data: Received::Filled(buffer) } => {
-                self.handle_filled_buffer(now, connection, buffer, effects);
-            }
+            Event::Received { .. } => unreachable!("every record causes one"),
             Event::Sent { connection, segments } => self.handle_sent(now.mono, connection, segments),
             Event::Closed { connection, unsent } => self.handle_closed(connection, unsent, effects),
             Event::Connected { dial, .. } | Event::ConnectFailed { dial, .. } => {
@@ -99,38 +148,6 @@ impl Host for ShardHost {
         }
     }
 
-    fn poll_awaited(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        data_path::poll(self, now, &mut NoTransport, effects);
-    }
-
-    fn poll_with_transport(&mut self, now: Now, transport: &mut dyn Transport, effects: &mut Effects<Mail>) {
-        data_path::poll(self, now, transport, effects);
-    }
-
-    fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.stages.handle_time(now.mono);
-        if !data_path::finish_alone(self, now, effects) {
-            control_plane::run(self, now, effects);
-        }
-        self.stages.finish_turn();
-    }
-
-    fn handle_turn(&mut self, began: Mono, ended: Mono) {
-        self.clients.turns.handle(began, ended);
-    }
-
-    fn handle_work(&mut self, took: Duration) {
-        self.hot.handle_work(took);
-    }
-
-    fn deadline(&self) -> Option<Mono> {
-        self.clients.turns.control.deadline().or_else(|| {
-            earliest([control_plane::request_deadline(self), control_plane::background_deadline(self)])
-        })
-    }
-}
-
-impl ShardHost {
     #[inline(never)]
     fn handle_mail(&mut self, now: Now, from: ShardId, mail: Mail, effects: &mut Effects<Mail>) {
         match mail {

@@ -257,7 +257,7 @@ impl ShardHost {
             Recipient::Node { .. } => self.state.identity.shard.get()..self.state.identity.shard.get() + 1,
         };
         let list = GroupList::new(reader, prefix, shards.map(ShardId));
-        let number = self.requests.insert(Waiting::Groups(GroupGather::List(list)));
+        let number = self.requests.insert(Waiting::Groups(GroupGather::List(Box::new(list))));
         if let Some(original) = original.filter(|_| has_log) {
             self.request_remote_group_lists(now, number, &original);
         }

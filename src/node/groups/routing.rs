@@ -44,9 +44,9 @@ pub enum GroupGather {
         change: PendingChange,
     },
     /// One response for each of several groups.
-    MultiGroup(MultiGroupGather),
+    MultiGroup(Box<MultiGroupGather>),
     /// A list, from all coordinators.
-    List(GroupList),
+    List(Box<GroupList>),
     /// The response to a mirror's commit.
     Mirror(Sender<GroupReply>),
 }
@@ -132,7 +132,8 @@ impl ShardHost {
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_response();
-        let several = GroupGather::MultiGroup(MultiGroupGather::new(from.clone(), Reply { key, context }));
+        let several =
+            GroupGather::MultiGroup(Box::new(MultiGroupGather::new(from.clone(), Reply { key, context })));
         let number = self.requests.insert(Waiting::Groups(several));
         self.send_per_group_requests(now, number, &mut Allowance::new(INITIAL_STEPS), effects);
         if let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get_mut(number)

@@ -175,7 +175,7 @@ impl ShardHost {
                 Some(Waiting::Groups(GroupGather::MultiGroup(several))) => {
                     several.into_reply().respond(self, Response::MultiGroupDone);
                 }
-                Some(Waiting::Groups(GroupGather::List(list))) => self.finish_list(list),
+                Some(Waiting::Groups(GroupGather::List(list))) => self.finish_list(*list),
                 _ => unreachable!("it was just there"),
             }
         }

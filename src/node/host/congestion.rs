@@ -332,6 +332,7 @@ impl Waiting {
 
 impl ShardHost {
     /// Whether a produce request with this demand on the shard's own store has to wait.
+    #[inline(always)]
     pub(crate) fn must_wait_for_capacity(
         &mut self,
         now: Mono,

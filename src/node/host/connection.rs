@@ -27,6 +27,7 @@ use ringmain_scheduling::stages::ProduceTimes;
 use ringmain_scheduling::traffic::{ApiIndex, TrafficCounters};
 
 use super::requester::Requester;
+use super::spares::Pool;
 use crate::data::fetch_order::FetchOrder;
 
 /// Maximum number of outstanding requests per connection.
@@ -192,13 +193,21 @@ impl Connection {
     }
 
     /// Returns the connection's phase.
+    #[inline]
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
     /// Whether all responses have been sent.
+    #[inline]
     pub fn is_idle(&self) -> bool {
         self.responses.is_empty() && self.sending.is_none()
+    }
+
+    /// Whether it has sent all responses and is receiving, so that [`poll`](Self::poll) has nothing to start.
+    #[inline]
+    pub(crate) fn awaits_request(&self) -> bool {
+        self.receiving && self.is_idle() && self.phase != Phase::Closing
     }
 
     /// How many of its requests have responses that are not being sent yet.
@@ -227,10 +236,7 @@ impl Connection {
 
     /// Returns the bytes encoded for pending responses, excluding borrowed records.
     pub fn made_bytes(&self) -> usize {
-        let segments =
-            self.responses.iter().flat_map(|slot| &slot.response).flat_map(EncodedResponse::segments);
-        let made = segments.filter(|segment| segment.owner.is_none());
-        made.map(|segment| segment.bytes.len()).sum()
+        self.responses.iter().flat_map(|slot| &slot.response).map(EncodedResponse::made_bytes).sum()
     }
 
     /// Whether the next frame is blocked on something other than more input.
@@ -317,7 +323,7 @@ impl Connection {
 
     /// Copies the unconsumed bytes of a borrowed receive buffer.
     pub fn keep(&mut self, rest: &[u8]) {
-        if self.phase != Phase::Closing {
+        if !rest.is_empty() && self.phase != Phase::Closing {
             self.received.extend_from_slice(rest);
         }
     }
@@ -338,6 +344,7 @@ impl Connection {
     }
 
     /// Reserves the next response slot.
+    #[inline]
     pub fn reserve_response(&mut self) -> ResponseKey {
         let position = self.first_position + self.responses.len() as u64;
         let request = self.api.take().map(|api| (api, self.arrived));
@@ -354,9 +361,11 @@ impl Connection {
     ///
     /// # Panics
     /// If the slot is already filled or was never reserved.
+    #[inline]
     pub fn respond(&mut self, key: ResponseKey, response: EncodedResponse) -> bool {
         let index = usize::try_from(key.position - self.first_position).expect("few answers wait");
         self.ready_bytes += response.bytes();
+        self.has_sent_records |= matches!(response, EncodedResponse::Buffered { has_records: true, .. });
         let position = self.responses.get_mut(index).expect("an answer has a reserved place");
         assert!(position.response.replace(response).is_none(), "a request is answered once");
         self.long_request.take_if(|request| *request == key).is_some()
@@ -388,23 +397,26 @@ impl Connection {
     }
 
     /// Drains the segments of unsent responses so that their memory can be returned.
-    pub fn unsent_responses(&mut self) -> impl Iterator<Item = Segment> {
+    pub fn unsent_responses(&mut self) -> Vec<Segment> {
         self.ready_bytes = 0;
-        self.responses.drain(..).filter_map(|slot| slot.response).flat_map(EncodedResponse::into_segments)
+        let mut segments = Vec::new();
+        for response in self.responses.drain(..).filter_map(|slot| slot.response) {
+            response.for_each_segment(|segment| segments.push(segment));
+        }
+        segments
     }
 
-    /// Sends the response to a produce request at once, if it is the only one ready. Returns the request's timings if all of it is sent.
+    /// Sends a buffered response at once, if it is the only one ready. Returns its produce request's timings if all of it is sent.
     #[inline]
     pub(crate) fn try_send(
         &mut self,
         now: Mono,
         transport: &mut dyn Transport,
         traffic: &mut TrafficCounters,
+        buffers: &mut Pool<u8>,
     ) -> Option<ProduceTimes> {
         let ResponseSlot { request, response } = self.responses.front_mut()?;
-        let Some(EncodedResponse::Made(Segment { bytes, owner: None, times: Some(times) })) = response else {
-            return None;
-        };
+        let Some(EncodedResponse::Buffered { bytes, times, .. }) = response else { return None };
         // It is the event of a send that resumes the requests which wait for credit.
         let needs_event = !self.received.is_empty();
         if bytes.len() < self.ready_bytes || self.sending.is_some() || self.close_requested || needs_event {
@@ -413,15 +425,16 @@ impl Connection {
         let (sent, times) = (transport.try_send(self.client.connection, bytes), *times);
         self.ready_bytes -= sent;
         if sent < bytes.len() {
-            bytes.advance(sent);
+            bytes.drain(..sent);
             return None;
         }
+        buffers.put(core::mem::take(bytes));
         if let Some((api, arrived)) = *request {
             traffic.handle_response(now, api, arrived);
         }
         self.responses.pop_front();
         self.first_position += 1;
-        Some(times)
+        times
     }
 
     /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or
@@ -433,8 +446,12 @@ impl Connection {
         traffic: &mut TrafficCounters,
         effects: &mut Effects<M>,
     ) {
-        self.poll_send(now, traffic, effects);
-        self.poll_frame_budget(budget);
+        if self.responses.front().is_some_and(|slot| slot.response.is_some()) {
+            self.poll_send(now, traffic, effects);
+        }
+        if self.has_requested_budget && !self.receiving {
+            self.poll_frame_budget(budget);
+        }
         if self.phase == Phase::Closing {
             if self.is_idle() && !self.close_requested && self.admission.may_close(now) {
                 self.close_requested = true;
@@ -454,16 +471,14 @@ impl Connection {
         }
     }
 
+    #[inline(never)]
     fn poll_send<M>(&mut self, now: Mono, traffic: &mut TrafficCounters, effects: &mut Effects<M>) {
-        if self.sending.is_some()
-            || self.close_requested
-            || self.responses.front().is_none_or(|slot| slot.response.is_none())
-        {
+        if self.sending.is_some() || self.close_requested {
             return;
         }
         let ((mut segments, mut sending), mut bytes) = (core::mem::take(&mut self.spare), 0);
         while let Some(ResponseSlot { request, response: Some(response) }) = self.responses.front() {
-            let (response_segments, response_bytes) = (response.segments().len(), response.bytes());
+            let (response_segments, response_bytes) = (response.segment_count(), response.bytes());
             let full = segments.len() + response_segments > SEND_SEGMENTS_MAX
                 || bytes + response_bytes > SEND_BYTES_MAX;
             if full && !segments.is_empty() {
@@ -472,16 +487,15 @@ impl Connection {
             if let Some((api, arrived)) = *request {
                 traffic.handle_response(now, api, arrived);
             }
-            let response = self.responses.pop_front().and_then(|slot| slot.response);
+            let Some(response) = self.responses.pop_front().and_then(|slot| slot.response) else { break };
             self.first_position += 1;
             bytes += response_bytes;
             self.ready_bytes -= response_bytes;
-            for Segment { bytes, owner, times } in
-                response.into_iter().flat_map(EncodedResponse::into_segments)
-            {
+            let times = response.times();
+            response.for_each_segment(|Segment { bytes, owner }| {
                 segments.push(bytes);
                 sending.push(Sending { owner, times });
-            }
+            });
         }
         if !segments.is_empty() {
             self.sending = Some(sending);
@@ -494,9 +508,6 @@ impl Connection {
 
     /// Updates the frame budget, which is held as long as all or part of a large frame is buffered.
     fn poll_frame_budget(&mut self, budget: &mut FrameBudget) {
-        if !self.has_requested_budget || self.receiving {
-            return;
-        }
         // The start of the next frame may have arrived with the end of the last one. It gets its own budget and deadline.
         let is_next = core::mem::take(&mut self.has_next_frame);
         match self.large_frame_bytes().filter(|_| !is_next) {

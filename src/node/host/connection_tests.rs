@@ -102,10 +102,7 @@ fn fast_readers_get_more_records_and_slow_readers_fewer() {
     ] {
         given.push(connection.records_bytes_max() / 1024);
         let key = connection.reserve_response();
-        connection.respond(
-            key,
-            EncodedResponse::Made(Segment { bytes: Bytes::from_static(b"some"), owner, times: None }),
-        );
+        connection.respond(key, EncodedResponse::Made(Segment { bytes: Bytes::from_static(b"some"), owner }));
         poll(&mut connection, &mut budget);
         connection.handle_sent(Mono(0) + taken_after);
         if continues {
@@ -122,7 +119,7 @@ fn response_counts_as_unread_after_a_while() {
     let mut connection = connection(0);
     let key = connection.reserve_response();
     let bytes = Bytes::from_static(b"answer");
-    connection.respond(key, EncodedResponse::Made(Segment { bytes, owner: None, times: None }));
+    connection.respond(key, EncodedResponse::Made(Segment { bytes, owner: None }));
     assert!(!connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT), "nothing is sent");
     poll(&mut connection, &mut budget);
     assert!(!connection.is_untaken(Mono(1)));
@@ -132,7 +129,7 @@ fn response_counts_as_unread_after_a_while() {
 
     let key = connection.reserve_response();
     let bytes = Bytes::from(vec![0; 60 * READ_BYTES_PER_SECOND_MIN]);
-    connection.respond(key, EncodedResponse::Made(Segment { bytes, owner: Some(ShardId(0)), times: None }));
+    connection.respond(key, EncodedResponse::Made(Segment { bytes, owner: Some(ShardId(0)) }));
     poll(&mut connection, &mut budget);
     assert!(!connection.is_untaken(Mono(0) + Duration::from_secs(59)), "a large one takes longer");
     assert!(connection.is_untaken(Mono(0) + Duration::from_secs(60)));
@@ -153,8 +150,9 @@ fn what_a_direct_send_leaves_is_sent_before_any_later_response() {
     let times = Some(ProduceTimes { arrived: Mono(0), settled: Mono(0) });
     let mut respond = |text: &'static str, taken| {
         let (key, mut effects) = (connection.reserve_response(), Effects::<()>::new());
-        connection.respond(key, EncodedResponse::Made(Segment { bytes: text.into(), owner: None, times }));
-        let is_sent = connection.try_send(Mono(0), &mut Taking(taken), traffic).is_some();
+        connection.respond(key, EncodedResponse::Buffered { bytes: text.into(), has_records: false, times });
+        let is_sent =
+            connection.try_send(Mono(0), &mut Taking(taken), traffic, &mut Pool::default()).is_some();
         connection.poll_send(Mono(0), traffic, &mut effects);
         let rest =
             if let Some(Effect::Send { segments, .. }) = effects.pop() { segments } else { Vec::new() };
@@ -164,4 +162,16 @@ fn what_a_direct_send_leaves_is_sent_before_any_later_response() {
     assert_eq!(respond("second", 2), (false, b"cond".to_vec()));
     assert_eq!(respond("third", 5), (false, Vec::new()));
     assert_eq!(connection.ready_bytes, 5);
+}
+
+#[test]
+fn copied_records_are_sent_directly_and_raise_the_limit_like_borrowed_ones() {
+    let (mut connection, buffers) = (connection(0), &mut Pool::default());
+    let key = connection.reserve_response();
+    connection
+        .respond(key, EncodedResponse::Buffered { bytes: vec![7; 100], has_records: true, times: None });
+    connection.try_send(Mono(0), &mut Taking(100), &mut TrafficCounters::default(), buffers);
+    assert!(connection.is_idle() && buffers.take().capacity() == 100);
+    connection.handle_received(Mono(0));
+    assert_eq!(connection.records_bytes_max(), 2 * FIRST_RECORDS_BYTES);
 }

@@ -129,12 +129,13 @@ impl FrameBudget {
     }
 
     /// Returns whether every connection has the memory that it has asked for.
+    #[inline(always)]
     pub(crate) fn has_no_waiters(&self) -> bool {
         self.classes().iter().all(|class| class.waiting.is_empty())
     }
 
     /// Returns when the next connection may have to be closed.
-    #[inline]
+    #[inline(always)]
     pub fn deadline(&self) -> Option<Mono> {
         if self.has_no_waiters() {
             None

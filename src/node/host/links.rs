@@ -2,7 +2,7 @@
 
 use ringmain_peer::{Links, Proof};
 use ringmain_shard::effect::Effects;
-use ringmain_shard::event::Event;
+use ringmain_shard::event::{ConnectionId, Event, Received};
 use ringmain_shard::time::{Mono, Now};
 
 use super::ShardHost;
@@ -92,8 +92,30 @@ impl ShardHost {
         self.state.links.as_ref()
     }
 
-    /// Handles an event that [concerns](Links::concern) the links.
+    /// Handles the bytes that a connection of the links has received.
     #[inline(always)]
+    pub(crate) fn handle_link_data(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        data: Received<'_>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(links) = &mut self.state.links else { return };
+        if let Some(mut arrived) = links.handle_received(now.mono, connection, data, effects) {
+            while let Some(frame) = arrived.next_frame() {
+                self.handle_peer_frame(now, &frame, effects);
+            }
+            if let Some(links) = &mut self.state.links {
+                links.give_back(now.mono, arrived, effects);
+            }
+        }
+        if self.state.links.as_ref().is_some_and(Links::has_events) {
+            self.handle_link_events(now.mono, effects);
+        }
+    }
+
+    /// Handles any other event that [concerns](Links::concern) the links.
     pub(crate) fn handle_link(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
         let Some(links) = &mut self.state.links else { return };
         let Now { mono, .. } = now;
@@ -106,16 +128,6 @@ impl ShardHost {
                 links.handle_connected(mono, dial, connection, proof, effects);
             }
             Event::ConnectFailed { dial, error } => links.handle_connect_failed(mono, dial, &error),
-            Event::Received { connection, data } => {
-                if let Some(mut arrived) = links.handle_received(mono, connection, data, effects) {
-                    while let Some(frame) = arrived.next_frame() {
-                        self.handle_peer_frame(now, &frame, effects);
-                    }
-                    if let Some(links) = &mut self.state.links {
-                        links.give_back(mono, arrived, effects);
-                    }
-                }
-            }
             Event::Sent { connection, segments } => {
                 return links.handle_sent(connection, segments);
             }
@@ -131,6 +143,7 @@ impl ShardHost {
     }
 
     /// Starts the connection attempts and sends that are due.
+    #[inline(always)]
     pub(crate) fn poll_links(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(links) = &mut self.state.links else { return };
         links.poll(now, effects);
@@ -139,6 +152,7 @@ impl ShardHost {
         }
     }
 
+    #[inline(never)]
     fn handle_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         while let Some(event) = self.state.links.as_mut().and_then(Links::poll_event) {
             self.handle_link_event(now, event, effects);

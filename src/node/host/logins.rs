@@ -453,6 +453,7 @@ impl RequestContext<'_> {
 
 impl Clients {
     /// Whether the client must log in before it is served anything else.
+    #[inline]
     pub fn is_unauthenticated(&self, from: &Requester) -> bool {
         self.connections.get(&from.connection).is_some_and(|found| found.phase() == Phase::LoggingIn)
     }

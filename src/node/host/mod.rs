@@ -37,6 +37,7 @@ pub mod requester;
 pub mod requests;
 pub(crate) mod response;
 pub(crate) mod slow_clients;
+pub mod spares;
 pub mod stats;
 pub(crate) mod throttling;
 pub mod token_logins;
@@ -162,7 +163,8 @@ pub struct ShardHost {
     /// Produce, fetch and offset requests in progress.
     pub data: DataPath,
     pub(crate) metadata_work: MetadataWork,
-    pub(crate) requests: Requests,
+    /// The pending requests.
+    pub requests: Requests,
     pub(crate) peers: Peers,
     /// The group coordinators.
     pub groups: Groups,
@@ -375,6 +377,7 @@ impl ShardHost {
     }
 
     /// Processes what the store has completed: appends, fetch wakeups, reads and faults.
+    #[inline]
     pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.trace_progress(now);
         while let Some(Completion { ticket, result }) = self.state.store.poll_completion() {
@@ -384,14 +387,16 @@ impl ShardHost {
             });
             self.complete(now, ticket, result, effects);
         }
-        let mut parked = Vec::new();
+        let mut parked = None;
         while let Some(ticket) = self.state.store.poll_woken() {
             match Watcher::of(ticket) {
-                Some(watcher) => parked.push(watcher),
+                Some(watcher) => {
+                    parked.get_or_insert_with(|| self.requests.spares.watchers.take()).push(watcher);
+                }
                 None => self.retry_local_fetch(requests::split_ticket(ticket).0, effects),
             }
         }
-        if !parked.is_empty() {
+        if let Some(parked) = parked {
             self.wake_fetch_sessions(parked, effects);
         }
         while self.state.store.has_completed_read()

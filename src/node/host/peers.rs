@@ -45,6 +45,8 @@ pub(crate) struct Peers {
     peers: Vec<Peer>,
     /// A waiting connection was just admitted and has not sent its request yet.
     is_admitting: bool,
+    /// The number of connections in the queues of all lanes.
+    stalled: usize,
     /// The outbox for fetch messages.
     pub(crate) fetch_outbox: Outbox<FetchMail>,
     /// The outbox for the messages of share groups.
@@ -80,6 +82,7 @@ impl Peers {
         Self {
             peers,
             is_admitting: false,
+            stalled: 0,
             fetch_outbox: Outbox::new(shards),
             queue_outbox: Outbox::new(shards),
             metadata_outbox: Outbox::new(shards),
@@ -123,13 +126,13 @@ impl Peers {
         let lane = self.lane_mut(shard, kind);
         if lane.waiting.insert(connection) {
             lane.stalled.push_back(connection);
+            self.stalled += 1;
         }
     }
 
     /// Returns whether a connection waits for room at another shard, or has just been given some.
     pub(crate) fn has_stalled(&self) -> bool {
-        self.is_admitting
-            || self.peers.iter().flat_map(|peer| &peer.lanes).any(|lane| !lane.stalled.is_empty())
+        self.is_admitting || self.stalled > 0
     }
 
     /// Returns the next waiting connection that has capacity now. Process its requests before calling this again; no other connection is
@@ -138,12 +141,16 @@ impl Peers {
         let lanes = self.peers.iter_mut().flat_map(|peer| &mut peer.lanes);
         let admitted = lanes.filter(|lane| lane.has_room()).find_map(Lane::take_stalled);
         self.is_admitting = admitted.is_some();
+        self.stalled -= usize::from(self.is_admitting);
         admitted
     }
 
     /// Sends the queued messages of fetches and share groups. Runs late in an iteration, because the earlier steps may add to them.
     #[inline(always)]
     pub(crate) fn poll_outboxes(&mut self, effects: &mut Effects<Mail>) {
+        if !self.fetch_outbox.is_dirty() && !self.queue_outbox.is_dirty() {
+            return;
+        }
         for (to, letter) in self.fetch_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Fetches { letter } });
         }

@@ -66,8 +66,7 @@ impl ShardHost {
         self.data.chunked_produces.requests.remove(&id);
         self.throttling.forget(id, connection.quota_state.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
-        let queued: Vec<_> =
-            connection.unsent_responses().map(|segment| (segment.owner, segment.bytes)).collect();
+        let queued = connection.unsent_responses().into_iter().map(|segment| (segment.owner, segment.bytes));
         let fetch = connection.fetch();
         self.release(owners.zip(unsent).chain(queued));
         if let Some(fetch) = fetch {
@@ -77,14 +76,15 @@ impl ShardHost {
 
     /// Returns borrowed memory to the shards that own it. Bytes encoded for a response are simply dropped.
     pub(crate) fn release(&mut self, segments: impl Iterator<Item = (Option<ShardId>, Bytes)>) {
-        let mut foreign: SortedMap<ShardId, Vec<Bytes>> = SortedMap::new();
+        let mut foreign: Option<SortedMap<ShardId, Vec<Bytes>>> = None;
         for (owner, bytes) in segments {
             match owner {
                 None => {}
                 Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
-                Some(owner) => foreign.entry(owner).or_default().push(bytes),
+                Some(owner) => foreign.get_or_insert_default().entry(owner).or_default().push(bytes),
             }
         }
+        let Some(foreign) = foreign else { return };
         for (to, segments) in foreign {
             self.peers.fetch_outbox.push(to, FetchMail::Release { segments });
             // A response contains at most one sub-fetch per shard, so this completes exactly one.

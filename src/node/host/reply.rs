@@ -20,7 +20,7 @@ use ringmain_wire::peer::TransactionReply;
 
 use super::ShardHost;
 use super::components::ShardState;
-use super::connection::{ResponseKey, Segment};
+use super::connection::{EncodedResponse, ResponseKey, Segment};
 use super::mail::ShardQuery;
 use super::permissions::AclEvaluator;
 use super::stats::ShardReports;
@@ -28,6 +28,9 @@ use super::views::Authorizer;
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
+
+/// Up to this size, copying the records of a fetch response costs less than borrowing them until it is sent.
+const COPIED_BYTES_MAX: usize = 8 << 10;
 
 /// The destination and context of a pending response.
 #[derive(Debug)]
@@ -49,7 +52,7 @@ pub struct ResponseContext {
 /// The result of a request, before it is encoded.
 pub enum Response<'a> {
     /// The result of each batch, and the timings of the request.
-    Produced(Vec<ProducedPart>, ProduceTimes),
+    Produced(&'a mut Vec<ProducedPart>, ProduceTimes),
     /// The result and the batches of each partition.
     Fetched(Vec<(FetchedPart, Vec<Segment>)>),
     /// The result of each offset lookup.
@@ -194,11 +197,30 @@ impl Reply {
     }
 }
 
-/// Sends an encoded fetch response, and charges it to the client's quota.
-pub fn send_fetch_response(host: &mut ShardHost, key: ResponseKey, segments: Vec<Segment>) {
+/// Sends a fetch response that consists of `head` and then `segments`, and charges it to the client's quota.
+pub fn send_fetch_response(
+    host: &mut ShardHost,
+    key: ResponseKey,
+    mut head: Vec<u8>,
+    mut segments: Vec<Segment>,
+) {
+    let bytes = head.len() + segments.iter().map(|segment| segment.bytes.len()).sum::<usize>();
     if host.state.has_quotas() {
-        let bytes = segments.iter().map(|segment| segment.bytes.len()).sum();
         host.charge(host.stages.event_began(), key.connection, Key::Consume, bytes);
     }
-    host.respond(key, segments);
+    if bytes > COPIED_BYTES_MAX {
+        if !head.is_empty() {
+            segments.insert(0, Segment::made(head.into()));
+        }
+        return host.respond(key, segments);
+    }
+    head.reserve(bytes - head.len());
+    let mut has_records = false;
+    host.release(segments.drain(..).map(|Segment { bytes, owner }| {
+        head.extend_from_slice(&bytes);
+        has_records |= owner.is_some();
+        (owner, bytes)
+    }));
+    host.requests.spares.segments.put(segments);
+    host.clients.respond(key, EncodedResponse::Buffered { bytes: head, has_records, times: None });
 }

@@ -13,6 +13,7 @@ use ringmain_wire::kafka::ELEMENTS_MAX;
 use super::connection::Segment;
 use super::mail::RequestNumber;
 use super::reply::Reply;
+use super::spares::Spares;
 use super::stats::StatsGather;
 use crate::cluster::growth::PendingJoin;
 use crate::coordinator_runtime::SlotId;
@@ -52,13 +53,13 @@ pub(crate) enum Waiting {
     /// The log entry of a metadata change.
     Change,
     /// The sub-fetches of a client of this shard.
-    Fetch(FetchGather),
+    Fetch(Box<FetchGather>),
     /// The next record, for a fetch that needs no sub-fetch: this shard leads its partitions, and the client has read them to their ends.
     CaughtUpFetch(ClientFetch),
     /// A sub-fetch waiting on partitions of this shard.
     LocalFetch(LocalFetch),
     /// A sub-fetch whose records are being read from segments.
-    FetchReading(FetchReading),
+    FetchReading(Box<FetchReading>),
     /// A search by timestamp in a segment.
     TimeSearch(TimeSearch),
     /// A search for the batch at which a partition is to be truncated.
@@ -75,7 +76,7 @@ pub(crate) enum Waiting {
     /// The part of a request's tasks that runs on partitions of this shard.
     LocalTasks(LocalTasks),
     /// Controller decisions for a client of this shard.
-    Decisions(PendingCommands),
+    Decisions(Box<PendingCommands>),
     /// A controller decision for another node.
     PeerDecision {
         /// That node's first shard.
@@ -98,7 +99,7 @@ pub(crate) enum Waiting {
     /// The decision on creating the first user, who has this name.
     FirstUser(String),
     /// Reports from other shards.
-    Stats(StatsGather),
+    Stats(Box<StatsGather>),
     /// A block of producer ids.
     ProducerIds,
     /// Responses from group coordinators, for a client of this shard.
@@ -127,11 +128,16 @@ pub(crate) enum Waiting {
     Tombstones,
 }
 
+// Every request is moved several times. Up to this size, that takes no call of `memcpy`.
+const _: () = assert!(size_of::<Waiting>() <= 128, "box the variant");
+
 impl Waiting {
     /// For a sub-fetch gathered by a shard of this node, returns that shard and its request.
     fn share(&self) -> Option<(ShardId, RequestNumber)> {
-        let (Self::LocalFetch(here) | Self::FetchReading(FetchReading { here, .. })) = self else {
-            return None;
+        let here = match self {
+            Self::LocalFetch(here) => here,
+            Self::FetchReading(reading) => &reading.here,
+            _ => return None,
         };
         if let RequestSender::Shard(shard, request) = here.requester { Some((shard, request)) } else { None }
     }
@@ -151,7 +157,7 @@ pub(crate) struct ClientFetch {
 /// A fetch, gathered from the shards that own its partitions.
 #[derive(Debug)]
 pub(crate) struct FetchGather {
-    pub(crate) fetch: Box<ClientFetch>,
+    pub(crate) fetch: ClientFetch,
     /// Results so far, with their batches.
     pub(crate) parts: Vec<(FetchedPart, Vec<Segment>)>,
     /// Shards whose results are missing.
@@ -235,7 +241,9 @@ pub(crate) type FetchedParts = Vec<(u32, FetchedPart, Vec<Bytes>)>;
 
 /// The pending requests of a shard, and the deadlines of those that have one.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
+pub struct Requests {
+    /// The memory of completed requests.
+    pub spares: Spares,
     waiting: SortedMap<RequestNumber, Waiting>,
     /// The sub-fetches among them, by gathering shard and its request.
     sub_fetches: SortedMap<(ShardId, RequestNumber), RequestNumber>,
@@ -269,11 +277,13 @@ impl Requests {
     }
 
     /// Returns a pending request, or `None` if it has completed or was abandoned.
+    #[inline]
     pub(crate) fn get(&self, number: RequestNumber) -> Option<&Waiting> {
         self.waiting.get(&number)
     }
 
     /// Returns a mutable reference to a pending request.
+    #[inline]
     pub(crate) fn get_mut(&mut self, number: RequestNumber) -> Option<&mut Waiting> {
         self.waiting.get_mut(&number)
     }
@@ -308,6 +318,7 @@ impl Requests {
     }
 
     /// Returns the time of the next wakeup.
+    #[inline]
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.deadlines.first().map(|&(deadline, _)| deadline)
     }

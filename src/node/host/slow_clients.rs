@@ -11,6 +11,7 @@ use ringmain_shard::host::Transport;
 use ringmain_shard::time::Mono;
 
 use super::mail::Mail;
+use super::spares::Pool;
 use crate::host::components::Clients;
 
 /// Interval between two checks for unread responses.
@@ -61,33 +62,47 @@ impl Clients {
         }
     }
 
-    /// Sends the responses to producers that their connections take at once.
+    /// Sends the responses to producers and consumers that their connections take at once.
     #[inline]
-    pub(crate) fn try_send(&mut self, now: Mono, transport: &mut dyn Transport, stages: &mut Stages) {
+    pub(crate) fn try_send(
+        &mut self,
+        now: Mono,
+        transport: &mut dyn Transport,
+        stages: &mut Stages,
+        buffers: &mut Pool<u8>,
+    ) {
+        let mut needs_poll = false;
         for id in &self.touched {
-            let connection = self.connections.get_mut(id);
-            if let Some(times) =
-                connection.and_then(|it| it.try_send(now, transport, &mut self.turns.traffic))
-            {
+            let Some(connection) = self.connections.get_mut(id) else { continue };
+            if let Some(times) = connection.try_send(now, transport, &mut self.turns.traffic, buffers) {
                 stages.handle_replied(transport.now().unwrap_or(now), times);
             }
+            needs_poll |= !connection.awaits_request();
+        }
+        if !needs_poll {
+            self.touched.clear();
         }
     }
 
     #[inline(never)]
     fn poll_connections(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        self.touched.sort_unstable();
-        self.touched.dedup();
+        if self.touched.len() > 1 {
+            self.touched.sort_unstable();
+            self.touched.dedup();
+        }
         for index in 0..self.touched.len() {
             self.poll_connection(now, self.touched[index], effects);
         }
         self.touched.clear();
-        while let Some(id) = self.frame_memory_budget.poll_admitted(now) {
+        while !self.frame_memory_budget.has_no_waiters()
+            && let Some(id) = self.frame_memory_budget.poll_admitted(now)
+        {
             self.poll_connection(now, id, effects);
         }
     }
 
     /// Starts a connection's pending send, receive or close.
+    #[inline(always)]
     pub(crate) fn poll_connection(&mut self, now: Mono, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.poll(now, &mut self.frame_memory_budget, &mut self.turns.traffic, effects);

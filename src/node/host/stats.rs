@@ -124,12 +124,12 @@ impl ShardHost {
             _ => 0,
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        self.requests.insert(Waiting::Stats(StatsGather {
+        self.requests.insert(Waiting::Stats(Box::new(StatsGather {
             reply: Reply { key: connection.reserve_response(), context },
             query: request,
             reports: ShardReports::default(),
             missing: wanted.len() + elsewhere,
-        }));
+        })));
         for &shard in &others {
             self.peers.handle_request_sent(shard, RequestKind::Request);
             effects.push(Effect::Mail {
@@ -179,7 +179,7 @@ impl ShardHost {
             return;
         }
         if let Some(Waiting::Stats(gather)) = self.requests.remove(number) {
-            let StatsGather { reply, query: request, mut reports, .. } = gather;
+            let StatsGather { reply, query: request, mut reports, .. } = *gather;
             reports.stats.sort_by_key(|stats| stats.shard);
             reports.stages.sort_by_key(|stages| stages.shard);
             reply.respond(self, Response::Reports(request, Box::new(reports)));
@@ -372,7 +372,12 @@ impl ShardHost {
             .chain(heat_counters(self))
             .chain(self.access.connection_counters())
             .chain(self.access.shard_limit_counter())
-            .chain(self.trace_counters())
+            .chain(
+                self.traces
+                    .iter()
+                    .flat_map(|traces| traces.counters())
+                    .map(|(name, value)| Counter { name: name.to_owned(), value }),
+            )
             .chain(self.encryption_counters())
             .chain(self.login_counters())
             .chain(self.kafka.disk.counters(self.state.identity.shard))

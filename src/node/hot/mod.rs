@@ -86,6 +86,7 @@ impl Hot {
 }
 
 /// Records that the store has accepted the most recently validated batch.
+#[inline(always)]
 pub(crate) fn note_written(
     host: &mut ShardHost,
     now: Mono,
@@ -145,6 +146,7 @@ pub(crate) fn handle_peer_throttle_rate(host: &mut ShardHost, now: Mono, from: P
 }
 
 /// Charges an authorized batch of `bytes` to its connection, which is muted for a while if the partition is throttled.
+#[inline(always)]
 pub fn push_back(host: &mut ShardHost, now: Mono, id: ConnectionId, partition: PartitionId, bytes: usize) {
     if !host.hot.is_throttling_hot() {
         return;

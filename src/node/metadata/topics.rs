@@ -77,7 +77,7 @@ impl ShardHost {
             }
             pending.change =
                 PendingChange::begin(self, &pending.from, || command.describe(&self.state.catalog));
-            let number = self.requests.insert(Waiting::Decisions(pending));
+            let number = self.requests.insert(Waiting::Decisions(Box::new(pending)));
             self.send_command(number, command, effects);
             return;
         }
@@ -97,7 +97,7 @@ impl ShardHost {
                 self.access.audit.finish(core::mem::take(&mut pending.change), outcome);
                 pending.decided.push(decision);
                 // The response that delivered the decision has freed the capacity for another request.
-                self.submit_next_command(pending, effects);
+                self.submit_next_command(*pending, effects);
             }
             Some(Waiting::PeerDecision { peer, request }) => {
                 self.state.send_decision_to_peer(peer, request, decision);
@@ -303,6 +303,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the shard that owns a partition.
+    #[inline]
     pub fn owner(&self, partition: PartitionId) -> ShardId {
         placement::owner(partition, self.identity.shards)
     }

@@ -158,7 +158,7 @@ pub(super) fn finish_fetch(host: &mut ShardHost, now: Mono, ticket: u64, fetched
         host.data.lending.acquire(result.length as usize);
         let exists = |id| host.state.catalog.visible(id).is_some();
         host.clients.turns.traffic.handle_fetched(result.partition.topic, result.length as usize, exists);
-        segments.push(batches.into_iter().map(|bytes| Segment { bytes, owner, times: None }).collect());
+        segments.push(batches.into_iter().map(|bytes| Segment { bytes, owner }).collect());
         response.partitions.push(result);
     }
     reply.respond(host, Response::QueueFetch(response, segments));

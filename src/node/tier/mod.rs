@@ -53,7 +53,7 @@ impl ShardState {
         self.services.as_deref().map(Services::tier_port).filter(|port| port.has_bucket())
     }
 
-    /// Returns until when the shard starts no write, because a backup takes a cut.
+    /// Returns until when the shard writes no commit group, because a backup takes a cut.
     pub(crate) fn frozen_until(&self) -> Option<Mono> {
         self.services.as_ref()?.tier.port.frozen_until()
     }

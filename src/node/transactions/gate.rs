@@ -141,7 +141,8 @@ impl ShardHost {
             Order::ByBroker { .. } if sender.adds_partitions => Order::ByBroker { is_behind: true },
             order => order,
         };
-        let (batch, received) = (Bytes::copy_from_slice(batch), self.traced_since());
+        let received = self.traces.as_ref().map(|traces| traces.received).unwrap_or_default();
+        let batch = Bytes::copy_from_slice(batch);
         let held = HeldBatch { order, can_abort: sender.can_abort, batch, bytes, ticket, received };
         self.transactions.gates.bytes += bytes;
         self.transactions.gates.held.entry((partition, holder)).or_default().push(held);

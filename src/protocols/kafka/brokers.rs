@@ -213,11 +213,15 @@ pub(super) fn refuse_led_elsewhere_unless(
     if state.cluster.is_none() {
         return;
     }
-    let ids = topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
     let remote_leader_lookup = remote_leader_lookup(state);
     let refused = |id| remote_leader_lookup(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
-    let elsewhere: Vec<_> =
-        ids.enumerate().filter_map(|(position, id)| Some((position, refused(id)?))).collect();
+    let (mut elsewhere, mut position) = (Vec::new(), 0);
+    for topic in topics.iter() {
+        for &index in &topic.partitions {
+            elsewhere.extend(refused(topic.partition(index)).map(|leader| (position, leader)));
+            position += 1;
+        }
+    }
     if elsewhere.is_empty() {
         return;
     }

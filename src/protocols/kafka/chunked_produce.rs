@@ -16,8 +16,8 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
+use ringmain_wire::kafka::RequestHeader;
 use ringmain_wire::kafka::produce::ProduceRequest;
-use ringmain_wire::kafka::{RequestHeader, Response};
 
 use super::IncomingRequest;
 use super::produce::close_for_refused;
@@ -127,10 +127,10 @@ fn complete_chunked_produce(host: &mut ShardHost, now: Mono, id: ConnectionId) {
         return;
     };
     let bytes =
-        topics.produced(results, host.throttle_time_ms(id)).encode(correlation_id, version).into_bytes();
+        topics.produced(Vec::new(), (correlation_id, version), &mut results, host.throttle_time_ms(id));
     if let Some(connection) = host.clients.connections.get(&id) {
         let times = ProduceTimes { arrived: connection.arrived(), settled: now };
-        host.clients.respond_timed(key, bytes, Some(times));
+        host.clients.respond_timed(key, bytes, times);
     }
 }
 

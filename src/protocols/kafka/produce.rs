@@ -15,9 +15,11 @@ use ringmain_shard::store::Appended;
 use ringmain_wire::batch::{BatchHeader, Codec};
 use ringmain_wire::kafka::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
-    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+    PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
+use ringmain_wire::kafka::produce_writer::ProduceResponseWriter;
 use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
+use smallvec::SmallVec;
 
 use super::brokers::Broker;
 use super::brokers::refuse_led_elsewhere;
@@ -25,9 +27,8 @@ use super::chunked_produce::begin_chunked_produce;
 use super::chunked_produce::needs_chunking;
 use super::chunked_produce::produce_chunks;
 use super::errors::code_of;
-use super::respond;
 use super::response_context::SavedRequest;
-use super::topics::{NO_TOPIC, PartitionRejection, Topic, Topics, requested_topic, requested_topic_by_id};
+use super::topics::{NO_TOPIC, PartitionRejection, Topics, requested_topic, requested_topic_by_id};
 use super::transactions::ID_DENIED;
 use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
@@ -104,7 +105,7 @@ pub(super) fn kafka_produce(
     let has_refused = parts.len() < topics.partitions();
     let response_context = context.keep(SavedRequest::Produce(topics));
     let flow =
-        host.produce(context.now, context.from, Some(response_context), acks, parts.into_iter(), effects);
+        host.produce(context.now, context.from, Some(response_context), acks, parts.iter().copied(), effects);
     if flow == Flow::Next {
         host.charge_produced(context.now.mono, context.from.connection, context.body.len());
     }
@@ -155,7 +156,10 @@ fn respond_all_refused(
     }
     if acks != Acks::None {
         let throttle_time_ms = host.throttle_time_ms(context.from.connection);
-        return respond(&mut host.clients, context, &topics.produced([], throttle_time_ms));
+        let header = (context.header.correlation_id, context.header.version);
+        let bytes = topics.produced(Vec::new(), header, &mut [], throttle_time_ms);
+        host.clients.respond_immediately(context.from.connection, bytes.into());
+        return Flow::Next;
     }
     if topics.partitions() > 0 {
         close_for_refused(&mut host.clients, context.from.connection);
@@ -183,15 +187,23 @@ pub(super) fn accepted_parts<'a>(
     topics: &Topics,
     request: &ProduceRequest<'a>,
     sender: Option<&'a Sender>,
-) -> Vec<ProducePart<'a>> {
-    let sent = topics.iter().zip(&request.topic_data).flat_map(|(topic, data)| {
-        data.partition_data.iter().map(|part| (topic.partition(part.index), batch_of(part)))
-    });
-    let part = |(position, (partition, batch))| {
-        let order = Order::ByBroker { is_behind: topics.is_after_refused(position) };
-        ProducePart { partition, order, sender, batch }
-    };
-    topics.accepted(sent.enumerate().map(part))
+) -> SmallVec<[ProducePart<'a>; 2]> {
+    let (mut accepted, mut position) = (SmallVec::new(), 0);
+    for (topic, data) in topics.iter().zip(&request.topic_data) {
+        for part in &data.partition_data {
+            if !topics.is_refused(position) {
+                let order = Order::ByBroker { is_behind: topics.is_after_refused(position) };
+                accepted.push(ProducePart {
+                    partition: topic.partition(part.index),
+                    order,
+                    sender,
+                    batch: batch_of(part),
+                });
+            }
+            position += 1;
+        }
+    }
+    accepted
 }
 
 fn batch_of<'a>(part: &PartitionProduceData<'a>) -> &'a [u8] {
@@ -208,62 +220,68 @@ fn refused_record<'a>(RefusedRecord { position, reason }: RefusedRecord) -> Batc
     }
 }
 
-impl Topics {
-    pub(super) fn produced<'a>(
-        &'a self,
-        parts: impl IntoIterator<Item = ProducedPart>,
-        throttle_time_ms: i32,
-    ) -> ProduceResponse<'a> {
-        let partition = |_: &Topic, index, part: Result<ProducedPart, PartitionRejection>| {
-            let part = match part {
-                Ok(part) => part,
-                Err(PartitionRejection { code, leader: (leader_id, leader_epoch) }) => {
-                    return PartitionProduceResponse {
-                        index,
-                        error_code: code,
-                        base_offset: -1,
-                        current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
-                        ..Default::default()
-                    };
-                }
-            };
-            let log_append_time_ms = part.append_time.map_or(-1, |time| time.get());
-            let log_start_offset = part.log_start.get();
-            match part.result {
-                Ok(Appended { base_offset, .. }) => PartitionProduceResponse {
-                    index,
-                    base_offset: base_offset.get(),
-                    log_append_time_ms,
-                    log_start_offset,
-                    ..Default::default()
-                },
-                Err(PartError { reason, message, records }) => PartitionProduceResponse {
-                    index,
-                    error_code: code_of(reason),
-                    base_offset: -1,
-                    log_start_offset,
-                    record_errors: records.into_iter().map(refused_record).collect(),
-                    error_message: message.map(Into::into),
-                    ..Default::default()
-                },
+/// Returns a partition's part of the response. Takes the texts out of its result.
+fn partition_response<'a>(
+    index: i32,
+    part: Result<&mut ProducedPart, PartitionRejection>,
+) -> PartitionProduceResponse<'a> {
+    let failed =
+        |error_code| PartitionProduceResponse { index, error_code, base_offset: -1, ..Default::default() };
+    match part {
+        Ok(&mut ProducedPart { result: Ok(Appended { base_offset, .. }), append_time, log_start }) => {
+            PartitionProduceResponse {
+                index,
+                base_offset: base_offset.get(),
+                log_append_time_ms: append_time.map_or(-1, |time| time.get()),
+                log_start_offset: log_start.get(),
+                ..Default::default()
             }
-        };
-        let topic = |topic: &'a Topic, partition_responses| TopicProduceResponse {
-            name: topic.response_name(),
-            topic_id: topic.id,
-            partition_responses,
-        };
+        }
+        Ok(ProducedPart { result: Err(PartError { reason, message, records }), log_start, .. }) => {
+            PartitionProduceResponse {
+                log_start_offset: log_start.get(),
+                record_errors: records.drain(..).map(refused_record).collect(),
+                error_message: message.take().map(Into::into),
+                ..failed(code_of(*reason))
+            }
+        }
+        Err(PartitionRejection { code, leader: (leader_id, leader_epoch) }) => PartitionProduceResponse {
+            current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
+            ..failed(code)
+        },
+    }
+}
+
+impl Topics {
+    /// Encodes the response into `buffer`. `parts` has the results of the accepted partitions.
+    pub(super) fn produced(
+        &self,
+        buffer: Vec<u8>,
+        (correlation_id, version): (i32, i16),
+        parts: &mut [ProducedPart],
+        throttle_time_ms: i32,
+    ) -> Vec<u8> {
+        let mut writer = ProduceResponseWriter::new(buffer, correlation_id, version, self.iter().len());
+        let (mut parts, mut position) = (parts.iter_mut(), 0);
+        for topic in self.iter() {
+            writer.topic(&topic.name, topic.id, topic.partitions.len(), |writer| {
+                for &index in &topic.partitions {
+                    let result = || Ok(parts.next().expect("each accepted partition has a result"));
+                    writer.partition(&partition_response(
+                        index,
+                        self.rejection(position).map_or_else(result, Err),
+                    ));
+                    position += 1;
+                }
+            });
+        }
         let endpoint = |broker: &Broker| NodeEndpoint {
             node_id: broker.id,
             host: broker.host.clone(),
             port: broker.port,
             rack: broker.rack.clone(),
         };
-        ProduceResponse {
-            responses: self.responses(parts, partition, topic),
-            node_endpoints: self.leaders().map(endpoint).collect(),
-            throttle_time_ms,
-        }
+        writer.finish(throttle_time_ms, self.leaders().map(endpoint).collect())
     }
 }
 
@@ -278,6 +296,7 @@ mod tests {
     use ringmain_wire::kafka::list_offsets::{
         ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
     };
+    use ringmain_wire::kafka::produce::ProduceResponse;
 
     use super::*;
     use crate::kafka::testing::{Client, batch};

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use ringmain_coordinators::groups::{self, GroupError, GroupSummary, Leaving};
 use ringmain_metadata::controller::{Decision, Refusal};
-use ringmain_node::data::ProducedPart;
 use ringmain_node::data::list_offsets::Listed;
 use ringmain_node::data::partition_tasks::TaskResult;
 use ringmain_node::host::ShardHost;
@@ -143,13 +142,6 @@ impl ResponseContext {
         core::mem::replace(&mut self.saved, SavedRequest::Nothing)
     }
 
-    pub(crate) fn produced(self, parts: Vec<ProducedPart>, throttle_time_ms: i32) -> Bytes {
-        let SavedRequest::Produce(topics) = &self.saved else {
-            unreachable!("batches are settled for a produce")
-        };
-        self.encode(&topics.produced(parts, throttle_time_ms))
-    }
-
     pub(crate) fn offsets(self, parts: Vec<Listed>) -> Bytes {
         match &self.saved {
             SavedRequest::ListOffsets(topics) => self.encode(&topics.listed(&parts)),
@@ -192,12 +184,18 @@ impl ResponseEncoder for ResponseContext {
         use reply::Response;
         let bytes = match response {
             Response::Produced(parts, times) => {
-                let bytes = self.produced(parts, host.throttle_time_ms(key.connection));
-                return host.clients.respond_timed(key, bytes, Some(times));
+                let SavedRequest::Produce(topics) = &self.saved else {
+                    unreachable!("batches are settled for a produce")
+                };
+                let (buffer, header) =
+                    (host.requests.spares.buffers.take(), (self.correlation_id, self.version));
+                let bytes = topics.produced(buffer, header, parts, host.throttle_time_ms(key.connection));
+                return host.clients.respond_timed(key, bytes, times);
             }
             Response::Fetched(parts) => {
                 let segments = self.fetched(parts, host.clients.fetch_session(key.connection));
-                return send_fetch_response(host, key, segments);
+                let buffer = host.requests.spares.buffers.take();
+                return send_fetch_response(host, key, buffer, segments);
             }
             Response::Decisions(decisions) => {
                 return respond_with_kafka_decisions(host, key, *self, decisions);

@@ -88,8 +88,9 @@ impl Topic {
 
 impl Topics {
     /// Collects the topics of a request, in request order.
+    #[inline]
     pub(super) fn new(topics: impl Iterator<Item = Topic>) -> Self {
-        let mut all = Self::default();
+        let mut all = Self { topics: Vec::with_capacity(topics.size_hint().0), ..Self::default() };
         topics.for_each(|topic| all.push(topic));
         all
     }
@@ -105,7 +106,7 @@ impl Topics {
     }
 
     /// Iterates over the topics in request order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Topic> {
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &Topic> {
         self.topics.iter()
     }
 

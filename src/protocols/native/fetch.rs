@@ -15,18 +15,16 @@ use ringmain_node::host::requests::PARTS_MAX;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Isolation;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::PartitionId;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::fetch_session::{IncrementalFetchRequest, IncrementalFetchResponse};
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::frame::{self, Frame};
-use ringmain_wire::native::messages::{
-    FetchRequest as NativeRequest, FetchResponse, FetchedPart as NativePart,
-};
+use ringmain_wire::native::messages::{FetchRequest as NativeRequest, FetchedPart as NativePart};
 
 use super::NativeHeader;
-use super::decode;
 use super::refuse;
+use super::refuse_body;
 use super::registry::apis;
 use super::response::response_context;
 
@@ -46,14 +44,18 @@ fn native_fetch(
         return Flow::Wait;
     }
     let is_incremental = frame.header.api == Api::IncrementalFetch.number();
-    let request = if is_incremental {
-        decode(&mut host.clients, from, frame)
+    let accessed = if is_incremental {
+        let request = frame::access::<IncrementalFetchRequest>(frame.body);
+        request.map(|request| (request.is_first, &request.fetch, &request.removed[..]))
     } else {
-        decode::<NativeRequest>(&mut host.clients, from, frame)
-            .map(|fetch| IncrementalFetchRequest { fetch, ..Default::default() })
+        frame::access::<NativeRequest>(frame.body).map(|fetch| (false, fetch, &[][..]))
     };
-    let Some(IncrementalFetchRequest { is_first, fetch: request, removed }) = request else {
-        return Flow::Next;
+    let (is_first, request, removed) = match accessed {
+        Ok(accessed) => accessed,
+        Err(error) => {
+            refuse_body(&mut host.clients, from, frame, error);
+            return Flow::Next;
+        }
     };
     if request.parts.is_empty() && !is_incremental || request.parts.len() >= PARTS_MAX {
         let problem = "a fetch has 1 to 131,071 parts";
@@ -62,23 +64,26 @@ fn native_fetch(
         return Flow::Next;
     }
     let Some(quota_bytes) = host.admit_fetch(now, from.connection) else { return Flow::Wait };
-    let parts = request.parts.into_iter().map(|part| FetchPart {
-        partition: PartitionId::new(part.topic, part.partition),
-        offset: part.offset,
-        bytes_max: part.bytes_max,
-        leader_epoch: part.leader_epoch,
+    let mut parts = host.requests.spares.fetch_parts.take();
+    parts.extend(request.parts.iter().map(|part| FetchPart {
+        partition: PartitionId::new(TopicId(part.topic.0), PartitionIndex(part.partition.0.into())),
+        offset: Offset(part.offset.0.into()),
+        bytes_max: part.bytes_max.into(),
+        leader_epoch: LeaderEpoch(part.leader_epoch.0.into()),
         from_leader: false,
         isolation: Isolation::Committed,
-    });
+    }));
     let request = FetchRequest {
-        wait_max: Duration::from_millis(u64::from(request.wait_ms_max)),
-        bytes_min: request.bytes_min as usize,
-        bytes_max: quota_bytes.min(request.bytes_max as usize),
-        parts: parts.collect(),
+        wait_max: Duration::from_millis(request.wait_ms_max.to_native().into()),
+        bytes_min: request.bytes_min.to_native() as usize,
+        bytes_max: quota_bytes.min(request.bytes_max.to_native() as usize),
+        parts,
         is_incremental,
     };
     if is_incremental {
-        let parts = &request.parts;
+        let removed =
+            removed.iter().map(|it| PartitionId::new(TopicId(it.topic.0), PartitionIndex(it.index.0.into())));
+        let (parts, removed) = (&request.parts, Vec::from_iter(removed));
         let change = if is_first {
             SessionChange::Open(parts)
         } else {
@@ -91,11 +96,13 @@ fn native_fetch(
     host.fetch(now, from, response_context(NativeHeader::of(frame)), request, effects)
 }
 
-pub(super) fn encode_response(
+/// Encodes what precedes the batches of a response.
+pub(super) fn encode_head<'a>(
     header: NativeHeader,
-    mut parts: Vec<(FetchedPart, Vec<Segment>)>,
-    session: Option<&FetchSession>,
-) -> Vec<Segment> {
+    buffer: Vec<u8>,
+    parts: &[(FetchedPart, Vec<Segment>)],
+    session: impl FnOnce() -> Option<&'a FetchSession>,
+) -> Vec<u8> {
     let native = |(part, _): &(FetchedPart, _)| NativePart {
         error: part.error.map_or(0, |reason| code_of(reason).number()),
         high_watermark: part.high_watermark,
@@ -105,26 +112,14 @@ pub(super) fn encode_response(
 
     let payload: usize = parts.iter().map(|(part, _)| part.bytes).sum();
     let payload = u32::try_from(payload).expect("answers are bounded far below 4 GiB");
-    let (NativeHeader { api, correlation }, results) = (header, parts.iter().map(native));
-    let head = match session.filter(|_| api == Api::IncrementalFetch.number()) {
-        Some(session) => {
+    let results = parts.iter().map(native);
+    match ((header.api == Api::IncrementalFetch.number()).then(session).flatten(), parts) {
+        (Some(session), _) => {
             let (has_session, parts) =
                 (!session.has_ended(), session.reported().iter().copied().zip(results).collect());
-            frame::encode(
-                api,
-                true,
-                0,
-                correlation,
-                &IncrementalFetchResponse { has_session, parts },
-                payload,
-            )
+            header.encode_in(buffer, &IncrementalFetchResponse { has_session, parts }, payload)
         }
-        None => {
-            frame::encode(api, true, 0, correlation, &FetchResponse { parts: results.collect() }, payload)
-        }
-    };
-    let mut segments = Vec::with_capacity(1 + parts.iter().map(|(_, batches)| batches.len()).sum::<usize>());
-    segments.push(Segment::made(head));
-    parts.iter_mut().for_each(|(_, batches)| segments.append(batches));
-    segments
+        (None, [only]) => header.encode_parts_in(buffer, &[native(only)], payload),
+        (None, _) => header.encode_parts_in(buffer, &Vec::from_iter(results), payload),
+    }
 }

@@ -1,6 +1,5 @@
 //! The native Produce API. The payload holds the batches, concatenated.
 
-use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_metadata::controller::Refusal;
 use ringmain_node::data::permissions::refuse_records;
@@ -54,7 +53,7 @@ fn native_produce(
     if request.acks == ACKS_CHECK_ONLY {
         let response = match write_authorization_error(host.authorizer(), from, request) {
             Some(refusal) => super::encode_refusal(NativeHeader::of(frame), &refusal),
-            None => encode_response(NativeHeader::of(frame), Vec::new()),
+            None => NativeHeader::of(frame).encode(&ProduceResponse::default()),
         };
         host.clients.respond_immediately(from.connection, response);
         return Flow::Next;
@@ -80,26 +79,26 @@ fn native_produce(
     flow
 }
 
-pub(super) fn encode_response(header: NativeHeader, parts: Vec<ProducedPart>) -> Bytes {
-    let part = |part: ProducedPart| match part.result {
+pub(super) fn encode_response(header: NativeHeader, buffer: Vec<u8>, parts: &mut [ProducedPart]) -> Vec<u8> {
+    let part = |part: &mut ProducedPart| match part.result {
         Ok(Appended { base_offset, log_start, duplicate }) => {
             NativePart { error: 0, base_offset, log_start, duplicate, message: None }
         }
-        Err(PartError { reason, message, .. }) => {
+        Err(PartError { reason, ref mut message, .. }) => {
             let nowhere = Offset(-1);
             NativePart {
                 error: code_of(reason).number(),
                 base_offset: nowhere,
                 log_start: nowhere,
                 duplicate: false,
-                message,
+                message: message.take(),
             }
         }
     };
-    // Collecting them in place would cost a reallocation, because the sizes differ.
-    let mut response = ProduceResponse { parts: Vec::with_capacity(parts.len()) };
-    response.parts.extend(parts.into_iter().map(part));
-    header.encode(&response)
+    match parts {
+        [only] => header.encode_parts_in(buffer, &[part(only)], 0),
+        _ => header.encode_parts_in(buffer, &Vec::from_iter(parts.iter_mut().map(part)), 0),
+    }
 }
 
 /// Returns an error unless the client may write to every topic that the request names.

@@ -32,14 +32,27 @@ impl ResponseEncoder for Encoder {
         let header = native.expect("this encoder is created with a header");
         match response {
             Response::Produced(parts, times) => {
-                host.clients.respond_timed(key, super::produce::encode_response(header, parts), Some(times));
+                let bytes =
+                    super::produce::encode_response(header, host.requests.spares.buffers.take(), parts);
+                host.clients.respond_timed(key, bytes, times);
             }
-            Response::Fetched(parts) => {
-                let session = host.clients.fetch_session(key.connection);
-                send_fetch_response(host, key, super::fetch::encode_response(header, parts, session));
+            Response::Fetched(mut parts) => {
+                let spares = &mut host.requests.spares;
+                let session = || host.clients.fetch_session(key.connection);
+                let head = super::fetch::encode_head(header, spares.buffers.take(), &parts, session);
+                let mut segments =
+                    parts.first_mut().map(|(_, batches)| core::mem::take(batches)).unwrap_or_default();
+                parts.iter_mut().skip(1).for_each(|(_, batches)| segments.append(batches));
+                spares.fetched.put(parts);
+                send_fetch_response(host, key, head, segments);
             }
             Response::QueueFetch(response, batches) => {
-                send_fetch_response(host, key, super::queues::encode_fetched(header, &response, batches));
+                send_fetch_response(
+                    host,
+                    key,
+                    Vec::new(),
+                    super::queues::encode_fetched(header, &response, batches),
+                );
             }
             Response::GroupList(listed) => {
                 host.respond(key, vec![Segment::made(groups::native::encode_listing(header, listed))]);

@@ -283,6 +283,7 @@ pub(in crate::kafka) fn complete(
         send_fetch_response(
             host,
             key,
+            Vec::new(),
             response.encode(context.correlation_id, context.version).weave(batches, Segment::made),
         );
     } else {
