@@ -156,7 +156,12 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         }
         if role.is_controller() && role.level >= Level::RESTORES {
             match drive_cluster_restore(service, source, selected).await {
-                Err(error @ (Error::Invalid(_) | Error::Damaged(_))) => return Err(failed(error)),
+                // Changes are also refused once another controller has completed the restore.
+                Err(error @ (Error::Invalid(_) | Error::Damaged(_)))
+                    if service.node.role().await.is_controller() && state() != ClusterRestore::Done =>
+                {
+                    return Err(failed(error));
+                }
                 Err(error) => tracing::debug!("the restore is retried: {error}"),
                 Ok(()) => break,
             }
