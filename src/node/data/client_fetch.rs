@@ -355,6 +355,7 @@ impl ShardHost {
             }
         }
         order.finish(|position| parts[position as usize].0.bytes);
+        order.handle_errors(|position| parts[position as usize].0.error.is_some());
         order.shards_with_records = Some(giving).filter(|&giving| giving > 0).or(order.shards_with_records);
         let is_empty = giving == 0 && parts.iter().all(|(part, _)| part.error.is_none());
         let may_wait = is_empty && now < fetch.deadline && connection.phase() != Phase::Closing;

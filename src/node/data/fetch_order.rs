@@ -65,6 +65,22 @@ impl FetchOrder {
             self.sequence += 1;
             self.last_served.insert(partition, self.sequence);
         }
+        self.forget_oldest();
+    }
+
+    /// Moves the partitions with an error to the back. A fetch starts only a few segment reads, and those that fail would take them all.
+    pub(super) fn handle_errors(&mut self, has_failed: impl Fn(u32) -> bool) {
+        if self.partitions_max <= 1 {
+            return;
+        }
+        for &(_, partition) in self.serving.iter().filter(|&&(index, _)| has_failed(index)) {
+            self.sequence += 1;
+            self.last_served.insert(partition, self.sequence);
+        }
+        self.forget_oldest();
+    }
+
+    fn forget_oldest(&mut self) {
         if self.last_served.len() > 2 * self.partitions_max {
             let mut sequence: Vec<u64> = self.last_served.values().copied().collect();
             let forgotten = sequence.len() - self.partitions_max;
@@ -124,5 +140,15 @@ mod tests {
             order.finish(|index| usize::from(index > 0));
             assert!((2..=6).contains(&order.last_served.len()), "{order:?}");
         }
+    }
+
+    #[test]
+    fn partitions_that_keep_failing_do_not_stay_ahead_of_one_that_was_served() {
+        let mut order = FetchOrder::default();
+        order.begin(&parts(0..3));
+        order.finish(|index| usize::from(index == 2));
+        order.handle_errors(|index| index < 2);
+        order.begin(&parts(0..3));
+        assert_eq!(Vec::from_iter(order.indexes()), [2, 0, 1]);
     }
 }
