@@ -30,7 +30,7 @@ jobs:
       - name: Install the programs listed in ci/src/host.rs
         run: |
           sudo apt-get --quiet update
-          sudo apt-get --quiet --yes --no-install-recommends install iproute2 nftables e2fsprogs xfsprogs btrfs-progs
+          sudo apt-get --quiet --yes --no-install-recommends install iproute2 nftables e2fsprogs xfsprogs btrfs-progs valgrind
       - name: Install the programs that ci/src/host.rs lists for the packages
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         # The runner has skopeo, buildah, podman, runc and jq.

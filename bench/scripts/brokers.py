@@ -2,10 +2,12 @@
 
 import argparse
 import json
+import random
+import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -28,9 +30,19 @@ class Cluster:
 
 def argument_parser(description: str | None) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("ringmain", help="a release build")
+    parser.add_argument("ringmain", help="the binary, usually a release build")
     parser.add_argument("--dir", default=".", help="a directory on the disk to measure")
     return parser
+
+
+def free_port_offset() -> int:
+    """Returns a `port_offset` at which three nodes can listen."""
+    for offset in random.sample(range(0, 100, 4), 25):
+        with suppress(OSError):
+            for port in (first + offset + node for first in (NATIVE, KAFKA, RPC) for node in (1, 2, 3)):
+                socket.create_server(("127.0.0.1", port)).close()
+            return offset
+    raise SystemExit("no ports are free")
 
 
 @contextmanager

@@ -52,7 +52,9 @@ def take_counts(profile: Path) -> Counter[str]:
     counts = Counter(instructions=int(re.findall(r"^totals: (\d+)", text, re.MULTILINE)[0]))
     # The preloaded `syscall` calls that of the C library.
     for caller, body in re.findall(r"^fn=(.*)\n((?:(?!fn=).*\n)*)", text, re.MULTILINE):
-        for name, calls in re.findall(r"^cfn=(\w+)\S*\ncalls=(\d+)", body, re.MULTILINE):
+        for name, calls, cost in re.findall(r"^cfn=(\w+)\S*\ncalls=(\d+).*\n\S+ (\d+)", body, re.MULTILINE):
+            if "memset" in name:
+                counts["memset"] += int(cost)
             if name in CALLS and not caller.startswith(tuple(CALLS)):
                 counts[CALLS[name]] += int(calls)
     return counts

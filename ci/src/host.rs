@@ -13,6 +13,7 @@ pub(crate) const PROGRAMS: Programs = &[
     ("mkfs.ext4", "e2fsprogs"),
     ("mkfs.xfs", "xfsprogs"),
     ("mkfs.btrfs", "btrfs-progs"),
+    ("valgrind", "valgrind"),
 ];
 
 /// What building and checking the packages needs. An absolute path stands for a package without a program.

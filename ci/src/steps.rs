@@ -140,6 +140,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("sim-replays", 300, SIM_REPLAYS).at_low_priority(),
     proof("rot", 300, ROT).run_concurrently(),
     Step { needs: Some("build"), ..check("site", When::Whole, 300, &["ci/site"]) }.run_concurrently(),
+    Step { needs: Some("build"), ..check("counts", When::Whole, 600, COUNTS) }.run_concurrently(),
     proof("fixture", 300, &["fixture"]).run_concurrently(),
     proof("interop-logins", 300, INTEROP_LOGINS).run_concurrently(),
     proof("partitions", 300, PARTITIONS).run_concurrently(),
@@ -241,6 +242,7 @@ pub(crate) const STEPS: &[Step] = &[
             &["tests/interop/schemas/serializers.py", "target/release/ringmain"],
         )
     },
+    Step { needs: Some("release"), ..check("release-counts", When::Full, 1200, RELEASE_COUNTS) },
     Step { needs: Some("release"), ..step("benchmarks", When::Full, 720, Work::Benchmarks) },
     step("packaging-host", When::Full, 600, Work::Host(host::PACKAGING)),
     check("packages", When::Full, 5400, &["cargo", "packages", "--arch", "amd64", "--arch", "arm64"]),
@@ -286,6 +288,14 @@ const AARCH64_TESTS: &[&str] = &[
     "--skip=ring::uring::setup::tests::this_machine_has_all_that_is_needed",
     "--skip=ring::epoll::disk::tests::without_durable_writes_each_is_synced",
 ];
+
+/// Checks the cost of a replicated record. A release build would double the time of a default run, so that counts the build it has.
+const COUNTS: &[&str] = &[
+    "sh",
+    "-c",
+    r#"built=${CARGO_TARGET_DIR:-target}/debug; bench/scripts/counts.py "$built/ringmain" --dir "$built" --profile dev --seconds 30"#,
+];
+const RELEASE_COUNTS: &[&str] = &["bench/scripts/counts.py", "target/release/ringmain", "--dir", "target"];
 
 const ALL_DOCS: &[&str] = &[DOCS_DENYING, "cargo", "doc", "--workspace", "--no-deps"];
 const DOCS_DENYING: &str = "RUSTDOCFLAGS=-D warnings";
