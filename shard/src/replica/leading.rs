@@ -28,7 +28,7 @@ use super::stream::AppendStream;
 pub(super) struct LeaderState {
     /// Whether a majority has the start of this epoch, so that everything committed before it is known.
     pub(super) is_confirmed: bool,
-    /// Records below this offset are on enough replicas to be acknowledged, so further copies of them commit nothing. `None` if there are
+    /// Records below this offset are on enough replicas to be acknowledged, so further responses commit nothing. `None` if there are
     /// no such records yet, or the leader is a majority by itself.
     acknowledged: Option<Offset>,
     /// When it became leader, or last tried to transfer leadership.
