@@ -324,8 +324,25 @@ fn run_echo(
     run_on(options, spin, scenario, duration, |settings| EchoTarget::start_on(file.try_clone()?, settings))
 }
 
-/// Like `run_echo`, but `start` creates the echo.
+/// Like `run_echo`, but `start` creates the echo. A run so short that one slow write leaves it without a response is repeated for twice
+/// as long, because it would report a rate of zero.
 fn run_on(
+    options: &LimitOptions,
+    spin: Option<Duration>,
+    scenario: &Scenario,
+    mut duration: Duration,
+    start: impl Fn(EchoSettings) -> Result<EchoTarget, LimitError>,
+) -> Result<(Ledger, EchoStats), LimitError> {
+    loop {
+        let (ledger, served) = run_once(options, spin, scenario, duration, &start)?;
+        if ledger.send_to_ack.summary().samples > 0 || duration >= DRAIN {
+            return Ok((ledger, served));
+        }
+        duration *= 2;
+    }
+}
+
+fn run_once(
     options: &LimitOptions,
     spin: Option<Duration>,
     scenario: &Scenario,
