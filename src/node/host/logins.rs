@@ -452,12 +452,6 @@ impl RequestContext<'_> {
 }
 
 impl Clients {
-    /// Whether the client must log in before it is served anything else.
-    #[inline]
-    pub fn is_unauthenticated(&self, from: &Requester) -> bool {
-        self.connections.get(&from.connection).is_some_and(|found| found.phase() == Phase::LoggingIn)
-    }
-
     /// Starts a login with the given mechanism. Returns whether that is allowed: not during another login, and again only if
     /// reauthentication is required.
     pub fn begin_login(&mut self, now: Mono, from: &Requester, way: Way) -> bool {

@@ -34,7 +34,7 @@ pub(super) fn kafka_add_partitions_to_txn(
         return Ok(respond(&mut host.clients, incoming, &topics.added(ID_DENIED)));
     }
     let mut topics = Topics::new(
-        named.map(|topic| requested_topic(host.authorizer(), incoming, topic.name, topic.partitions)),
+        named.map(|topic| requested_topic(host.authorizer(), incoming, topic.name, topic.partitions.into())),
     );
     let all: Vec<_> = topics
         .iter()

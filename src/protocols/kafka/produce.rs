@@ -10,6 +10,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::transactions::Sender;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
 use ringmain_wire::batch::{BatchHeader, Codec};
@@ -78,7 +79,14 @@ pub(super) fn kafka_produce(
         Reason::UnknownTopicOrPartition if topic.is_unknown_id => KafkaError::UnknownTopicId,
         reason => code_of(reason),
     });
-    refuse_led_elsewhere(&host.state, &host.kafka, context.from, &mut topics);
+    // The append checks the leader too, but its error cannot name another one.
+    let accepts_records = |id| host.state.store.partition(id).is_some_and(Partition::is_leading);
+    let is_led_here = topics
+        .iter()
+        .all(|topic| topic.partitions.iter().all(|&index| accepts_records(topic.partition(index))));
+    if !is_led_here || host.state.knowledge().is_stale() {
+        refuse_led_elsewhere(&host.state, &host.kafka, context.from, &mut topics);
+    }
     if context.header.version < VERSION_OF_ZSTD {
         let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
         let compressed = parts.enumerate().filter(|(_, part)| {

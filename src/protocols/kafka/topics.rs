@@ -6,6 +6,7 @@ use ringmain_node::host::views::Authorizer;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
+use smallvec::SmallVec;
 
 use super::IncomingRequest;
 use super::brokers::Broker;
@@ -20,7 +21,7 @@ pub(super) const DENIED: KafkaError = KafkaError::TopicAuthorizationFailed;
 /// The topics of a request, in request order.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
-    topics: Vec<Topic>,
+    topics: SmallVec<[Topic; 1]>,
     /// The total number of partitions.
     partitions: usize,
     /// The partitions rejected locally, by position among all partitions of the request.
@@ -54,6 +55,9 @@ pub(super) fn duplicates<T: Ord>(named: impl IntoIterator<Item = T>) -> SortedSe
     twice
 }
 
+/// The partitions of one topic in a request. Most produce requests have so few that they need no allocation.
+pub(super) type PartitionIndexes = SmallVec<[i32; 4]>;
+
 /// A topic of a request.
 #[derive(Debug)]
 pub(super) struct Topic {
@@ -66,13 +70,19 @@ pub(super) struct Topic {
     /// The client is not authorized for this request on the topic. The response does not reveal whether the topic exists.
     pub(super) is_denied: bool,
     /// Indexes of its partitions, as the client gave them.
-    pub(super) partitions: Vec<i32>,
+    pub(super) partitions: PartitionIndexes,
 }
 
 impl Topic {
     /// Creates an entry for a topic that is treated as unknown.
     pub(super) fn unknown(name: &str, partitions: Vec<i32>) -> Self {
-        Self { name: name.to_owned(), id: NO_TOPIC, is_unknown_id: false, is_denied: false, partitions }
+        Self {
+            name: name.to_owned(),
+            id: NO_TOPIC,
+            is_unknown_id: false,
+            is_denied: false,
+            partitions: partitions.into(),
+        }
     }
 
     /// Returns the partition id for an index. An invalid index is rejected when the partition is looked up.
@@ -90,7 +100,7 @@ impl Topics {
     /// Collects the topics of a request, in request order.
     #[inline]
     pub(super) fn new(topics: impl Iterator<Item = Topic>) -> Self {
-        let mut all = Self { topics: Vec::with_capacity(topics.size_hint().0), ..Self::default() };
+        let mut all = Self::default();
         topics.for_each(|topic| all.push(topic));
         all
     }
@@ -247,7 +257,7 @@ pub(super) fn requested_topic(
     authorizer: Authorizer<'_>,
     incoming: &IncomingRequest<'_>,
     name: impl Into<String>,
-    partitions: Vec<i32>,
+    partitions: PartitionIndexes,
 ) -> Topic {
     let name = name.into();
     let is_denied = !is_topic_permitted(authorizer, incoming, &name);
@@ -260,7 +270,7 @@ pub(super) fn requested_topic_by_id(
     authorizer: Authorizer<'_>,
     incoming: &IncomingRequest<'_>,
     id: TopicId,
-    partitions: Vec<i32>,
+    partitions: PartitionIndexes,
 ) -> Topic {
     let topic = authorizer.state.catalog.visible(id);
     let is_denied = topic.is_some_and(|topic| !is_topic_permitted(authorizer, incoming, &topic.name));

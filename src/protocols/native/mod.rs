@@ -100,7 +100,8 @@ fn handle_native_frame(
         connection.close();
         return Flow::Next;
     }
-    let greeting = connection.phase() == Phase::Greeting;
+    let (greeting, is_unauthenticated) =
+        (connection.phase() == Phase::Greeting, connection.phase() == Phase::LoggingIn);
     if header.is_response || greeting != (api == Some(Api::Hello)) {
         let problem = if greeting {
             "a connection begins with hello"
@@ -111,7 +112,6 @@ fn handle_native_frame(
         host.clients.connections.entry(from.connection).and_modify(Connection::close);
         return Flow::Next;
     }
-    let is_unauthenticated = host.clients.is_unauthenticated(from);
     if is_unauthenticated
         && api != Some(Api::Impersonate)
         && reject_over_limit(&mut host.context(), now, from, frame)

@@ -96,7 +96,7 @@ pub(super) fn encode_response(header: NativeHeader, buffer: Vec<u8>, parts: &mut
         }
     };
     match parts {
-        [only] => header.encode_parts_in(buffer, &[part(only)], 0),
+        [only] => header.encode_part_in(buffer, &part(only)),
         _ => header.encode_parts_in(buffer, &Vec::from_iter(parts.iter_mut().map(part)), 0),
     }
 }

@@ -9,6 +9,7 @@ const JOIN_BYTES_MIN: usize = if cfg!(target_arch = "x86_64") { 512 } else { 8 <
 ///
 /// # Panics
 /// Panics if `batch` is shorter than a header.
+#[inline(always)]
 pub fn whole_crc(batch: &[u8]) -> u32 {
     if batch.len() < JOIN_BYTES_MIN {
         return crate::crc::checksum(batch);
@@ -25,6 +26,7 @@ pub fn whole_crc(batch: &[u8]) -> u32 {
     target_arch = "x86_64",
     expect(unsafe_code, reason = "a function that needs a feature of the CPU")
 )]
+#[inline(always)]
 pub(super) fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq") {

@@ -116,6 +116,7 @@ impl BatchHeader {
     }
 
     /// Parses the header of `bytes`, which must be exactly one batch.
+    #[inline(always)]
     pub(super) fn parse_whole(bytes: &[u8]) -> Result<Self, BatchError> {
         let header = Self::parse(bytes)?;
         let batch_bytes = header.length as usize;

@@ -76,6 +76,7 @@ impl<'a> RecordReader<'a> {
     ///
     /// # Errors
     /// Returns the errors of [`new`](Self::new).
+    #[inline(always)]
     pub fn in_buffer(
         batch: &'a [u8],
         decompressed_bytes_max: usize,
@@ -113,6 +114,7 @@ impl<'a> RecordReader<'a> {
     }
 
     /// Returns an iterator over the records that [`next`](Self::next) has not consumed.
+    #[inline(always)]
     pub fn records(&self) -> Records<'_> {
         let rest = &self.body[self.taken_bytes..];
         Records { header: self.header, rest, found: self.found, ended: self.ended }
@@ -121,6 +123,7 @@ impl<'a> RecordReader<'a> {
 
 /// Parses `batch`, which must be exactly one batch. Returns its header and its records in place, or `None` for the records if they were
 /// appended to `decompressed`.
+#[inline(always)]
 fn open<'a>(
     batch: &'a [u8],
     decompressed_bytes_max: usize,
@@ -223,6 +226,7 @@ impl<'a> Record<'a> {
 
 impl<'a> Headers<'a> {
     /// Consumes the headers at the start of `input`. All are decoded once here, so that iterating cannot fail.
+    #[inline(always)]
     fn take(input: &mut &'a [u8]) -> Result<Self, BatchError> {
         let count = read_i32(input)?;
         let remaining = u32::try_from(count).map_err(|_| BatchError::HeaderCount { headers: count })?;

@@ -43,6 +43,7 @@ pub fn check_produced(bytes: &[u8], limits: ProduceLimits) -> Result<BatchHeader
     Ok(header)
 }
 
+#[inline(always)]
 fn check_crc(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
     let computed = crate::crc::checksum(&bytes[CHECKED_FROM..]);
     if computed == header.crc { Ok(()) } else { Err(BatchError::Crc { stored: header.crc, computed }) }

@@ -1,12 +1,13 @@
 //! An ordered map.
 
 mod entry;
+mod lookup;
 
 use core::borrow::Borrow;
 use core::ops::{Bound, Index, RangeBounds};
-use core::sync::atomic::{AtomicUsize, Ordering};
 use core::{fmt, mem};
 
+use self::lookup::Hint;
 use super::iter::{Chunks, IntoIter, Iter, IterMut, Keys, Values};
 
 pub use self::entry::{Entry, OccupiedEntry, VacantEntry};
@@ -28,30 +29,6 @@ pub struct SortedMap<K, V> {
     hint: Hint,
 }
 
-/// Where the last lookup in a large map has ended. One request looks the same key up many times, and a periodic check
-/// looks keys up in their order. Neither has to search then.
-#[derive(Default)]
-struct Hint(AtomicUsize);
-
-impl Hint {
-    const INDEX_BITS: u32 = 16;
-
-    fn get(&self) -> Position {
-        let hint = self.0.load(Ordering::Relaxed);
-        Position { chunk: hint >> Self::INDEX_BITS, index: hint & ((1 << Self::INDEX_BITS) - 1) }
-    }
-
-    fn set(&self, Position { chunk, index }: Position) {
-        self.0.store(chunk << Self::INDEX_BITS | index, Ordering::Relaxed);
-    }
-}
-
-impl Clone for Hint {
-    fn clone(&self) -> Self {
-        Self::default()
-    }
-}
-
 /// Where an entry is or belongs. The chunk after the earlier ones is the last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
@@ -67,7 +44,7 @@ impl<K, V> SortedMap<K, V> {
 
     /// Creates an empty map, without allocating.
     pub const fn new() -> Self {
-        Self { earlier: Vec::new(), last: Vec::new(), len: 0, hint: Hint(AtomicUsize::new(0)) }
+        Self { earlier: Vec::new(), last: Vec::new(), len: 0, hint: Hint::new() }
     }
 
     /// Returns the number of entries.
@@ -98,6 +75,13 @@ impl<K, V> SortedMap<K, V> {
     /// Returns the keys.
     pub fn keys(&self) -> Keys<Iter<'_, K, V>> {
         Keys(self.iter())
+    }
+
+    /// Like `keys().any(is_wanted)`, in a third of the instructions for a few keys.
+    #[inline]
+    pub fn any_key(&self, is_wanted: impl Fn(&K) -> bool) -> bool {
+        let has_it = |chunk: &Vec<(K, V)>| chunk.iter().any(|(key, _)| is_wanted(key));
+        has_it(&self.last) || self.earlier.iter().any(has_it)
     }
 
     /// Returns the values.
@@ -260,24 +244,6 @@ impl<K, V> SortedMap<K, V> {
         Some(Position { chunk: 0, index })
     }
 
-    #[inline(never)]
-    fn position_in_large<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Position>
-    where
-        K: Borrow<Q>,
-    {
-        let hint = self.hint.get();
-        let near =
-            (hint.chunk <= self.earlier.len()).then(|| self.chunk(hint.chunk).get(hint.index..)).flatten();
-        if let Some(step) =
-            near.and_then(|near| near.iter().take(2).position(|(other, _)| other.borrow() == key))
-        {
-            let position = Position { index: hint.index + step, ..hint };
-            self.hint.set(position);
-            return Some(position);
-        }
-        self.find(key).ok().inspect(|&position| self.hint.set(position))
-    }
-
     /// Returns the positions of the first entry in the range and of the one after the last.
     fn find_range<Q: Ord + ?Sized>(&self, start: Bound<&Q>, end: Bound<&Q>) -> (Position, Position)
     where
@@ -315,8 +281,7 @@ impl<K, V> SortedMap<K, V> {
         let entry = if self.is_small() {
             self.last.iter().find(|(other, _)| other.borrow() == key)
         } else {
-            let Position { chunk, index } = self.position_in_large(key)?;
-            self.chunk(chunk).get(index)
+            self.entry_in_large(key)
         };
         entry.map(|(key, value)| (key, value))
     }
@@ -340,15 +305,6 @@ impl<K, V> SortedMap<K, V> {
         self.last.iter_mut().find(|(other, _)| other.borrow() == key).map(|(_, value)| value)
     }
 
-    #[inline(never)]
-    fn get_mut_in_large<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
-    where
-        K: Borrow<Q>,
-    {
-        let position = self.position_in_large(key)?;
-        Some(&mut self.at(position).1)
-    }
-
     /// Returns whether a key has a value.
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
@@ -363,6 +319,13 @@ impl<K, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         let position = self.position(key)?;
+        if self.len == position.index + 1
+            && self.earlier.is_empty()
+            && self.last.capacity() <= CHUNK_ENTRIES_MIN
+        {
+            self.len -= 1;
+            return self.last.pop();
+        }
         Some(self.remove_at(position))
     }
 
@@ -409,7 +372,7 @@ impl<K, V> SortedMap<K, V> {
         let len = earlier.iter().map(Vec::len).sum::<usize>() + last.len();
         self.len -= len;
         self.shrink(chunk);
-        Self { earlier, last, len, hint: Hint::default() }
+        Self { earlier, last, len, hint: Hint::new() }
     }
 }
 

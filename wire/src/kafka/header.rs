@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::codec::{Field, Reader, Writer};
+use super::codec::{Field, Reader, Writer, as_text};
 use super::{Api, DecodeError};
 
 /// The header of a request.
@@ -42,7 +42,7 @@ impl<'a> RequestHeader<'a> {
         };
         let mut reader = Reader::new(reader.rest(), version, api.is_flexible(version), 0);
         reader.tagged_fields(&mut |_, _| Ok(false))?;
-        let client_id = String::from_utf8_lossy(client_id);
+        let client_id = as_text(client_id).map_or_else(|| String::from_utf8_lossy(client_id), Cow::Borrowed);
         Ok((Self { api, version, correlation_id, client_id }, reader.rest()))
     }
 

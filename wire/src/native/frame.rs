@@ -19,9 +19,12 @@ use core::fmt;
 use bytes::Bytes;
 use rkyv::api::high::{HighDeserializer, HighSerializer, HighValidator};
 use rkyv::bytecheck::CheckBytes;
-use rkyv::rancor::Failure;
+use rkyv::rancor::{Failure, Fallible, Strategy};
+use rkyv::ser::Writer;
 use rkyv::ser::allocator::ArenaHandle;
-use rkyv::{Archive, Deserialize, Serialize};
+use rkyv::vec::{ArchivedVec, VecResolver};
+use rkyv::with::{AsVec, With};
+use rkyv::{Archive, Deserialize, Place, Serialize, SerializeUnsized};
 
 pub use super::api::Api;
 use super::errors::ErrorCode;
@@ -369,8 +372,40 @@ impl NativeHeader {
 
     /// Like [`encode_in`](Self::encode_in), for a response whose only field is the list `parts`.
     pub fn encode_parts_in<T: Body>(self, buffer: Vec<u8>, parts: &[T], payload_length: u32) -> Vec<u8> {
-        let response = rkyv::with::With::<_, rkyv::with::AsVec>::cast(&parts);
+        let response = With::<_, AsVec>::cast(&parts);
         encode_in(buffer, (self.api, true, 0, self.correlation), response, payload_length)
+    }
+
+    /// Like [`encode_parts_in`](Self::encode_parts_in), for one part that has no lists and no payload.
+    pub fn encode_part_in<T: Serialize<Strategy<Vec<u8>, Failure>>>(
+        self,
+        mut buffer: Vec<u8>,
+        part: &T,
+    ) -> Vec<u8> {
+        buffer.clear();
+        buffer.extend_from_slice(&[0; HEADER_BYTES]);
+        rkyv::api::serialize_using::<_, Failure>(&OnePart(part), &mut buffer)
+            .expect("a body within 32-bit lengths");
+        write_header(&mut buffer, (self.api, true, 0, self.correlation), 0);
+        buffer
+    }
+}
+
+/// Is archived as a list of one element, without the scratch space that longer lists need.
+struct OnePart<'a, T>(&'a T);
+
+impl<T: Archive> Archive for OnePart<'_, T> {
+    type Archived = ArchivedVec<T::Archived>;
+    type Resolver = VecResolver;
+
+    fn resolve(&self, resolver: VecResolver, out: Place<Self::Archived>) {
+        ArchivedVec::resolve_from_len(1, resolver, out);
+    }
+}
+
+impl<T: Serialize<S>, S: Fallible + Writer + ?Sized> Serialize<S> for OnePart<'_, T> {
+    fn serialize(&self, serializer: &mut S) -> Result<VecResolver, S::Error> {
+        self.0.serialize_unsized(serializer).map(VecResolver::from_pos)
     }
 }
 

@@ -61,7 +61,7 @@ impl Groups {
     ) -> Self {
         let mut seen = SortedSet::new();
         let topic = |topic: RequestTopic<'_>| {
-            requested_topic(host.authorizer(), incoming, topic.topic_name, topic.partitions)
+            requested_topic(host.authorizer(), incoming, topic.topic_name, topic.partitions.into())
         };
         let requested = groups.filter(|&(name, _)| seen.insert(name)).map(|(name, topics)| {
             let is_permitted = is_permitted(host.authorizer(), incoming, Resource::group(name));

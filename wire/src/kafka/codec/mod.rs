@@ -13,7 +13,7 @@ pub use self::elements::{Elements, Written};
 pub use self::error::DecodeError;
 pub(in crate::kafka) use self::field::{Field, covers, differs, read_maybe_null, write_present};
 pub use self::reader::ELEMENTS_MAX;
-pub(in crate::kafka) use self::reader::Reader;
+pub(in crate::kafka) use self::reader::{Reader, as_text};
 pub use self::records::Records;
 pub use self::repaired::RepairedTexts;
 pub(in crate::kafka) use self::table::{bytes_of, write_field, write_tagged_field};

@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
         }
         let Some(length) = present(length)? else { return Ok(None) };
         let bytes = self.take(length)?;
-        if let Ok(text) = core::str::from_utf8(bytes) {
+        if let Some(text) = as_text(bytes) {
             return Ok(Some(text));
         }
         let (text, rest) = self.repaired.ok_or(DecodeError::Text)?.keep(bytes);
@@ -102,6 +102,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the element count of an array whose elements take at least `element_bytes_min` bytes each.
+    #[inline(always)]
     pub(in crate::kafka) fn count(&mut self, element_bytes_min: usize) -> Result<Option<usize>, DecodeError> {
         let length = self.length()?;
         let Some(count) = present(length)? else { return Ok(None) };
@@ -170,4 +171,15 @@ fn present(length: i64) -> Result<Option<usize>, DecodeError> {
         -1 => Ok(None),
         _ => usize::try_from(length).map(Some).map_err(|_| DecodeError::Length { length }),
     }
+}
+
+/// Returns the bytes as text if they are valid UTF-8. Most are a few ASCII characters, which are checked in a fifth of the instructions.
+#[inline]
+#[expect(unsafe_code, reason = "the standard library cannot convert ASCII without validating it again")]
+pub(in crate::kafka) fn as_text(bytes: &[u8]) -> Option<&str> {
+    if bytes.is_ascii() {
+        // SAFETY: ASCII is valid UTF-8.
+        return Some(unsafe { core::str::from_utf8_unchecked(bytes) });
+    }
+    core::str::from_utf8(bytes).ok()
 }

@@ -65,6 +65,7 @@ impl Writer {
         self.bytes.reserve(bytes);
     }
 
+    #[inline]
     pub(in crate::kafka) fn varint(&mut self, value: u32) {
         let mut rest = value;
         while rest >= 0x80 {
@@ -89,6 +90,7 @@ impl Writer {
     ///
     /// # Panics
     /// Panics if the length does not fit in 31 bits. No message comes close to that.
+    #[inline]
     pub(in crate::kafka) fn length(&mut self, length: Option<usize>) {
         let length =
             length.map(|length| i32::try_from(length).expect("messages are bounded far below 2 GiB"));

@@ -399,6 +399,9 @@ fn a_list_of_parts_has_the_bytes_of_its_response() {
             ProducedPart { message: Some("a text that is not inline".to_owned()), ..Default::default() };
         let response = ProduceResponse { parts: vec![part; count] };
         assert_eq!(header.encode_parts_in(used(), &response.parts, 0), header.encode(&response));
+        if let [only] = &response.parts[..] {
+            assert_eq!(header.encode_part_in(used(), only), header.encode(&response));
+        }
         let response = FetchResponse { parts: vec![FetchedPart { length: 9, ..Default::default() }; count] };
         assert_eq!(header.encode_parts_in(used(), &response.parts, 9), encode(3, true, 0, 7, &response, 9));
     }
