@@ -32,6 +32,10 @@ pub(super) struct LogFiles {
     used: VecDeque<UsedFile>,
     /// Their total size.
     used_bytes: u64,
+    /// The size of the current file, or 0 if there is none.
+    current_bytes: u64,
+    /// The size of the files after the current one that exist, or that the limit allows. Every append asks for it.
+    later_bytes: u64,
     /// Where the next group starts in the current file.
     position: u64,
     /// The next file, if it is ready.
@@ -52,12 +56,13 @@ impl super::GroupCommit {
     /// Lets the log's files take `bytes` more than the configured limit, until this is called again.
     pub fn set_extra_bytes(&mut self, bytes: u64) {
         self.files.extra_bytes = bytes;
+        self.files.update_later_bytes();
     }
 }
 
 impl LogFiles {
     pub(super) fn new(first_file_bytes: u64, file_bytes: u64, log_bytes_max: u64) -> Self {
-        Self {
+        let mut files = Self {
             first_file_bytes,
             file_bytes,
             log_bytes_max,
@@ -65,11 +70,15 @@ impl LogFiles {
             may_exceed: false,
             used: VecDeque::new(),
             used_bytes: 0,
+            current_bytes: 0,
+            later_bytes: 0,
             position: 0,
             ahead: None,
             next_number: 0,
             preparing: None,
-        }
+        };
+        files.update_later_bytes();
+        files
     }
 
     fn limit_bytes(&self) -> u64 {
@@ -85,11 +94,20 @@ impl LogFiles {
         self.ahead.map_or(0, |file| file.bytes) + self.preparing.map_or(0, |file| file.bytes)
     }
 
+    fn count_later_bytes(&self) -> u64 {
+        let allowed = self.limit_bytes().saturating_sub(self.live_bytes());
+        self.coming_bytes() + allowed / self.file_bytes * self.file_bytes
+    }
+
+    fn update_later_bytes(&mut self) {
+        self.later_bytes = self.count_later_bytes();
+    }
+
     /// Bytes that groups can still take before a file must be forgotten.
     #[inline]
     pub(super) fn spare_bytes(&self) -> u64 {
-        let allowed = self.limit_bytes().saturating_sub(self.live_bytes());
-        self.remaining_bytes() + self.coming_bytes() + allowed / self.file_bytes * self.file_bytes
+        debug_assert_eq!(self.later_bytes, self.count_later_bytes(), "the files or their limit have changed");
+        self.remaining_bytes() + self.later_bytes
     }
 
     /// Returns the bytes that groups can still take without another file.
@@ -121,11 +139,13 @@ impl LogFiles {
         while let Some(used) = self.used.pop_front_if(|used| used.file.number < first_file) {
             self.used_bytes -= used.file.bytes;
         }
+        self.update_later_bytes();
     }
 
     /// Removes the limit on the total file size.
     pub(super) fn remove_limit(&mut self) {
         self.log_bytes_max = u64::MAX;
+        self.update_later_bytes();
     }
 
     /// Sets whether a group that fits no file gets another one although the limit is reached.
@@ -151,6 +171,7 @@ impl LogFiles {
         }
         self.next_number += 1;
         self.preparing = Some(PrepareFile { number, bytes });
+        self.update_later_bytes();
         self.preparing
     }
 
@@ -166,6 +187,7 @@ impl LogFiles {
             self.use_file(file);
         } else {
             assert!(self.ahead.replace(file).is_none(), "two files ready ahead");
+            self.update_later_bytes();
         }
     }
 
@@ -207,13 +229,14 @@ impl LogFiles {
     /// Returns the bytes left in the current file.
     #[inline]
     fn remaining_bytes(&self) -> u64 {
-        self.used.back().map_or(0, |used| used.file.bytes - self.position)
+        self.current_bytes - self.position
     }
 
     fn use_file(&mut self, file: PrepareFile) {
         self.used.push_back(UsedFile { file, first: None });
         self.used_bytes += file.bytes;
-        self.position = 0;
+        (self.current_bytes, self.position) = (file.bytes, 0);
+        self.update_later_bytes();
     }
 }
 

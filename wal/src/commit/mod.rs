@@ -97,7 +97,7 @@ impl GroupCommit {
 
     /// Returns the gathered bytes plus those whose write is in flight.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn unwritten_bytes(&self) -> u64 {
         self.gather.bytes() as u64 + self.window.bytes()
     }
@@ -410,7 +410,7 @@ impl GroupCommit {
     }
 
     /// Takes back the list of a write's entries, so that the next write allocates none.
-    #[inline]
+    #[inline(always)]
     pub fn recycle(&mut self, mut entries: Vec<PlacedEntry>) {
         entries.clear();
         self.spare_entries = entries;

@@ -120,6 +120,7 @@ impl WriteWindow {
 
     /// Registers a group that is handed out for writing. Returns whether its write must make it durable, which is unnecessary if a sync
     /// follows anyway, for an earlier group or because this one does not need durability yet.
+    #[inline(always)]
     pub(super) fn start(
         &mut self,
         (sequence, durability): (Sequence, GroupDurability),
@@ -146,6 +147,7 @@ impl WriteWindow {
     }
 
     /// Records that a group is written, and advances the durable and stored positions over all contiguous written groups.
+    #[inline(always)]
     pub(super) fn complete(&mut self, sequence: Sequence) {
         let group = self.find(sequence);
         assert!(!group.written, "group {sequence} completed twice");

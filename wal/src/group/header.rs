@@ -54,6 +54,7 @@ impl GroupHeader {
     ///
     /// # Panics
     /// Panics if `bytes` is shorter than [`GROUP_HEADER_BYTES`].
+    #[inline(always)]
     pub fn encode(&self, salt: LogSalt, bytes: &mut [u8]) -> u32 {
         let bytes = &mut bytes[..GROUP_HEADER_BYTES];
         bytes.fill(0);
