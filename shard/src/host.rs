@@ -49,6 +49,13 @@ pub trait Host {
         self.poll_awaited(now, effects);
     }
 
+    /// Ends an iteration whose events have left nothing to emit and the deadline unchanged. If this returns true, no other call is needed
+    /// for the iteration, and it is too short to be reported. Calling this is optional.
+    #[doc(hidden)]
+    fn try_skip_turn(&mut self, _: Now) -> bool {
+        false
+    }
+
     /// Called after all pending events are handled. Emits batched work and acts on expired deadlines.
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Self::Mail>);
 

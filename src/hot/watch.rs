@@ -153,6 +153,7 @@ impl Watch {
     }
 
     /// Records time that the event loop spent working.
+    #[inline]
     pub fn handle_work(&mut self, took: Duration) {
         self.span.busy += took;
     }
@@ -163,6 +164,7 @@ impl Watch {
     }
 
     /// Records an accepted batch.
+    #[inline(always)]
     pub fn handle_batch(
         &mut self,
         now: Mono,

@@ -15,7 +15,7 @@ pub const SHRINK_ADVICE: &str = ". To get fewer, create another topic, copy the 
 /// Panics if `shards` is 0.
 #[inline]
 pub fn owner(partition: PartitionId, shards: u16) -> ShardId {
-    if partition == PartitionId::METADATA {
+    if shards == 1 || partition == PartitionId::METADATA {
         return ShardId(0);
     }
     let id = u128::from_le_bytes(partition.topic.0);

@@ -90,20 +90,10 @@ impl Incoming {
         self.received.len() + self.in_flight_buffer_bytes
     }
 
-    /// Like [`handle_received`](Self::handle_received), if `data` begins with a frame and the connection is in use.
+    /// Returns the sender if the connection is in use and its next bytes begin a frame.
     #[inline(always)]
-    pub(super) fn try_borrow<'a>(
-        &mut self,
-        now: Mono,
-        connection: ConnectionId,
-        data: &Received<'a>,
-    ) -> Option<Arrived<'a>> {
-        let &Received::Lent(bytes @ [_, ..]) = data else { return None };
-        if !self.is_in_use || !self.received.is_empty() {
-            return None;
-        }
-        self.heard = now;
-        Some(Arrived { connection, from: self.from, data: Data::Lent(bytes), consumed: 0, error: None })
+    pub(super) fn sender_between_frames(&self) -> Option<Sender> {
+        self.from.filter(|_| self.is_in_use && self.received.is_empty())
     }
 
     /// Handles a completed receive. Returns `None` at end of stream.

@@ -254,6 +254,13 @@ impl Links {
         u16::try_from(shards).ok().filter(|&shards| shards > 0)
     }
 
+    /// Like [`shards`](Self::shards), if the node supports frames of this kind.
+    #[inline(always)]
+    pub fn shards_for(&self, node: NodeId, kind: Kind) -> Option<u16> {
+        let shards = self.nodes.get(&node).filter(|node| node.version >= kind.since())?.ports.len();
+        u16::try_from(shards).ok().filter(|&shards| shards > 0)
+    }
+
     /// Whether another node did not support this protocol version at last contact.
     pub fn has_older_than(&self, version: u16) -> bool {
         self.nodes.values().any(|node| (1..version).contains(&node.version))

@@ -6,26 +6,22 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::native::frame::FrameError;
 
 use crate::problems::{Party, ReportWhen};
-use crate::{Arrived, Links, Sender, hello};
+use crate::{Arrived, Links, Peer, Sender, hello};
 
 impl Links {
-    /// Handles bytes received on one of these connections. The result holds the peer's frames, and must be passed to
-    /// [`give_back`](Self::give_back) afterwards.
+    /// Returns the peer that has sent a borrowed buffer on a connection, if that begins with a frame. The caller may handle whole frames by
+    /// itself. It passes the rest to [`handle_received`](Self::handle_received), or starts the next receive if there is none.
     #[inline(always)]
-    pub fn handle_received<'a, M>(
-        &mut self,
-        now: Mono,
-        connection: ConnectionId,
-        data: Received<'a>,
-        effects: &mut Effects<M>,
-    ) -> Option<Arrived<'a>> {
-        let borrowed =
-            self.incoming.get_mut(&connection).and_then(|it| it.try_borrow(now, connection, &data));
-        borrowed.or_else(|| self.handle_other_received(now, connection, data, effects))
+    pub fn begin_frames(&mut self, now: Mono, connection: ConnectionId) -> Option<Peer> {
+        let incoming = self.incoming.get_mut(&connection)?;
+        let from = incoming.sender_between_frames()?;
+        incoming.heard = now;
+        Some(from.peer)
     }
 
-    #[inline(never)]
-    fn handle_other_received<'a, M>(
+    /// Handles bytes received on one of these connections. The result holds the peer's frames, and must be passed to
+    /// [`give_back`](Self::give_back) afterwards.
+    pub fn handle_received<'a, M>(
         &mut self,
         now: Mono,
         connection: ConnectionId,
@@ -54,7 +50,6 @@ impl Links {
     }
 
     /// Continues receiving after the arrived frames have been handled.
-    #[inline(always)]
     pub fn give_back<M>(&mut self, now: Mono, arrived: Arrived<'_>, effects: &mut Effects<M>) {
         let connection = arrived.connection;
         let Some(incoming) = self.incoming.get_mut(&connection) else { return };

@@ -41,21 +41,17 @@ impl Links {
     }
 
     /// Queues a copy of a small frame, if the link has at least `room` left. Returns whether it has.
-    #[inline]
-    pub fn send_small<'a>(
-        &mut self,
-        to: Peer,
-        head: &[u8],
-        payload: impl Iterator<Item = &'a Bytes>,
-        room: usize,
-    ) -> bool {
+    #[inline(always)]
+    pub fn send_small(&mut self, to: Peer, head: &[u8], payload: &[&[u8]], room: usize) -> bool {
         let Some(link) = self.links.get_mut(&to).filter(|link| link.room() >= room) else { return false };
         // Otherwise it is listed already, or will be when its send completes.
         if link.held_bytes() == 0 {
             self.ready_links.push(to);
         }
         link.queue.push_copy(head);
-        payload.for_each(|piece| link.queue.push_copy(piece));
+        for piece in payload {
+            link.queue.push_copy(piece);
+        }
         true
     }
 

@@ -13,6 +13,8 @@ pub enum Input {
     /// Nothing, so a timer or another thread has woken the shard.
     #[default]
     Nothing,
+    /// What no request waits for: acknowledgements of records that were committed already, and zeroes written to the next log file.
+    Progress,
     /// Completed sends.
     Sent,
     /// Produce and fetch requests, appends between replicas, and completed writes of the log.
@@ -41,6 +43,12 @@ impl ControlSchedule {
         (self.input, self.unpolled, self.deadline) = (self.input.max(input), self.unpolled.max(input), None);
     }
 
+    /// Like `note(Input::Progress)`, but leaves the data path nothing to act on, and the deadline as it is.
+    #[inline]
+    pub fn note_progress(&mut self) {
+        self.input = self.input.max(Input::Progress);
+    }
+
     /// Returns what has been handled since the last call.
     #[inline]
     pub fn take_unpolled(&mut self) -> Input {
@@ -56,7 +64,7 @@ impl ControlSchedule {
     /// Returns whether the data path alone has had input in this iteration.
     #[inline]
     pub const fn may_skip(&self) -> bool {
-        matches!(self.input, Input::Sent | Input::Records) && !self.is_busy
+        matches!(self.input, Input::Progress | Input::Sent | Input::Records) && !self.is_busy
     }
 
     /// Returns whether the control plane's next run has been given a time.
@@ -85,6 +93,18 @@ impl ControlSchedule {
         }
         (self.input, self.deadline) = (Input::Nothing, Some(deadline));
         true
+    }
+
+    /// Ends an iteration that has changed nothing, unless the deadline has come or another thread `has_work`. Returns whether it has.
+    #[inline]
+    pub fn try_skip_all(&mut self, now: Mono, has_work: impl FnOnce() -> bool) -> bool {
+        let is_idle = self.input == Input::Progress
+            && self.deadline.is_some_and(|deadline| now < deadline)
+            && !has_work();
+        if is_idle {
+            self.input = Input::Nothing;
+        }
+        is_idle
     }
 
     /// Ends an iteration in which the control plane has run.
@@ -137,6 +157,19 @@ mod tests {
         assert!(skips(&mut schedule, &[Input::Records], Mono(4), None));
         assert_eq!(schedule.deadline(), Some(Mono(5)));
         assert!(!skips(&mut schedule, &[Input::Records], Mono(5), None));
+    }
+
+    #[test]
+    fn late_acknowledgements_end_an_iteration_only_if_nothing_else_has_happened() {
+        let ends = |inputs: &[Input], now, has_work| {
+            let mut schedule = ControlSchedule::default();
+            assert!(skips(&mut schedule, &[Input::Records], Mono(1), Some(Mono(5))));
+            inputs.iter().for_each(|&input| schedule.note(input));
+            schedule.note_progress();
+            schedule.try_skip_all(Mono(now), || has_work)
+        };
+        assert!(ends(&[], 4, false));
+        assert!(!ends(&[], 5, false) && !ends(&[], 4, true) && !ends(&[Input::Sent], 4, false));
     }
 
     #[test]

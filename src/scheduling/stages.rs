@@ -79,6 +79,7 @@ impl Stages {
     }
 
     /// Records that the response to a request has been sent.
+    #[inline(always)]
     pub fn handle_replied(&mut self, now: Mono, times: ProduceTimes) {
         self.reply.record_span(times.settled, now, 1);
         self.total.record_span(times.arrived, now, 1);

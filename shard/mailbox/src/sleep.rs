@@ -24,12 +24,14 @@ impl SleepFlag {
     }
 
     /// Announces sleep. The caller must then check its queues and sleep only if they are empty.
+    #[inline]
     pub fn prepare_sleep(&self) {
         self.asleep.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
 
     /// Withdraws the announcement, after sleeping or instead of it. A wake-up that was already decided on may still arrive.
+    #[inline]
     pub fn stay_awake(&self) {
         self.asleep.store(false, Ordering::Relaxed);
     }

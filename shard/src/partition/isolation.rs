@@ -76,6 +76,7 @@ impl Partition {
     }
 
     /// Updates the transaction state for a batch that is being appended.
+    #[inline(always)]
     pub(crate) fn note_transactional(&mut self, header: &BatchHeader, batch: &[u8]) {
         if header.is_transactional() {
             let transactions = self.transactions.get_or_insert_with(|| Box::new(Transactions::new()));

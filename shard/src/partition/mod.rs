@@ -270,6 +270,7 @@ impl Partition {
     }
 
     /// Decides whether to append a batch that passed [`check_produced`](ringmain_wire::batch::check_produced).
+    #[inline(always)]
     pub fn admit(&self, header: &BatchHeader, newcomers: NewProducerPolicy) -> Admission {
         if self.is_damaged() {
             return Admission::Refused(Reason::PartitionDamaged);
@@ -291,6 +292,7 @@ impl Partition {
     }
 
     /// Records that a batch was appended to this partition in the open commit group, which is at `log_position`.
+    #[inline(always)]
     pub fn appended(&mut self, header: &BatchHeader, log_position: LogPosition) {
         let base_offset = self.end;
         if !self.is_replicated() {
@@ -306,6 +308,7 @@ impl Partition {
     ///
     /// # Panics
     /// Panics if there is no gathered batch.
+    #[inline(always)]
     pub fn frozen(&mut self, bytes: Bytes, position: Option<u32>, charge: usize, now: TimestampMs) {
         let gathered = self.gathering.pop_front().expect("a batch is frozen after it was appended");
         self.tail.push(TailBatch {
@@ -325,6 +328,7 @@ impl Partition {
     ///
     /// # Panics
     /// Panics if `next_offset` is beyond the end.
+    #[inline(always)]
     pub fn advance(&mut self, next_offset: Offset) -> bool {
         assert!(next_offset <= self.end, "durable to {next_offset} beyond the end {}", self.end);
         if self.is_replicated() {

@@ -118,6 +118,7 @@ impl ProducerTable {
         self.remember(header.producer, header.producer_epoch, batch);
     }
 
+    #[inline(always)]
     fn remember(&mut self, producer: ProducerId, epoch: ProducerEpoch, batch: RecentBatch) {
         let state = self
             .producers

@@ -100,6 +100,7 @@ impl Partition {
     }
 
     /// Returns the position up to which the log is on stable storage, or written if that is sufficient.
+    #[inline(always)]
     pub fn durable(&self) -> Position {
         self.replication.as_ref().map_or_else(Position::default, |replicated| replicated.durable)
     }
@@ -111,6 +112,7 @@ impl Partition {
 
     /// For a replicated partition, returns the offset below which compaction may have removed tombstones, here or in the log that this one
     /// was copied from. A replica that still has the deleted records must learn of the deletions elsewhere.
+    #[inline(always)]
     pub fn forgotten_upto(&self) -> Offset {
         self.replication.as_ref().map_or(Offset::ZERO, |replicated| replicated.forgotten_upto)
     }

@@ -53,6 +53,7 @@ impl Tail {
     }
 
     /// Returns the batches, oldest first.
+    #[inline]
     pub fn batches(&self) -> impl DoubleEndedIterator<Item = &TailBatch> {
         self.batches.iter()
     }
@@ -77,7 +78,7 @@ impl Tail {
 
     /// Returns the number of batches entirely below `offset`. Checks the newest first, because most lookups are for those and a binary
     /// search touches cold memory.
-    #[inline]
+    #[inline(always)]
     fn below(&self, offset: Offset) -> usize {
         let newest = self.batches.iter().rev().take(LINEAR_SCAN_MAX);
         let behind = newest.take_while(|batch| batch.next_offset > offset).count();
@@ -92,6 +93,7 @@ impl Tail {
     ///
     /// # Panics
     /// Panics if it does not directly follow the last one.
+    #[inline(always)]
     pub fn push(&mut self, batch: TailBatch) {
         if let Some(last) = self.batches.back() {
             assert_eq!(last.next_offset, batch.base_offset, "gap in a partition's tail");

@@ -119,6 +119,7 @@ impl Transactions {
     }
 
     /// Returns a producer's last marker.
+    #[inline(always)]
     pub fn last_marker(&self, producer: ProducerId) -> Option<&LastMarker> {
         self.current.markers.get(&producer)
     }

@@ -47,7 +47,7 @@ impl Replicas {
             && round > following.round
         {
             following.round = round;
-            self.acknowledge(id, true, store);
+            self.acknowledge(id, store);
         }
     }
 
@@ -178,17 +178,17 @@ mod tests {
         replicas.local_replicas.insert(id, replica);
 
         replicas.note_capacity(id, Some(TOO_MANY_BYTES));
-        replicas.handle_store(Mono(1), &mut store, &mut crate::effect::Effects::<()>::new());
+        replicas.handle_store(Mono(1), &mut store, &mut (), &mut crate::effect::Effects::<()>::new());
         assert!(replicas.is_awaiting_capacity(id, &mut store) && replicas.poll_message(&store).is_none());
         replicas.note_capacity(id, Some(1_000));
         assert!(!replicas.is_awaiting_capacity(id, &mut store));
-        replicas.handle_store(Mono(1), &mut store, &mut crate::effect::Effects::<()>::new());
+        replicas.handle_store(Mono(1), &mut store, &mut (), &mut crate::effect::Effects::<()>::new());
         let (to, message) = replicas.poll_message(&store).expect("it says so");
         let Body::Appended { round: 7, response: AppendResult::Lacks(_) } = message.body else {
             panic!("{message:?}")
         };
         assert_eq!(to, other.node);
-        replicas.handle_store(Mono(1), &mut store, &mut crate::effect::Effects::<()>::new());
+        replicas.handle_store(Mono(1), &mut store, &mut (), &mut crate::effect::Effects::<()>::new());
         assert!(replicas.poll_message(&store).is_none(), "once is enough");
     }
 }

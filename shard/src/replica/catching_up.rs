@@ -41,7 +41,7 @@ const SLOW_RATE_DIVISOR: u64 = 4;
 pub const CATCH_UP_RATE_DEFAULT: u64 = 32 << 20;
 
 /// Returns the cost of `bytes` bytes in `batches` batches.
-const fn work_of(bytes: u64, batches: u64) -> u64 {
+pub(super) const fn work_of(bytes: u64, batches: u64) -> u64 {
     bytes + batches * BATCH_COST_BYTES
 }
 

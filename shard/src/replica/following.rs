@@ -2,8 +2,8 @@
 
 use ringmain_wal::state::{PartitionState, Vote};
 use ringmain_wire::batch::{BatchHeader, check};
-use ringmain_wire::ids::{LeaderEpoch, PartitionId};
-use ringmain_wire::peer::Peer;
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
+use ringmain_wire::peer::{LogPosition, Peer, ReplicaPosition};
 
 use crate::effect::Effects;
 use crate::partition::Partition;
@@ -17,7 +17,8 @@ use super::empty_batches::empty_batch_suffix;
 use super::message::{Append, AppendResult, Body, Entries, Entry, Message, Restart};
 use super::position::{LogShape, Position};
 use super::refill::{is_refill_vote, refill_vote};
-use super::replica_state::{FollowerState, Role};
+use super::replica_state::{FollowerState, LocalReplica, Role};
+use super::stream::durable_message;
 
 impl Replicas {
     /// Handles an append from a leader.
@@ -87,7 +88,7 @@ impl Replicas {
                 }
             }
         }
-        self.acknowledge(id, true, store);
+        self.acknowledge(id, store);
         self.restore_vote_if_refilled(id, store);
     }
 
@@ -173,7 +174,7 @@ impl Replicas {
             (following.round, following.proven) = (restart.round.max(following.round), position);
             (following.reported, following.committed) = (Position::default(), None);
         }
-        self.acknowledge(id, true, store);
+        self.acknowledge(id, store);
     }
 
     /// Returns the newest round received from the current leader.
@@ -184,20 +185,12 @@ impl Replicas {
         }
     }
 
-    /// Reports the durable position to the leader if it has advanced. After an append it is reported regardless, unless part of the append
-    /// is still being written.
-    #[inline(always)]
-    pub(super) fn acknowledge(&mut self, id: PartitionId, is_requested: bool, store: &Store) {
-        let Some(partition) = store.partition(id) else { return };
-        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
-        let Role::Follower(following) = &mut replica.role else { return };
-        let Some(leader) = following.leader else { return };
-        let durable = partition.durable().min(following.proven);
-        if durable > following.reported || is_requested && durable == following.proven {
-            following.reported = durable;
-            let body = Body::Appended { round: following.round, response: AppendResult::Durable(durable) };
-            let message = Message { partition: id, epoch: replica.epoch, from: replica.me, body };
-            self.outbox.send(leader.node, message);
+    /// Reports the durable position to the leader after an append, unless part of that is still being written.
+    pub(super) fn acknowledge(&mut self, id: PartitionId, store: &Store) {
+        if let (Some(replica), Some(partition)) = (self.local_replicas.get_mut(&id), store.partition(id))
+            && let Some((leader, durable)) = replica.poll_durable(partition, true)
+        {
+            self.outbox.send(leader, durable_message(self.node, &durable));
         }
     }
 
@@ -271,6 +264,28 @@ impl Replicas {
         }
         self.disarm(id);
         self.successions.remove(&id);
+    }
+}
+
+impl LocalReplica {
+    /// Returns the leader, and the durable position to report to it: if that has advanced, or `is_requested` and covers all that was sent.
+    #[inline(always)]
+    pub(super) fn poll_durable(
+        &mut self,
+        partition: &Partition,
+        is_requested: bool,
+    ) -> Option<(NodeId, ReplicaPosition)> {
+        let Role::Follower(following) = &mut self.role else { return None };
+        let leader = following.leader?;
+        let durable = partition.durable().min(following.proven);
+        let is_due = durable > following.reported || is_requested && durable == following.proven;
+        is_due.then(|| {
+            following.reported = durable;
+            let (round, position) =
+                (following.round, LogPosition { epoch: durable.epoch, offset: durable.offset });
+            let (epoch, replica) = (self.epoch, self.me.copy);
+            (leader.node, ReplicaPosition { partition: partition.id(), epoch, replica, round, position })
+        })
     }
 }
 
@@ -409,7 +424,7 @@ fn take_next<M>(
 mod tests {
     use ringmain_wal::state::{ReplicaId, Voters};
     use ringmain_wire::batch::{BatchBuilder, Codec};
-    use ringmain_wire::ids::{NodeId, Offset, ShardId, TimestampMs};
+    use ringmain_wire::ids::{Offset, ShardId, TimestampMs};
 
     use super::*;
     use crate::replica::testing::{ID, follower, replica_on, store};

@@ -58,6 +58,7 @@ impl Replicas {
     }
 
     /// Returns whether other nodes' full disks leave no majority for appends to a partition led here.
+    #[inline(always)]
     pub fn is_stuck(&self, id: PartitionId) -> bool {
         self.stuck.contains(&id)
     }

@@ -106,14 +106,21 @@ impl LocalReplica {
 }
 
 impl Replicas {
-    /// Returns the number of in-sync replicas of a partition led here, including this one.
-    pub fn in_sync(&self, now: Mono, id: PartitionId, store: &Store) -> usize {
+    /// Returns the number of in-sync replicas of a partition led here, including this one. Stops counting at `enough`.
+    pub fn in_sync(&self, now: Mono, id: PartitionId, store: &Store, enough: usize) -> usize {
         let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return 1;
         };
         let voters = partition.voters().unwrap_or(&replica.initial);
-        let others = voters.0.iter().filter(|voter| **voter != replica.me && self.is_heard(voter.node));
-        1 + others.filter(|voter| replica.has_in_sync(now, **voter, partition.end())).count()
+        let mut count = 1;
+        for &voter in voters.0.iter().filter(|voter| **voter != replica.me) {
+            if count >= enough {
+                break;
+            }
+            count +=
+                usize::from(self.is_heard(voter.node) && replica.has_in_sync(now, voter, partition.end()));
+        }
+        count
     }
 
     /// Sets how many replicas must have a partition's records before they are acknowledged, if that is more than a majority.
@@ -138,7 +145,7 @@ impl Replicas {
             let role = self.local_replicas.get(&id).map(|replica| &replica.role);
             let knows =
                 matches!(role, Some(Role::Leader(leading)) if now >= leading.since + NEW_LEADER_GRACE);
-            if knows && self.in_sync(now, id, store) < needed {
+            if knows && self.in_sync(now, id, store, needed) < needed {
                 store.time_out_unacknowledged(id);
             } else {
                 self.pending.insert(id);

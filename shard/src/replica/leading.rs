@@ -23,6 +23,9 @@ use super::position::Position;
 use super::replica_state::Role;
 use super::stream::AppendStream;
 
+/// After a pause this long, the high watermark no longer waits for the next records.
+const STREAM_PAUSE_MAX: Duration = Duration::from_millis(20);
+
 /// A leader's view of the other replicas.
 #[derive(Debug)]
 pub(super) struct LeaderState {
@@ -125,6 +128,19 @@ impl LeaderState {
         self.acknowledged.is_some() && self.followers.iter().all(|it| it.matched <= self.acknowledged)
     }
 
+    /// Returns whether it may commit or acknowledge more, now that a follower has the records below `offset`.
+    #[inline]
+    pub(super) fn may_commit(&self, offset: Offset) -> bool {
+        Some(offset) > self.acknowledged
+    }
+
+    /// Returns whether every follower has just acknowledged records and needs only the next ones, which will bring the high watermark.
+    fn is_streaming(&self, now: Mono, id: PartitionId) -> bool {
+        let is_streaming =
+            |it: &Follower| it.needs_only_new_records(id) && now < it.responded + STREAM_PAUSE_MAX;
+        !self.followers.is_empty() && self.followers.iter().all(is_streaming)
+    }
+
     /// Starts refilling a damaged replica.
     pub(super) fn replace(&mut self, id: ReplicaId) {
         self.followers.iter_mut().filter(|follower| follower.id == id).for_each(Follower::replace);
@@ -189,7 +205,7 @@ impl Replicas {
                 if round == follower.round && position.epoch == epoch {
                     follower.said.get_or_insert_default().handle_matched(now, position.offset, end);
                 }
-                if is_waiting || Some(position.offset) > leading.acknowledged {
+                if is_waiting || leading.may_commit(position.offset) {
                     self.commit(id, store);
                 }
                 if self.transfers.count() > 0 {
@@ -268,6 +284,7 @@ impl Replicas {
 
     /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
     /// log. Returns whether there may be messages to send, or congestion to end.
+    #[inline(always)]
     pub fn send_to_followers<M>(
         &mut self,
         now: Mono,
@@ -278,7 +295,7 @@ impl Replicas {
         while let Some(id) = store.poll_frozen() {
             let leader = self.local_replicas.get_mut(&id).filter(|it| matches!(it.role, Role::Leader(_)));
             let Some(leader) = leader else { continue };
-            let is_reachable = |node| self.liveness.keys().any(|peer| peer.node == node);
+            let is_reachable = |node| self.liveness.any_key(|peer| peer.node == node);
             // The stream must not overtake a message.
             let partition = store.partition(id).filter(|_| !self.outbox.has_messages());
             let is_sent = partition.is_some_and(|it| leader.stream(now, it, is_reachable, stream));
@@ -287,7 +304,7 @@ impl Replicas {
                 partitions.insert(id);
             }
         }
-        self.handle_store(now, store, effects);
+        self.handle_store(now, store, stream, effects);
         while !self.due.is_empty()
             && let Some(id) = self.due.pop_first()
         {
@@ -327,7 +344,7 @@ impl Replicas {
         for follower in &mut leading.followers {
             has_unmatched |= follower.matched.is_none();
             let node = follower.id.node;
-            let is_heard = self.liveness.keys().any(|peer| peer.node == node);
+            let is_heard = self.liveness.any_key(|peer| peer.node == node);
             let is_congested = self.congested.contains(&node);
             // A replica that this epoch removes must not be the only one to know that. It could not stand, and would not vote for a shorter
             // log.
@@ -390,6 +407,10 @@ impl Replicas {
             let Some(partition) = store.partition(id) else { continue };
             let Some(replica) = self.local_replicas.get_mut(&id) else { continue };
             let Role::Leader(leading) = &mut replica.role else { continue };
+            if leading.is_streaming(now, id) {
+                self.open.insert(id);
+                continue;
+            }
             for follower in &mut leading.followers {
                 if self.congested.contains(&follower.id.node) {
                     follower.responded = now;

@@ -87,9 +87,10 @@ use message::{Body, Message};
 use outbox::Outbox;
 use pause::{PEER_CHECK_GAP_MAX, PeerLiveness};
 use position::Position;
-use refill::epoch_of;
+use refill::{epoch_of, is_refill_vote};
 use replica_state::{LocalReplica, Role};
 use status::Sampling;
+use stream::{AppendStream, durable_message};
 use throttle::Throttle;
 pub use transfer::Transfers;
 use transfer::{Succession, succession};
@@ -374,16 +375,29 @@ impl Replicas {
 
     /// Reacts to progress in the store, such as a higher durable position. Call this after every change to the store.
     #[inline(always)]
-    pub fn handle_store<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
+    pub fn handle_store<M>(
+        &mut self,
+        now: Mono,
+        store: &mut Store,
+        stream: &mut impl AppendStream,
+        effects: &mut Effects<M>,
+    ) {
         while let Some(id) = store.poll_advanced() {
-            match self.local_replicas.get(&id).map(|replica| &replica.role) {
-                Some(Role::Leader(leading)) if leading.awaits_followers() => {}
-                Some(Role::Leader(_)) => self.commit(id, store),
-                Some(_) => {
-                    self.acknowledge(id, false, store);
+            let Some(replica) = self.local_replicas.get_mut(&id) else { continue };
+            if let Role::Leader(leading) = &replica.role {
+                if !leading.awaits_followers() {
+                    self.commit(id, store);
+                }
+            } else if let Some(partition) = store.partition(id) {
+                // The stream must not overtake a message.
+                if let Some((leader, durable)) = replica.poll_durable(partition, false)
+                    && (self.outbox.has_messages() || !stream.try_acknowledge(leader, &durable))
+                {
+                    self.outbox.send(leader, durable_message(self.node, &durable));
+                }
+                if is_refill_vote(partition.vote()) {
                     self.restore_vote_if_refilled(id, store);
                 }
-                None => {}
             }
         }
         if !self.awaiting_capacity.is_empty() {
@@ -404,20 +418,9 @@ impl Replicas {
     /// because it writes votes to the log.
     pub fn poll_timers(&mut self, now: Mono, store: &mut Store) {
         self.handle_time(now, store);
-        if self.timers.first().is_some_and(|&(due, _)| due <= now) {
-            self.handle_timers(now, store);
-        }
-        if now >= self.checked_at + HEARTBEAT_EVERY {
-            self.run_periodic_checks(now, store);
-        }
-    }
-
-    /// Starts pre-votes for the replicas whose election timers have expired.
-    fn handle_timers(&mut self, now: Mono, store: &mut Store) {
         // Nothing else can be decided without the metadata, so its election does not wait for others.
-        let metadata =
-            self.local_replicas.get(&PartitionId::METADATA).and_then(|replica| replica.election_at);
-        if metadata.is_some_and(|due| due <= now) {
+        let metadata = || self.local_replicas.get(&PartitionId::METADATA)?.election_at;
+        if !self.timers.is_empty() && metadata().is_some_and(|due| due <= now) {
             self.disarm(PartitionId::METADATA);
             self.start_pre_vote(now, PartitionId::METADATA, store);
         }
@@ -427,6 +430,9 @@ impl Replicas {
         {
             self.disarm(id);
             self.start_pre_vote(now, id, store);
+        }
+        if now >= self.checked_at + HEARTBEAT_EVERY {
+            self.run_periodic_checks(now, store);
         }
     }
 
@@ -463,11 +469,16 @@ impl Replicas {
     #[inline(always)]
     pub fn deadline(&self) -> Option<Mono> {
         let look = (!self.local_replicas.is_empty()).then_some(self.checked_at + HEARTBEAT_EVERY);
+        if self.due.len() + self.changes.len() + self.refilled.len() + self.silent.len() > 0 {
+            return Some(Mono(0));
+        }
+        let (has_timer, read) = (!self.timers.is_empty(), self.catching_up.deadline());
+        if !has_timer && read.is_none() {
+            return look;
+        }
         // Replicas waiting for an election slot proceed when an election ends, or at the next periodic check.
-        let has_timer = !self.timers.is_empty() && !self.elections.is_full();
-        let timer = has_timer.then(|| self.timers.first()).flatten().map(|&(due, _)| due);
-        let has_news = self.due.len() + self.changes.len() + self.refilled.len() + self.silent.len() > 0;
-        earliest([has_news.then_some(Mono(0)), look, timer, self.catching_up.deadline()])
+        let timer = self.timers.first().filter(|_| !self.elections.is_full()).map(|&(due, _)| due);
+        earliest([look, timer, read])
     }
 
     /// Returns the next message to send.

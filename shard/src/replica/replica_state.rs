@@ -127,7 +127,7 @@ impl LocalReplica {
     }
 
     /// Returns whether this replica follows `leader` in `epoch`, and has not prepared to replace it since it last heard from it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn follows(&self, leader: Peer, epoch: LeaderEpoch) -> bool {
         let is_electing = self.election_at.is_some()
             || self.heirs.is_some()

@@ -78,12 +78,14 @@ pub(super) struct ReportedProgress {
 
 impl ReportedProgress {
     /// Records that the follower has everything below `matched`, while the leader's log ends at `end`.
+    #[inline(always)]
     pub(super) fn handle_matched(&mut self, now: Mono, matched: Offset, end: Offset) {
         self.matched = self.matched.max(matched);
         self.update_lag(now, end);
     }
 
     /// Updates the lag for the leader's log end `end`.
+    #[inline(always)]
     pub(super) fn update_lag(&mut self, now: Mono, end: Offset) {
         self.pace.handle_matched(now, self.matched, end);
     }
@@ -125,8 +127,9 @@ impl Replicas {
     }
 
     /// Returns whether any message was recently received from a node.
+    #[inline]
     pub fn is_heard(&self, node: NodeId) -> bool {
-        self.liveness.keys().any(|peer| peer.node == node)
+        self.liveness.any_key(|peer| peer.node == node)
     }
 
     /// Returns the number of partitions led here with a replica that may lack more than what is in flight, or is not a voter yet. Stopping

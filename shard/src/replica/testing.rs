@@ -6,7 +6,7 @@ use ringmain_wal::group::{Generation, LogId, LogSalt};
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::batch::blank;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, ShardId, TopicId};
-use ringmain_wire::peer::{AppendHeader, Peer};
+use ringmain_wire::peer::Peer;
 
 use crate::store::settle::SegmentFlushConfig;
 use crate::store::{Store, StoreConfig, UpkeepConfig};
@@ -15,7 +15,6 @@ use crate::time::Mono;
 use super::Replicas;
 use super::message::{Append, Body, Entry, Message};
 use super::position::Position;
-use super::stream::AppendStream;
 
 /// The test partition.
 pub(super) const ID: PartitionId = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
@@ -58,17 +57,4 @@ pub(super) fn store(memory_bytes: usize) -> Store {
         commit,
     };
     Store::new(config, Vec::new())
-}
-
-/// Leaves every append to a message.
-impl AppendStream for () {
-    fn try_append<'a>(
-        &mut self,
-        _: NodeId,
-        _: &AppendHeader,
-        _: usize,
-        _: impl Iterator<Item = &'a Bytes>,
-    ) -> bool {
-        false
-    }
 }

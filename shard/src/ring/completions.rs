@@ -15,7 +15,7 @@ use super::operations::{FileCall, Operation};
 use super::outgoing::Outgoing;
 use super::tokens::{OperationId, Token};
 use crate::background::Background;
-use crate::effect::FileToken;
+use crate::effect::{Effect, FileToken};
 use crate::event::{ConnectionId, Ends, Event, FileError, FileOutcome, Listener, Received};
 use crate::host::Host;
 
@@ -28,22 +28,32 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             Token::Woken | Token::CancelFailed => return,
             Token::WakeFailed(shard) => return self.wake_failed(shard, result),
         };
-        match self.engine.finish_receive(id) {
-            Some(connection) => self.received_borrowed(connection, result, buffer, emptied),
-            None => self.complete_other(id, result, emptied),
+        match (self.engine.receiver(id), result, buffer) {
+            (Some(connection), Ok(length @ 1..), Some(buffer)) => {
+                self.received_borrowed(id, connection, (buffer, length), emptied);
+            }
+            _ => self.complete_other(id, result, buffer, emptied),
         }
     }
 
-    /// Handles the completion of any operation but a receive into a provided buffer.
+    /// Handles any completion but that of a receive which has put bytes into a provided buffer.
     #[inline(never)]
-    fn complete_other(&mut self, id: OperationId, result: Result<usize, i32>, emptied: bool) {
+    fn complete_other(
+        &mut self,
+        id: OperationId,
+        result: Result<usize, i32>,
+        buffer: Option<u16>,
+        emptied: bool,
+    ) {
         match self.engine.finish(id) {
             Operation::Accept { listener, .. } => self.accepted(listener, result),
             Operation::Connect { dial, socket, address } => {
                 let address = address.as_socket().expect("only internet addresses are dialled");
                 self.connected(dial, socket, address, result);
             }
-            Operation::ReceiveProvided { .. } => unreachable!("it is finished by the caller"),
+            Operation::ReceiveProvided { connection, .. } => {
+                self.received_nothing(connection, result, buffer, emptied);
+            }
             Operation::ReceiveInto { connection, buffer, .. } => {
                 self.received_into(connection, buffer, result, emptied);
             }
@@ -157,7 +167,36 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
     }
 
+    #[inline(always)]
     fn received_borrowed(
+        &mut self,
+        operation: OperationId,
+        id: ConnectionId,
+        (buffer, length): (u16, usize),
+        emptied: bool,
+    ) {
+        let connection = self.connections.get(id);
+        let (socket, earlier) = (connection.as_raw_fd(), self.effects.len());
+        if connection.phase == Phase::Open {
+            let data = Received::Lent(self.engine.lent(buffer, length));
+            self.host.handle(self.now, Event::Received { connection: id, data }, &mut self.effects);
+        }
+        self.engine.give_back(buffer);
+        // Most events end with a request for the same receive.
+        let is_repeated = self.effects.len() > earlier
+            && matches!(self.effects.last(), Some(&Effect::Receive { connection, into: None }) if connection == id);
+        if is_repeated && self.engine.try_repeat_receive(operation, socket, emptied) {
+            // It owns nothing, and need not be copied out to be dropped.
+            return core::mem::forget(self.effects.pop());
+        }
+        self.engine.finish(operation);
+        self.receive_ended(id, emptied);
+        self.connections.settle(id);
+    }
+
+    /// Handles the end of the stream, or an error, of a receive into a provided buffer.
+    #[inline(never)]
+    fn received_nothing(
         &mut self,
         id: ConnectionId,
         result: Result<usize, i32>,
@@ -166,16 +205,9 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     ) {
         if self.receive_ended(id, emptied) {
             match result {
-                Ok(0) => {
-                    let data = Received::Lent(&[]);
-                    self.event(Event::Received { connection: id, data });
-                }
                 Ok(length) => {
-                    let buffer = buffer.expect("bytes come in a buffer");
-
-                    let data = Received::Lent(self.engine.lent(buffer, length));
-                    let event = Event::Received { connection: id, data };
-                    self.host.handle(self.now, event, &mut self.effects);
+                    assert_eq!(length, 0, "bytes come in a buffer");
+                    self.event(Event::Received { connection: id, data: Received::Lent(&[]) });
                 }
                 Err(libc::ENOBUFS) => {
                     self.engine.counters().receives_without_buffer += 1;

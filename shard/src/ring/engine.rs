@@ -36,8 +36,11 @@ pub(super) trait Engine: Sized {
     /// Panics if the operation is not in flight, which means that it completed twice.
     fn finish(&mut self, id: OperationId) -> Operation;
 
-    /// Like [`finish`](Self::finish), if the operation is a [`ReceiveProvided`](Operation::ReceiveProvided). Returns its connection.
-    fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId>;
+    /// Returns the connection of the operation that a completion refers to, if that is a [`ReceiveProvided`](Operation::ReceiveProvided).
+    fn receiver(&self, id: OperationId) -> Option<ConnectionId>;
+
+    /// Starts such a receive again instead of finishing it. Returns false if it has to be finished first.
+    fn try_repeat_receive(&mut self, id: OperationId, socket: RawFd, poll_first: bool) -> bool;
 
     /// Cancels a socket operation if it is still running. It produces a completion whether or not it was cancelled.
     fn cancel(&mut self, id: OperationId);

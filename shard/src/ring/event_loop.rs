@@ -46,7 +46,7 @@ pub(super) struct EventLoop<H: Host, N: Engine> {
     pub(super) host: H,
     /// Effects that were requested but not yet started.
     pub(super) effects: Effects<H::Mail>,
-    /// The effects that are being started.
+    /// The effects that are being started, the next one last.
     pub(super) starting: Effects<H::Mail>,
     /// Declared before the descriptor tables, so that it is dropped before them.
     pub(super) engine: N,
@@ -65,7 +65,8 @@ pub(super) struct EventLoop<H: Host, N: Engine> {
     /// Whether the shutdown event has been delivered to the host.
     pub(super) shutdown_delivered: bool,
     pub(super) linger: Duration,
-    spin: Duration,
+    /// How long to poll after the last event, if at all.
+    spin: Option<Duration>,
     pub(super) now: Now,
     /// The bytes that events have carried since the monotonic clock was read.
     untimed_bytes: usize,
@@ -109,7 +110,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             background: config.background,
             shutdown_delivered: false,
             linger: config.linger,
-            spin: config.spin,
+            spin: Some(config.spin).filter(|spin| !spin.is_zero()),
             now,
             untimed_bytes: 0,
             wall_read_at: now.mono,
@@ -140,16 +141,24 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         let began = self.now.mono;
         let happened =
             self.deliver_closed() + self.expire_dials() + self.deliver_completions() + self.deliver_mail();
+        let is_skipped = self.effects.is_empty() && self.host.try_skip_turn(self.now);
         if happened > 0 {
-            self.submit_urgent_work()?;
+            if !is_skipped {
+                self.submit_urgent_work()?;
+            }
             self.last_event_at = self.now.mono;
         }
-        self.host.finish_turn(self.now, &mut self.effects);
-        self.start_effects();
+        if !is_skipped {
+            self.host.finish_turn(self.now, &mut self.effects);
+            self.start_effects();
+        }
         self.start_starved();
         self.start_accepts();
         self.connections.close_lingering(self.now.mono);
         self.send_wakes();
+        if is_skipped {
+            return Ok(());
+        }
         let ended = clock::monotonic();
         self.now.mono = ended;
         self.host.handle_turn(began, ended);
@@ -268,14 +277,16 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         if let Some(since) = self.working_since.take().filter(|&since| since < now) {
             self.host.handle_work(now.since(since));
         }
-        if self.spin > Duration::ZERO && self.spin_until(deadline)? {
+        if let Some(spin) = self.spin
+            && self.spin_until(self.last_event_at + spin, deadline)?
+        {
             return Ok(());
         }
         self.mailbox.prepare_sleep();
         let outcome = if self.mailbox.has_mail() {
             self.engine.submit()
         } else {
-            let now = if self.spin > Duration::ZERO { clock::monotonic() } else { now };
+            let now = if self.spin.is_some() { clock::monotonic() } else { now };
             let timeout = deadline.map(|deadline| deadline.since(now));
             self.engine.submit_and_wait(timeout)
         };
@@ -299,9 +310,8 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         ])
     }
 
-    /// Polls without sleeping while the last event is recent. Returns whether an iteration is due.
-    fn spin_until(&mut self, deadline: Option<Mono>) -> Result<bool, RingError> {
-        let end = self.last_event_at + self.spin;
+    /// Polls without sleeping until `end`. Returns whether an iteration is due.
+    fn spin_until(&mut self, end: Mono, deadline: Option<Mono>) -> Result<bool, RingError> {
         loop {
             // Enters the kernel only if operations were started or it has signalled pending completions.
             self.engine.submit()?;

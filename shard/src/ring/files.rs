@@ -89,7 +89,7 @@ impl Files {
         assert!(before.is_none(), "{file:?} was opened twice");
     }
 
-    #[inline]
+    #[inline(always)]
     fn descriptor(&self, file: FileId) -> RawFd {
         self.open.get(&file).unwrap_or_else(|| panic!("{file:?} is not open")).as_raw_fd()
     }
@@ -163,6 +163,7 @@ fn aligned_buffer(length: usize) -> BytesMut {
     buffer
 }
 
+#[inline(always)]
 fn assert_aligned(position: u64, length: usize) {
     assert!(position.is_multiple_of(BLOCK_BYTES as u64), "position {position} is not at a block");
     assert!(length.is_multiple_of(BLOCK_BYTES), "{length} bytes are not whole blocks");

@@ -69,16 +69,16 @@ impl<S: Copy> Slots<S> {
         entry.operation.as_mut().map(|operation| (operation, &mut entry.engine_state))
     }
 
-    /// Like [`finish`](Self::finish), if the operation is a receive into a provided buffer. Returns its connection.
+    /// Returns the connection of the operation `id`, if that is a receive into a provided buffer.
     #[inline(always)]
-    pub(super) fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId> {
-        let Some(Operation::ReceiveProvided { connection, .. }) = self.slots[id.slot as usize].operation
-        else {
-            return None;
-        };
-        // It owns nothing, and need not be copied out to be dropped.
-        core::mem::forget(self.finish(id));
-        Some(connection)
+    pub(super) fn receiver(&self, id: OperationId) -> Option<ConnectionId> {
+        let entry = &self.slots[id.slot as usize];
+        match entry.operation {
+            Some(Operation::ReceiveProvided { connection, .. }) if entry.generation == id.generation => {
+                Some(connection)
+            }
+            _ => None,
+        }
     }
 
     /// Removes and returns the completed operation `id`.

@@ -30,21 +30,15 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     fn start_all(&mut self) {
         // An effect that cannot start is reported immediately, and the host may respond with more effects.
         core::mem::swap(&mut self.effects, &mut self.starting);
-        for index in 0..self.starting.len() {
-            match self.starting[index] {
-                _ if self.stopping.is_some() => break,
-                // Every event ends with one of these, so it is started without being moved.
-                Effect::Receive { connection, into: None } => self.receive(connection, None),
-                ref mut effect => {
-                    let effect = core::mem::replace(effect, Effect::StopAccepting);
-                    self.start(effect);
-                }
+        self.starting.reverse();
+        while let Some(effect) = self.starting.pop() {
+            if self.stopping.is_none() {
+                self.start(effect);
             }
         }
-        self.starting.clear();
     }
 
-    #[inline(never)]
+    #[inline(always)]
     fn start(&mut self, effect: Effect<H::Mail>) {
         match effect {
             Effect::Receive { connection, into } => self.receive(connection, into),
@@ -82,7 +76,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
     }
 
-    #[inline(always)]
+    #[inline(never)]
     fn receive(&mut self, id: ConnectionId, into: Option<BytesMut>) {
         let connection = self.connections.get(id);
         match connection.phase {
@@ -102,6 +96,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         });
     }
 
+    #[inline(never)]
     fn send(&mut self, id: ConnectionId, segments: Vec<Bytes>) {
         let connection = self.connections.get(id);
         match connection.phase {
@@ -118,6 +113,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         connection.send = Some(self.engine.start(Operation::Send { connection: id, socket, outgoing }));
     }
 
+    #[inline(never)]
     fn close(&mut self, id: ConnectionId) {
         let connection = self.connections.get(id);
         if connection.phase != Phase::Open {
@@ -131,6 +127,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         self.connections.settle(id);
     }
 
+    #[inline(never)]
     fn mail(&mut self, to: ShardId, mail: H::Mail) {
         match self.mailbox.send(to, mail) {
             Ok(()) => {}
@@ -140,6 +137,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
     }
 
+    #[inline(never)]
     fn inspect(&mut self, request: InspectionRequest) {
         match &mut self.background {
             Some(background) => background.inspect(request),
@@ -150,6 +148,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         }
     }
 
+    #[inline(never)]
     fn compact(&mut self, request: Box<CompactionRequest>) {
         match &mut self.background {
             Some(background) => background.compact(request),
@@ -162,6 +161,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     }
 
     /// Restarts the receives that found no buffer, now that the buffers borrowed in this iteration have been returned.
+    #[inline(always)]
     pub(super) fn start_starved(&mut self) {
         if !self.connections.any_starved() {
             return;
@@ -175,6 +175,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     }
 
     /// Keeps an accept in flight on every listening socket.
+    #[inline(always)]
     pub(super) fn start_accepts(&mut self) {
         while let Some((listener, socket)) = self.listeners.poll_start(self.now.mono) {
             let accept = self.engine.start(Operation::Accept { listener, socket });

@@ -54,8 +54,15 @@ impl Token {
         let slot = u32::try_from(user_data & u64::from(u32::MAX)).expect("masked");
         let generation =
             u32::try_from(user_data >> GENERATION_SHIFT & u64::from(GENERATION_MASK)).expect("masked");
+        if user_data >> KIND_SHIFT == OPERATION {
+            return Self::Operation(OperationId { slot, generation });
+        }
+        Self::decode_wake_or_cancel(user_data, slot)
+    }
+
+    #[inline(never)]
+    fn decode_wake_or_cancel(user_data: u64, slot: u32) -> Self {
         match user_data >> KIND_SHIFT {
-            OPERATION => Self::Operation(OperationId { slot, generation }),
             WOKEN => Self::Woken,
             WAKE_FAILED => Self::WakeFailed(ShardId(u16::try_from(slot).expect("a shard's id was put in"))),
             CANCEL_FAILED => Self::CancelFailed,

@@ -11,6 +11,7 @@ use crate::time::{Mono, Now};
 use super::pending::{PendingEntry, PendingKind, StoredBatch};
 use super::removal::Obsolete;
 use super::token::StoreToken;
+use super::under_way::LogWrite;
 use super::{Appended, Completion, PartitionEntry, Store, resident};
 
 impl Store {
@@ -40,10 +41,12 @@ impl Store {
             "entries of group {} and those waiting differ",
             group.sequence
         );
-        let is_batch = |kind| matches!(kind, EntryKind::Append | EntryKind::Carried);
-        let batches = group.entries.iter().filter(|entry| is_batch(entry.head.kind)).count();
+        let (mut batches, mut has_new) = (0, false);
+        for kind in group.entries.iter().map(|entry| entry.head.kind) {
+            batches += usize::from(matches!(kind, EntryKind::Append | EntryKind::Carried));
+            has_new |= kind == EntryKind::Append;
+        }
         let charge = group.bytes.len().checked_div(batches).unwrap_or(0);
-        let has_new = group.entries.iter().any(|entry| entry.head.kind == EntryKind::Append);
         let log_position =
             LogPosition { generation: self.config.commit.generation, sequence: group.sequence };
         let mut contents = self.sharing.contents();
@@ -57,7 +60,7 @@ impl Store {
                     contents.add(bytes.len(), limits);
                     let position = u32::try_from(group.position + u64::from(placed.head.position)).ok();
                     partition.frozen(bytes, position, charge, now.wall);
-                    if partition.is_replicated() {
+                    if partition.is_replicated() && partition.is_led_here() {
                         self.frozen.insert(entry.slot);
                     }
                     self.tail_bytes += charge;
@@ -88,13 +91,13 @@ impl Store {
         self.counters.groups += 1;
         self.counters.group_bytes += group.bytes.len() as u64;
         self.writing.push_back((group.sequence, group.file));
-        let operation = FileOperation::Write {
+        let write = LogWrite {
             file: FileId(group.file),
             position: group.position,
             bytes: group.bytes,
             sync: if group.durable { WriteSync::Durable } else { WriteSync::Deferred },
         };
-        self.under_way.begin(group.sequence, operation, now.mono, effects);
+        self.under_way.begin(group.sequence, write, now.mono, effects);
     }
 
     /// Handles a possible advance of the log's durable and written positions.

@@ -67,7 +67,7 @@ pub use removal::RESERVE;
 pub use retention::{HeldBack, Retention, trusted_time};
 pub use sharing::SharingConfig;
 pub use stages::StoreStages;
-pub use token::is_log_write;
+pub use token::{is_log_write, is_zero_fill};
 pub use upkeep::{UpkeepConfig, set_scrub_rate};
 
 use aging::Arrivals;
@@ -210,7 +210,7 @@ pub struct Store {
     woken: Vec<Ticket>,
     /// Replicated partitions whose durable end has moved.
     advanced: SlotQueue,
-    /// Replicated partitions with batches whose log write has started.
+    /// Partitions led here with batches whose log write has started, and replicated ones whose log start has moved.
     frozen: SlotQueue,
     /// Partitions in which a request has begun to wait for a deletion to be committed.
     deleting: SlotQueue,
@@ -555,10 +555,13 @@ impl Store {
         }
     }
 
+    #[inline]
     fn wake_watchers(&mut self, slot: Slot) {
         let watchers = &mut resident(&mut self.partition_entries, slot).watchers;
         // Pop one at a time, so that the set keeps its allocation for the next fetch.
-        self.woken.extend(core::iter::from_fn(|| watchers.pop_first()));
+        if !watchers.is_empty() {
+            self.woken.extend(core::iter::from_fn(|| watchers.pop_first()));
+        }
     }
 
     fn fail(&mut self, tickets: Vec<Ticket>, code: Reason) {

@@ -124,10 +124,15 @@ impl Pending {
         }
     }
 
+    #[inline(always)]
     fn set_queued_at(&mut self, now: Mono) {
-        let entries = self.groups.iter_mut().rev().flat_map(|group| group.entries.iter_mut().rev());
-        for entry in entries.take(core::mem::take(&mut self.untimed)) {
-            entry.since = now;
+        let (mut left, mut groups) = (core::mem::take(&mut self.untimed), self.groups.len());
+        while left > 0 && groups > 0 {
+            groups -= 1;
+            let entries = &mut self.groups[groups].entries;
+            let timed = entries.len().saturating_sub(left);
+            left -= entries.len() - timed;
+            entries[timed..].iter_mut().for_each(|entry| entry.since = now);
         }
     }
 

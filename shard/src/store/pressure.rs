@@ -45,7 +45,7 @@ impl Store {
     }
 
     /// Returns the bytes of a partition that wait for a majority of its replicas.
-    #[inline]
+    #[inline(always)]
     pub fn uncommitted_bytes(&self, id: PartitionId) -> u64 {
         let slot = (self.uncommitted_bytes > 0).then(|| self.slots.get(&id)).flatten();
         let resident = slot.and_then(|slot| self.partition_entries[slot.0].as_ref());
@@ -60,6 +60,7 @@ impl Store {
     /// Returns whether batches of `bytes` fit, or waiting would be pointless, as on a full disk, where they are refused immediately. Speeds
     /// up flushing if it has to free space. A caller that checks this before appending is throttled to the flush rate before memory or the
     /// log fills up, and so does not stall for a whole flush cycle.
+    #[inline(always)]
     pub fn has_capacity_for(&mut self, bytes: usize) -> bool {
         if bytes > self.config.gathered_bytes_max {
             // Some of these batches will be refused however long they wait.
@@ -203,6 +204,7 @@ impl Store {
     /// Returns whether the log is too full for `gathered` bytes. Its remainder is reserved for the entries that free log files, and part of
     /// that for metadata changes and batches replicated from other leaders. Every partition state counts twice, because the running flush
     /// cycle may not be a thorough one and may free little.
+    #[inline]
     pub(super) fn lacks_log_space(&self, is_favoured: bool, gathered: usize) -> bool {
         let files_kept = if is_favoured { 1 } else { 2 };
         let kept_bytes = files_kept * self.config.commit.file_bytes + 2 * self.flushing.states_bytes();

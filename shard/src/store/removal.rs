@@ -90,6 +90,7 @@ impl Removal {
     }
 
     /// Queues the removals whose commit group is covered by the durable LSN `mark`.
+    #[inline(always)]
     pub(super) fn handle_durable(&mut self, mark: Sequence) {
         while self.scheduled.front().is_some_and(|(sequence, _)| *sequence <= mark) {
             if let Some((_, void)) = self.scheduled.pop_front() {

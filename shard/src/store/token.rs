@@ -37,7 +37,13 @@ const KIND_SHIFT: u32 = 60;
 
 /// Returns whether a token is that of a write to the log: of a commit group, or of the zeroes that precede it.
 pub const fn is_log_write(token: FileToken) -> bool {
-    matches!(token.0 >> KIND_SHIFT, 0 | 11)
+    token.0 >> KIND_SHIFT == 0 || is_zero_fill(token)
+}
+
+/// Returns whether a token is that of a write of those zeroes.
+#[doc(hidden)]
+pub const fn is_zero_fill(token: FileToken) -> bool {
+    token.0 >> KIND_SHIFT == 11
 }
 
 impl StoreToken {

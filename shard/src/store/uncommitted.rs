@@ -49,6 +49,19 @@ pub(super) struct Committed {
     pub(super) duplicate: bool,
 }
 
+impl WaitingBatch {
+    #[inline(always)]
+    fn acknowledge(self, acknowledge: &mut impl FnMut(Committed)) {
+        let Self { base_offset, ticket, duplicates, .. } = self;
+        if let Some(ticket) = ticket {
+            acknowledge(Committed { ticket, base_offset, duplicate: false });
+        }
+        for ticket in duplicates {
+            acknowledge(Committed { ticket, base_offset, duplicate: true });
+        }
+    }
+}
+
 impl Uncommitted {
     /// Returns whether another batch of `bytes` fits within `bytes_max`. The first batch always fits.
     pub(super) fn has_capacity_for(&self, bytes: usize, bytes_max: usize) -> bool {
@@ -71,6 +84,7 @@ impl Uncommitted {
     }
 
     /// Adds a newly appended batch.
+    #[inline(always)]
     pub(super) fn push(
         &mut self,
         base_offset: Offset,
@@ -111,19 +125,16 @@ impl Uncommitted {
     ) {
         while let Some(batch) = self.batches.pop_front_if(|batch| batch.next_offset <= offset) {
             self.bytes -= batch.bytes;
-            if batch.ticket.is_some() || !batch.duplicates.is_empty() {
+            if self.unacknowledged.is_empty() && batch.next_offset <= acknowledged_upto {
+                batch.acknowledge(&mut acknowledge);
+            } else if batch.ticket.is_some() || !batch.duplicates.is_empty() {
                 self.unacknowledged.push_back(batch);
             }
         }
-
         while let Some(batch) =
             self.unacknowledged.pop_front_if(|batch| batch.next_offset <= acknowledged_upto)
         {
-            let base_offset = batch.base_offset;
-            let first = batch.ticket.map(|ticket| Committed { ticket, base_offset, duplicate: false });
-            let again = batch.duplicates.into_iter();
-            let again = again.map(|ticket| Committed { ticket, base_offset, duplicate: true });
-            first.into_iter().chain(again).for_each(&mut acknowledge);
+            batch.acknowledge(&mut acknowledge);
         }
     }
 

@@ -8,10 +8,11 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::reason::Reason;
+use bytes::Bytes;
 use ringmain_wal::group::Sequence;
 use ringmain_wire::ids::PartitionId;
 
-use crate::effect::{Effect, Effects, FileOperation};
+use crate::effect::{Effect, Effects, FileId, FileOperation, WriteSync};
 use crate::time::Mono;
 
 use super::token::StoreToken;
@@ -33,11 +34,20 @@ pub(super) struct UnderWay {
     stalled_since: Option<Mono>,
 }
 
+/// The fields of a [`FileOperation::Write`].
+#[derive(Debug)]
+pub(super) struct LogWrite {
+    pub(super) file: FileId,
+    pub(super) position: u64,
+    pub(super) bytes: Bytes,
+    pub(super) sync: WriteSync,
+}
+
 #[derive(Debug)]
 struct InFlightWrite {
     group: Sequence,
     since: Mono,
-    operation: FileOperation,
+    write: LogWrite,
     /// The write failed for lack of disk space and has not succeeded since.
     lacks_space: bool,
     /// The write is waiting for a retry.
@@ -49,22 +59,19 @@ impl InFlightWrite {
     fn begin<M>(&mut self, effects: &mut Effects<M>) {
         self.is_deferred = false;
         let token = StoreToken::Group(self.group).encode();
-        effects.push(Effect::File { token, operation: self.operation.clone() });
+        let LogWrite { file, position, ref bytes, sync } = self.write;
+        effects.push(Effect::File {
+            token,
+            operation: FileOperation::Write { file, position, bytes: bytes.clone(), sync },
+        });
     }
 }
 
 impl UnderWay {
     /// Starts writing a commit group.
     #[inline]
-    pub(super) fn begin<M>(
-        &mut self,
-        group: Sequence,
-        operation: FileOperation,
-        now: Mono,
-        effects: &mut Effects<M>,
-    ) {
-        let mut writing =
-            InFlightWrite { group, since: now, operation, lacks_space: false, is_deferred: false };
+    pub(super) fn begin<M>(&mut self, group: Sequence, write: LogWrite, now: Mono, effects: &mut Effects<M>) {
+        let mut writing = InFlightWrite { group, since: now, write, lacks_space: false, is_deferred: false };
         writing.begin(effects);
         self.writes.push_back(writing);
     }

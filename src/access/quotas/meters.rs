@@ -129,6 +129,7 @@ impl Meters {
     }
 
     /// Returns when the next report is due.
+    #[inline]
     pub fn deadline(&self) -> Option<Mono> {
         (!self.unreported.is_empty()).then_some(self.report_at)
     }

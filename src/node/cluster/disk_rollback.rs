@@ -94,6 +94,11 @@ impl RollbackDetector {
         self.heard.contains(&node) || (1..DISK_PROGRESS_VERSION).contains(&links.version(node))
     }
 
+    /// Whether [`may_begin`](Self::may_begin) has returned true.
+    pub(super) const fn has_begun(&self) -> bool {
+        self.has_started
+    }
+
     /// Whether local replicas may send any messages yet.
     pub(super) fn may_begin(&mut self, now: Mono, links: &Links) -> bool {
         if !self.has_started {

@@ -4,7 +4,7 @@
 //! shard's own [links](ringmain_peer). Shard 0 also has the metadata, which is a replicated partition like any other; its leader is the
 //! controller.
 //!
-//! Reading order: this file (per-iteration work), `replication` (replica messages), `founding`, `metadata` (applying decisions on
+//! Reading order: this file (per-iteration work), `stream` and `replication` (replica messages), `founding`, `metadata` (applying decisions on
 //! every node), `snapshot_transfer`, `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
 //! partitions that another node leads), `echoes` (whether that node receives them), `remote_reads` (records without a local replica),
 //! `watermarks` (readers at the end of a replica), `clients` (clients that connect to leaders), `listing` (requests for all topics),
@@ -47,6 +47,7 @@ pub(crate) mod rollout;
 pub mod shard_status;
 mod snapshot_transfer;
 mod stale_directory;
+mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
 mod tombstone_horizon;
@@ -83,7 +84,7 @@ pub(crate) use leaders::Leaders;
 pub(crate) use loss::Acceptance;
 use remote::RemoteRequests;
 pub(crate) use remote_reads::RemoteReads;
-use replication::LinkStream;
+use stream::LinkStream;
 use watermarks::Watermarks;
 
 /// The cluster state of one shard.
@@ -344,7 +345,7 @@ impl ShardHost {
         self.state.poll_founding(wall);
         self.poll_loss();
         let Some(cluster) = &mut self.state.cluster else { return };
-        cluster.replicas.handle_store(now, &mut self.state.store, effects);
+        cluster.replicas.handle_store(now, &mut self.state.store, &mut (), effects);
         cluster.replicas.poll_timers(now, &mut self.state.store);
         while let Some(peer) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent())
         {

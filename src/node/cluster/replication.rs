@@ -1,27 +1,24 @@
 //! Passes replication messages between the local replicas and the links to other nodes.
 
-use bytes::Bytes;
-use ringmain_metadata::placement;
-use ringmain_peer::{Kind, Links, Peer, PeerFrame, QUEUE_BYTES_MAX};
+use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX};
 use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::message::{AppendResult, Body, Message};
-use ringmain_shard::replica::stream::AppendStream;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::peer::{AppendHeader, Replication};
+use ringmain_wire::peer::Replication;
 use tracing::warn;
 
 use super::backlog::Backlog;
-use super::disk_rollback::RollbackDetector;
-use super::replication_frames::{FRAME_MESSAGES_MAX, fixed_message, message_of, send_append, send_fixed};
+use super::replication_frames::{FRAME_MESSAGES_MAX, message_of};
+use super::stream::{self, LinkStream};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
 /// Send queue bytes reserved for responses and other small frames, since a lost response may not be sent again.
-const RESERVED_QUEUE_BYTES: usize = 64 << 10;
+pub(super) const RESERVED_QUEUE_BYTES: usize = 64 << 10;
 /// Maximum number of messages queued for a node that has not been heard from yet, which never happens if it cannot reach this node.
 const UNCONTACTED_MESSAGES_MAX: usize = 4 * FRAME_MESSAGES_MAX;
 
@@ -29,30 +26,6 @@ const _: () = assert!(
     FRAME_BYTES_MAX_DEFAULT as usize + RESERVED_QUEUE_BYTES < QUEUE_BYTES_MAX,
     "one batch always fits"
 );
-
-/// Writes the appends of local leaders straight into the buffers of the links.
-pub(super) struct LinkStream<'a> {
-    pub(super) links: &'a mut Links,
-    pub(super) past: &'a RollbackDetector,
-    /// This shard replicates, and has no backlog.
-    pub(super) is_open: bool,
-}
-
-impl AppendStream for LinkStream<'_> {
-    #[inline]
-    fn try_append<'a>(
-        &mut self,
-        node: NodeId,
-        header: &AppendHeader,
-        bytes: usize,
-        batches: impl Iterator<Item = &'a Bytes>,
-    ) -> bool {
-        let Some(shards) = self.links.shards(node).filter(|_| self.is_open) else { return false };
-        let to = Peer { node, shard: placement::owner(header.previous.partition, shards) };
-        self.past.has_report_from(node, self.links)
-            && send_append(self.links, to, header, (bytes, batches), RESERVED_QUEUE_BYTES)
-    }
-}
 
 impl ShardHost {
     /// Handles a frame of replication messages from another node.
@@ -64,7 +37,8 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         if frame.kind != Kind::Replication {
-            return match &fixed_message(frame) {
+            let streamed = stream::decode(frame.kind.number(), frame.body, frame.payload);
+            return match &streamed.and_then(|streamed| streamed.to_message(from.node)) {
                 Some(message) => self.handle_replication_message(now, from, message, effects),
                 None => warn!("{from} sent a malformed {:?} frame", frame.kind),
             };
@@ -87,7 +61,6 @@ impl ShardHost {
     }
 
     /// Handles one message from a replica on another node.
-    #[inline(always)]
     pub(super) fn handle_replication_message(
         &mut self,
         now: Mono,
@@ -131,8 +104,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Sends those of the local replicas' outgoing messages that have fixed frames, and moves the others to the backlog of each peer.
-    #[inline(always)]
+    /// Sends those of the local replicas' outgoing messages that fit the stream, and moves the others to the backlog of each peer.
     fn queue_replication_messages(&mut self) {
         while let Some((node, message)) =
             self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_message(&self.store))
@@ -141,10 +113,9 @@ impl ShardState {
                 && let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up)
                 && let Some(links) = &mut self.links
             {
-                let may_send = cluster.backlog.queues.iter().all(|(other, _)| *other != peer)
-                    && cluster.past.may_begin(cluster.now, links)
-                    && cluster.past.has_report_from(node, links);
-                if !(may_send && send_fixed(links, peer, &message, RESERVED_QUEUE_BYTES)) {
+                let is_open = cluster.backlog.queues.iter().all(|(other, _)| *other != peer)
+                    && cluster.past.may_begin(cluster.now, links);
+                if !(LinkStream { links, past: &cluster.past, is_open }).try_send(node, &message) {
                     cluster.backlog.queue(peer).push_back(message);
                 }
             }

@@ -1,19 +1,16 @@
 //! Converts replication messages to and from frames. A frame carries messages for many partitions, followed by their batches, and is read in
-//! place. Small appends and their acknowledgements have fixed frames of their own instead, which are written straight into a link's buffer.
+//! place. Small appends and their acknowledgements travel in the [stream](super::stream) instead.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ringmain_peer::{Kind, Links, Peer, PeerFrame};
 use ringmain_shard::replica::message::{Append, AppendResult, Body, Entries, Entry, Message, Restart};
 use ringmain_shard::replica::position::Position;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
-use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
-    AppendHeader, ArchivedLogPosition, ArchivedReplicationEntry, ArchivedReplicationMessage,
-    ArchivedReplicationPart, FIXED_HEAD_BYTES_MAX, LogPosition, ReplicaPosition, Replication,
-    ReplicationEntry, ReplicationMessage, ReplicationPart, encode_fixed_head,
+    ArchivedLogPosition, ArchivedReplicationEntry, ArchivedReplicationMessage, ArchivedReplicationPart,
+    LogPosition, Replication, ReplicationEntry, ReplicationMessage, ReplicationPart,
 };
 
 /// Maximum bytes of batches per frame, though one message always fits.
@@ -23,82 +20,7 @@ pub(super) const FRAME_MESSAGES_MAX: usize = 4_096;
 /// The number of lists of entries that are kept for later frames, and their maximum capacity.
 const SPARE_MAX: usize = 64;
 
-/// Maximum bytes of batches in a fixed frame. They are copied.
-const FIXED_PAYLOAD_BYTES_MAX: usize = 8 << 10;
-
-/// Sends a message in a fixed frame, leaving `reserved` bytes of the link's queue. Returns false if the message has no such frame, or the
-/// peer does not take it.
-#[inline(always)]
-pub(super) fn send_fixed(links: &mut Links, to: Peer, message: &Message, reserved: usize) -> bool {
-    let &Message { partition, epoch, from, ref body } = message;
-    let at = |round, position| ReplicaPosition {
-        partition,
-        epoch,
-        replica: from.copy,
-        round,
-        position: wire(position),
-    };
-    match *body {
-        Body::Append(Append { round, previous, ref entries, high_watermark, log_start, forgotten_upto }) => {
-            let bytes = entries.iter().try_fold(0, |bytes, entry| Some(bytes + batch_of(entry)?.len()));
-            let header =
-                AppendHeader { previous: at(round, previous), high_watermark, log_start, forgotten_upto };
-            let batches = entries.iter().filter_map(batch_of);
-            bytes.is_some_and(|bytes| send_append(links, to, &header, (bytes, batches), reserved))
-        }
-        Body::Appended { round, response: AppendResult::Durable(position) }
-            if links.version(to.node) >= Kind::Durable.since() =>
-        {
-            let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
-            let head = encode_fixed_head(buffer, Kind::Durable, &at(round, position), 0);
-            links.send_small(to, head, core::iter::empty(), reserved + head.len())
-        }
-        _ => false,
-    }
-}
-
-/// Like [`send_fixed`], for an append of `batches` that have this many `bytes`.
-#[inline]
-pub(super) fn send_append<'a>(
-    links: &mut Links,
-    to: Peer,
-    header: &AppendHeader,
-    (bytes, batches): (usize, impl Iterator<Item = &'a Bytes>),
-    reserved: usize,
-) -> bool {
-    if bytes > FIXED_PAYLOAD_BYTES_MAX || links.version(to.node) < Kind::Append.since() {
-        return false;
-    }
-    let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
-    let head = encode_fixed_head(buffer, Kind::Append, header, bytes as u32);
-    links.send_small(to, head, batches, reserved + head.len() + bytes)
-}
-
-/// Returns the message in a fixed frame, unless that is malformed.
-#[inline]
-pub(super) fn fixed_message<'a>(frame: &PeerFrame<'a>) -> Option<Message<&'a [u8]>> {
-    let position = |at: ReplicaPosition| Position { epoch: at.position.epoch, offset: at.position.offset };
-    let (at, body) = if frame.kind == Kind::Durable {
-        let at: ReplicaPosition = frame::decode(frame.body).ok()?;
-        (at, Body::Appended { round: at.round, response: AppendResult::Durable(position(at)) })
-    } else {
-        let AppendHeader { previous: at, high_watermark, log_start, forgotten_upto } =
-            frame::decode(frame.body).ok()?;
-        let (mut entries, mut payload) = (Entries::new(), frame.payload);
-        while !payload.is_empty() {
-            // A batch begins with its base offset and the length of the rest.
-            let start = payload.first_chunk::<12>()?;
-            let length = start.len() + u32::from_be_bytes(*start.last_chunk()?) as usize;
-            entries.push(Entry::Batch(payload.split_off(..length)?));
-        }
-        let (round, previous) = (at.round, position(at));
-        (at, Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto }))
-    };
-    let from = ReplicaId { node: frame.from.peer.node, copy: at.replica };
-    Some(Message { partition: at.partition, epoch: at.epoch, from, body })
-}
-
-const fn batch_of(entry: &Entry) -> Option<&Bytes> {
+pub(super) const fn batch_of(entry: &Entry) -> Option<&Bytes> {
     if let Entry::Batch(batch) = entry { Some(batch) } else { None }
 }
 
@@ -152,7 +74,7 @@ fn length_of(bytes: &Bytes) -> u32 {
     u32::try_from(bytes.len()).expect("batches and states are far below 4 GiB")
 }
 
-const fn wire(position: Position) -> LogPosition {
+pub(super) const fn wire(position: Position) -> LogPosition {
     LogPosition { epoch: position.epoch, offset: position.offset }
 }
 

@@ -455,11 +455,10 @@ impl ShardHost {
         }
         let needed = topic.min_insync_replicas();
         if acks == Acks::All && needed > 1 {
-            let in_sync = self
-                .state
-                .cluster
-                .as_ref()
-                .map_or(1, |it| it.replicas.in_sync(now.mono, partition, &self.state.store));
+            let in_sync =
+                self.state.cluster.as_ref().map_or(1, |it| {
+                    it.replicas.in_sync(now.mono, partition, &self.state.store, needed as usize)
+                });
             // A replica that has stepped down is listed as the leader until the iteration ends. The store reports that it is not.
             if in_sync < needed as usize
                 && self.state.store.partition(partition).is_none_or(Partition::is_leading)

@@ -136,12 +136,11 @@ pub(super) fn request_deadline(host: &ShardHost) -> Option<Mono> {
 }
 
 /// Returns whether a part of the shard waits for something that has no deadline, and that records or their responses may bring about.
-pub(super) fn is_waiting(host: &ShardHost, now: Mono) -> bool {
+pub(super) fn is_waiting(host: &ShardHost) -> bool {
     let ShardHost { state, clients, data, .. } = host;
     let is_waiting = state.store.needs_maintenance()
         // The requests of services come with no event.
         || state.service_port().is_some_and(ShardPort::is_woken)
-        || host.hot.watch.is_due(now)
         || host.hot.windows.is_active()
         || data.queues.has_tasks()
         || data.keys.is_waiting()

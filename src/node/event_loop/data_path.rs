@@ -23,7 +23,7 @@ pub(super) fn poll(
         return clients.turns.control.note(Input::Control);
     }
     match clients.turns.control.take_unpolled() {
-        Input::Nothing => return stages.finish_turn(),
+        Input::Nothing | Input::Progress => return stages.finish_turn(),
         // A completed send has made room for more.
         Input::Sent if state.cluster.as_ref().is_some_and(Cluster::has_backlog) => {
             state.send_replication_messages();
@@ -40,7 +40,9 @@ pub(super) fn poll(
             }
         }
     }
-    host.clients.try_send(now.mono, transport, &mut host.stages, &mut host.requests.spares.buffers);
+    if !host.clients.touched.is_empty() {
+        host.clients.try_send(now.mono, transport, &mut host.stages, &mut host.requests.spares.buffers);
+    }
     host.clients.poll_touched(now.mono, effects);
     host.poll_links(now.mono, effects);
     host.peers.poll_outboxes(effects);
@@ -56,7 +58,7 @@ pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects
     if host.clients.turns.control.has_unpolled() {
         poll(host, now, &mut NoTransport, effects);
     }
-    if !host.clients.turns.control.may_skip() || control_plane::is_waiting(host, now.mono) {
+    if !host.clients.turns.control.may_skip() || control_plane::is_waiting(host) {
         return false;
     }
     let before = effects.len();

@@ -53,7 +53,6 @@ impl ShardHost {
         let arrived = self.stages.iteration_began(now.mono);
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.handle_received(arrived);
-        self.clients.touched.push(id);
         if data.is_empty() {
             self.handle_eof(id, effects);
         } else if connection.has_received() {
@@ -63,8 +62,12 @@ impl ShardHost {
             let consumed = self.process(now, id, data, effects);
             if let Some(connection) = self.clients.connections.get_mut(&id) {
                 connection.keep(&data[consumed..]);
+                if connection.try_receive(effects) {
+                    return;
+                }
             }
         }
+        self.clients.touched.push(id);
     }
 
     pub(crate) fn handle_filled_buffer(

@@ -13,14 +13,16 @@ use std::time::Duration;
 
 use ringmain_metadata::controller;
 use ringmain_scheduling::control_plane::Input;
+use ringmain_service::shard::ShardPort;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::{Host, NoTransport, Transport};
-use ringmain_shard::store::is_log_write;
+use ringmain_shard::store::{is_log_write, is_zero_fill};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::ShardId;
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::connection::Protocol;
 use crate::host::mail::Mail;
 use crate::host::peers::RequestKind;
@@ -41,11 +43,21 @@ impl Host for ShardHost {
             cluster.replicas.handle_time(now.mono, &mut self.state.store);
         }
         match event {
-            Event::Received { connection, data } => {
+            Event::Received { connection, mut data } => {
+                let ShardState { links, cluster, store, .. } = &mut self.state;
+                let control = &mut self.clients.turns.control;
+                if let (Received::Lent(bytes @ [_, ..]), Some(links), Some(cluster)) = (&data, links, cluster)
+                    && let Some(from) = links.begin_frames(now.mono, connection)
+                {
+                    match cluster.handle_stream(now.mono, from, bytes, store, control) {
+                        [] => return effects.push(Effect::Receive { connection, into: None }),
+                        rest => data = Received::Lent(rest),
+                    }
+                }
                 // The protocols note the frames that are not about records.
-                self.clients.turns.control.note(Input::Records);
+                control.note(Input::Records);
                 match data {
-                    data if self.state.links.as_ref().is_some_and(|links| links.has(connection)) => {
+                    data if !self.clients.connections.contains_key(&connection) => {
                         self.handle_link_data(now, connection, data, effects);
                     }
                     Received::Lent(data) => self.handle_borrowed_buffer(now, connection, data, effects),
@@ -53,7 +65,12 @@ impl Host for ShardHost {
                 }
             }
             Event::File { token, result: Ok(outcome) } if is_log_write(token) => {
-                self.clients.turns.control.note(Input::Records);
+                let control = &mut self.clients.turns.control;
+                if is_zero_fill(token) {
+                    control.note_progress();
+                } else {
+                    control.note(Input::Records);
+                }
                 self.state.store.handle_file(now, token, Ok(outcome), effects);
             }
             event => self.handle_other(now, event, effects),
@@ -69,7 +86,26 @@ impl Host for ShardHost {
         data_path::poll(self, now, transport, effects);
     }
 
+    #[inline]
+    fn try_skip_turn(&mut self, now: Now) -> bool {
+        let control = &mut self.clients.turns.control;
+        // The requests of services come with no event.
+        if !control.try_skip_all(now.mono, || self.state.service_port().is_some_and(ShardPort::is_woken)) {
+            return false;
+        }
+        debug_assert!(
+            !self.state.store.has_results()
+                && control_plane::request_deadline(self).is_none_or(|due| Some(due) >= self.deadline()),
+            "mere progress has given the shard work"
+        );
+        self.stages.finish_turn();
+        true
+    }
+
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        if self.try_skip_turn(now) {
+            return;
+        }
         self.stages.handle_time(now.mono);
         if !data_path::finish_alone(self, now, effects) {
             control_plane::run(self, now, effects);

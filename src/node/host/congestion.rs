@@ -69,6 +69,7 @@ impl Demand {
     }
 
     /// Whether the store can accept the request now, or would reject it no matter how long it waits.
+    #[inline(always)]
     pub(crate) fn fits(self, store: &mut Store, windows: &BulkWindows) -> bool {
         match self.priority {
             Priority::Bulk(partition) if windows.is_full(partition) => false,
@@ -159,6 +160,7 @@ impl Congestion {
     }
 
     /// Whether the next request of `connection` has to wait; [`Congestion::admit`] returns it when it can proceed.
+    #[inline(always)]
     fn must_wait(
         &mut self,
         now: Mono,
@@ -166,7 +168,7 @@ impl Congestion {
         demand: Demand,
         fits: impl FnOnce(Demand) -> bool,
     ) -> bool {
-        if self.passed.remove(&connection) {
+        if !self.passed.is_empty() && self.passed.remove(&connection) {
             return false;
         }
         let mut is_next = self.is_next(demand);

@@ -361,7 +361,7 @@ impl Connection {
     ///
     /// # Panics
     /// If the slot is already filled or was never reserved.
-    #[inline]
+    #[inline(always)]
     pub fn respond(&mut self, key: ResponseKey, response: EncodedResponse) -> bool {
         let index = usize::try_from(key.position - self.first_position).expect("few answers wait");
         self.ready_bytes += response.bytes();
@@ -460,6 +460,18 @@ impl Connection {
         } else if !self.receiving && !self.stalled && self.has_credit() {
             self.poll_receive(now, budget, effects);
         }
+    }
+
+    /// Starts the receive of the next request, if [`poll`](Self::poll) would do just that. Returns whether it has.
+    #[inline]
+    pub(crate) fn try_receive<M>(&mut self, effects: &mut Effects<M>) -> bool {
+        let has_other_work = self.ready_bytes > 0 || self.has_requested_budget || self.has_received();
+        if has_other_work || self.receiving || self.stalled || !self.has_credit() {
+            return false;
+        }
+        self.receiving = true;
+        effects.push(Effect::Receive { connection: self.client.connection, into: None });
+        true
     }
 
     /// Closes the connection immediately, regardless of operations in flight.

@@ -92,8 +92,8 @@ impl ShardHost {
         self.state.links.as_ref()
     }
 
-    /// Handles the bytes that a connection of the links has received.
-    #[inline(always)]
+    /// Handles the bytes that a connection has received, if it is one of the links'.
+    #[inline(never)]
     pub(crate) fn handle_link_data(
         &mut self,
         now: Now,
@@ -101,7 +101,7 @@ impl ShardHost {
         data: Received<'_>,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(links) = &mut self.state.links else { return };
+        let Some(links) = self.state.links.as_mut().filter(|links| links.has(connection)) else { return };
         if let Some(mut arrived) = links.handle_received(now.mono, connection, data, effects) {
             while let Some(frame) = arrived.next_frame() {
                 self.handle_peer_frame(now, &frame, effects);

@@ -158,6 +158,7 @@ impl ResponseContext {
 
 impl Reply {
     /// Sends the response, without what the client is not authorized to see.
+    #[inline(always)]
     pub(crate) fn respond(self, host: &mut ShardHost, mut response: Response<'_>) {
         match &mut response {
             Response::Fetched(parts) => self.withhold_revoked(host, parts),

@@ -63,7 +63,7 @@ impl Clients {
     }
 
     /// Sends the responses to producers and consumers that their connections take at once.
-    #[inline]
+    #[inline(never)]
     pub(crate) fn try_send(
         &mut self,
         now: Mono,

@@ -117,6 +117,7 @@ impl ShardHost {
     }
 
     /// Charges an accepted produce request of `bytes` bytes.
+    #[inline(always)]
     pub fn charge_produced(&mut self, now: Mono, id: ConnectionId, bytes: usize) {
         if self.state.has_quotas() {
             let wait = self.charge(now, id, Key::Produce, bytes);

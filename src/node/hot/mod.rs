@@ -60,6 +60,7 @@ impl Hot {
     }
 
     /// Records time that the event loop spent working.
+    #[inline]
     pub(crate) fn handle_work(&mut self, took: Duration) {
         self.watch.handle_work(took);
     }

@@ -54,6 +54,7 @@ impl ShardState {
     }
 
     /// Returns until when the shard writes no commit group, because a backup takes a cut.
+    #[inline(always)]
     pub(crate) fn frozen_until(&self) -> Option<Mono> {
         self.services.as_ref()?.tier.port.frozen_until()
     }

@@ -140,6 +140,7 @@ impl ShardPort {
     }
 
     /// Returns until when the shard must not start writes, if it is frozen.
+    #[inline]
     pub fn frozen_until(&self) -> Option<Mono> {
         self.frozen.as_ref().map(|frozen| frozen.until)
     }

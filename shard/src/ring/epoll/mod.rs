@@ -262,8 +262,13 @@ impl Engine for Epoll {
         self.slots.finish(id)
     }
 
-    fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId> {
-        self.slots.finish_receive(id)
+    fn receiver(&self, id: OperationId) -> Option<ConnectionId> {
+        self.slots.receiver(id)
+    }
+
+    /// The receive could complete again at once, before the host has started the writes and sends for what it has brought.
+    fn try_repeat_receive(&mut self, _: OperationId, _: RawFd, _: bool) -> bool {
+        false
     }
 
     fn cancel(&mut self, id: OperationId) {

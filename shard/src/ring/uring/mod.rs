@@ -131,8 +131,8 @@ impl Engine for Uring {
     #[inline(always)]
     fn start(&mut self, operation: Operation) -> OperationId {
         let id = self.slots.reserve(());
-        if let Operation::ReceiveProvided { connection, socket, poll_first } = operation {
-            self.slots.put(id, Operation::ReceiveProvided { connection, socket, poll_first });
+        if let Operation::ReceiveProvided { socket, poll_first, .. } = operation {
+            self.slots.put(id, operation);
             self.receives.push((id, socket, poll_first));
             return id;
         }
@@ -152,8 +152,14 @@ impl Engine for Uring {
     }
 
     #[inline(always)]
-    fn finish_receive(&mut self, id: OperationId) -> Option<ConnectionId> {
-        self.slots.finish_receive(id)
+    fn receiver(&self, id: OperationId) -> Option<ConnectionId> {
+        self.slots.receiver(id)
+    }
+
+    #[inline(always)]
+    fn try_repeat_receive(&mut self, id: OperationId, socket: RawFd, poll_first: bool) -> bool {
+        self.receives.push((id, socket, poll_first));
+        true
     }
 
     fn cancel(&mut self, id: OperationId) {

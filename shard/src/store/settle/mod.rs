@@ -141,6 +141,7 @@ impl FlushState {
     }
 
     /// Records that the write of a commit group with records has started.
+    #[inline(always)]
     pub(super) fn note_group(
         &mut self,
         log_position: LogPosition,

@@ -84,12 +84,14 @@ impl Sharing {
     }
 
     /// Returns an empty summary to which the next commit group's batches are added.
+    #[inline(always)]
     pub(super) fn contents(&self) -> Contents {
         Contents::new(self.config.as_ref())
     }
 
     /// Records that a commit group's write has started. `overlaps` is whether another write is in flight, and `file_bytes` is the log file
     /// size.
+    #[inline(always)]
     pub(super) fn note_group(
         &mut self,
         group: &GroupWrite,

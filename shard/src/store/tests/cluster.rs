@@ -9,6 +9,7 @@ mod links;
 mod loss;
 mod lost_votes;
 mod refill;
+mod stream;
 mod votes;
 
 use chacha20::ChaCha8Rng;
@@ -21,6 +22,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, PartitionIndex, ShardId, TimestampMs, TopicId};
 use ringmain_wire::peer::Peer;
 
+use self::stream::{Frames, Streaming};
 use super::disk::Disk;
 use super::limits::flush_config;
 use super::node::store_config;
@@ -75,6 +77,7 @@ struct Cluster {
     leaders_elected: usize,
     /// The voters until the log names others.
     initial: Voters,
+    streaming: Streaming,
 }
 
 fn value_of(batch: &[u8]) -> u64 {
@@ -101,6 +104,7 @@ impl Cluster {
             beaten: Mono(0),
             leaders_elected: 0,
             initial: Voters(replicas.clone().take(founders).collect()),
+            streaming: Streaming::default(),
         };
         for (node, copy) in replicas.enumerate() {
             let generation = Generation(1);
@@ -166,14 +170,16 @@ impl Cluster {
         let now = self.now;
         let member = &mut self.members[node];
         let mut effects: Effects<()> = Vec::new();
-        member.replicas.handle_store(now.mono, &mut member.store, &mut effects);
+        let stream =
+            &mut Frames { from: node, under_way: self.streaming.sends.then_some(&mut self.under_way) };
+        member.replicas.handle_store(now.mono, &mut member.store, stream, &mut effects);
         member.replicas.poll_timers(now.mono, &mut member.store);
         member.store.finish_turn(now, &mut effects);
         while let Some(read) = member.store.poll_read() {
             assert!(member.replicas.waits_for(read.ticket));
             member.replicas.handle_read(now.mono, read, &member.store);
         }
-        member.replicas.send_to_followers(now.mono, &mut member.store, &mut (), &mut effects);
+        member.replicas.send_to_followers(now.mono, &mut member.store, stream, &mut effects);
         while let Some((to, message)) = member.replicas.poll_message(&member.store) {
             self.under_way.push((node, to.get() as usize, message));
         }
@@ -288,6 +294,9 @@ impl Cluster {
     fn hear(&mut self, from: usize, to: usize, message: Message) {
         let mut effects: Effects<()> = Vec::new();
         let member = &mut self.members[to];
+        if self.streaming.try_receive(self.now.mono, from, &message, member) {
+            return self.turn(to);
+        }
         member.replicas.handle_peer_activity(self.now.mono, peer(from));
         member.replicas.handle_message(
             self.now.mono,
@@ -465,6 +474,7 @@ impl Cluster {
 /// was acknowledged.
 fn run(seed: u64, steps: usize) -> (usize, usize, bool) {
     let mut cluster = Cluster::new(seed, if seed.is_multiple_of(3) { 1 } else { NODES });
+    (cluster.streaming.sends, cluster.streaming.receives) = (seed % 2 == 1, seed % 2 == 1);
     for _ in 0..steps {
         let node = cluster.below(NODES);
         match cluster.below(1_000) {

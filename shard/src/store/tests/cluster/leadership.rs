@@ -299,7 +299,11 @@ fn replicas_stay_in_sync_while_the_voters_change() {
     stand_for_other_voters(&mut cluster);
     for _ in 0..200 {
         let leader = &cluster.members[0];
-        assert!(leader.replicas.in_sync(cluster.now.mono, ID, &leader.store) >= 2, "{:?}", leader.replicas);
+        assert!(
+            leader.replicas.in_sync(cluster.now.mono, ID, &leader.store, NODES) >= 2,
+            "{:?}",
+            leader.replicas
+        );
         for node in 0..NODES {
             cluster.step(node);
         }
@@ -323,7 +327,10 @@ fn replicas_stay_in_sync_while_their_leader_is_reelected_after_a_pause() {
         stand_still(&mut cluster, 7_000);
         for _ in 0..200 {
             let leader = &cluster.members[0];
-            assert!(leader.replicas.in_sync(cluster.now.mono, ID, &leader.store) >= 2, "{changes_voters}");
+            assert!(
+                leader.replicas.in_sync(cluster.now.mono, ID, &leader.store, NODES) >= 2,
+                "{changes_voters}"
+            );
             for node in 0..NODES {
                 cluster.step(node);
             }
@@ -385,7 +392,7 @@ fn producer_requiring_more_than_a_majority_waits_while_such_replicas_exist() {
     cluster.heal();
     let in_sync = |cluster: &Cluster| {
         let leader = &cluster.members[0];
-        leader.replicas.in_sync(cluster.now.mono, ID, &leader.store)
+        leader.replicas.in_sync(cluster.now.mono, ID, &leader.store, NODES)
     };
     want_in_sync(&mut cluster, 0, 3);
     cluster.produce(0);
@@ -438,7 +445,7 @@ fn replicas_that_were_long_caught_up_are_in_sync_when_new_records_arrive() {
     let leader = &mut cluster.members[0];
     assert_eq!(leader.store.produce(ID, &header, &batch, None, None), ProduceOutcome::Waiting);
     // Checked before anything is sent to the followers.
-    assert_eq!(leader.replicas.in_sync(cluster.now.mono, ID, &leader.store), NODES);
+    assert_eq!(leader.replicas.in_sync(cluster.now.mono, ID, &leader.store, NODES), NODES);
 }
 
 #[test]
@@ -455,7 +462,7 @@ fn returned_replica_is_not_in_sync_until_it_has_the_missed_records() {
     };
     let in_sync = |cluster: &Cluster| {
         let leader = &cluster.members[0];
-        leader.replicas.in_sync(cluster.now.mono, ID, &leader.store)
+        leader.replicas.in_sync(cluster.now.mono, ID, &leader.store, NODES)
     };
     cluster.members[2].is_cut_off = true;
     cluster.produce(0);
