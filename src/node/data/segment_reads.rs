@@ -374,9 +374,10 @@ mod tests {
             let index = (1..8).find(|index| other(index) != other(&0)).expect("both shards have some");
             let batch = record(0);
             let part = PartitionProduceData { index, records: Records::Within(&batch) };
-            let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
+            let topic =
+                TopicProduceData { name: "orders", partition_data: part.into(), ..Default::default() };
             let produce =
-                ProduceRequest { acks: 1, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() };
+                ProduceRequest { acks: 1, timeout_ms: 1_000, topic_data: topic.into(), ..Default::default() };
             let producer = node.connect(0, Listener::Kafka);
             node.send(producer, &produce.encode(7, "test", 11).into_bytes());
             let connection = call_kafka_for(&mut node, shard, &[(0, 1), (index, 0)]);
@@ -390,8 +391,8 @@ mod tests {
         let mut node = node_of((1, 2), &[&records]);
         let (batch, connection) = (record(0), node.connect(0, Listener::Kafka));
         let part = PartitionProduceData { index: 1, records: Records::Within(&batch) };
-        let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
-        let produce = ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };
+        let topic = TopicProduceData { name: "orders", partition_data: part.into(), ..Default::default() };
+        let produce = ProduceRequest { acks: 1, topic_data: topic.into(), ..Default::default() };
         (0..30).for_each(|_| node.send(connection, &produce.encode(7, "test", 11).into_bytes()));
         node.take_sent(connection);
         let part =

@@ -176,7 +176,7 @@ mod tests {
         let partition_data = (0..).zip(batches).map(part).collect();
         let topic = TopicProduceData { name: "orders", partition_data, ..Default::default() };
         let request =
-            ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() };
+            ProduceRequest { acks, timeout_ms: 1_000, topic_data: topic.into(), ..Default::default() };
         BytesMut::from(&request.encode(7, "test", VERSION).into_bytes()[..])
     }
 

@@ -23,7 +23,7 @@ fn taken(client: &mut Client) -> [usize; 3] {
 fn produce(client: &mut Client, indexes: &[i32], batch: &[u8]) -> [usize; 3] {
     let part = |&index: &i32| PartitionProduceData { index, records: Records::Within(batch) };
     let partition_data = indexes.iter().map(part).collect();
-    let topic_data = vec![TopicProduceData { name: TOPIC, partition_data, ..Default::default() }];
+    let topic_data = TopicProduceData { name: TOPIC, partition_data, ..Default::default() }.into();
     let reply = client.query_shard(0, 11, &ProduceRequest { acks: -1, topic_data, ..Default::default() });
     let response: ProduceResponse<'_> = reply.read();
     assert!(response.responses[0].partition_responses.iter().all(|part| part.error_code == ErrorCode::None));

@@ -191,6 +191,7 @@ pub(super) fn sender_of(context: &IncomingRequest<'_>, request: &ProduceRequest<
 }
 
 /// Returns the batches of a request that have not been rejected.
+#[inline(always)]
 pub(super) fn accepted_parts<'a>(
     topics: &Topics,
     request: &ProduceRequest<'a>,
@@ -316,7 +317,7 @@ mod tests {
         };
         let topic =
             TopicProduceData { name, partition_data: parts.iter().map(part).collect(), ..Default::default() };
-        ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() }
+        ProduceRequest { acks, timeout_ms: 1_000, topic_data: topic.into(), ..Default::default() }
     }
 
     /// Returns the error and base offset of each partition.

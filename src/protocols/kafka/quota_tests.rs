@@ -28,8 +28,8 @@ fn set(client: &mut Client, entity: &str, key: &str, value: Option<f64>) {
 
 fn produce(batch: &[u8]) -> ProduceRequest<'_> {
     let part = PartitionProduceData { index: 0, records: Records::Within(batch) };
-    let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
-    ProduceRequest { acks: -1, topic_data: vec![topic], ..Default::default() }
+    let topic = TopicProduceData { name: "orders", partition_data: part.into(), ..Default::default() };
+    ProduceRequest { acks: -1, topic_data: topic.into(), ..Default::default() }
 }
 
 fn fetch() -> FetchRequest<'static> {

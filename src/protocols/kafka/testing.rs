@@ -142,10 +142,10 @@ impl Client {
     /// Appends a batch, whichever shard owns the partition.
     pub(super) fn produce(&mut self, name: &str, index: i32, batch: &[u8]) {
         let part = PartitionProduceData { index, records: Records::Within(batch) };
-        let topic = TopicProduceData { name, partition_data: vec![part], ..Default::default() };
+        let topic = TopicProduceData { name, partition_data: part.into(), ..Default::default() };
         // Use a separate connection, because the others may be blocked on a fetch.
         let connection = self.node.connect(0, Listener::Kafka);
-        let request = ProduceRequest { acks: -1, topic_data: vec![topic], ..Default::default() };
+        let request = ProduceRequest { acks: -1, topic_data: topic.into(), ..Default::default() };
         self.node.send(connection, &request.encode(7, "test", 11).into_bytes());
         let sent = self.node.take_sent(connection);
         let (_, response) = ProduceResponse::decode(&sent[frame::SIZE_BYTES..], 11).unwrap();

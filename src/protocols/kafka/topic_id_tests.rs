@@ -39,8 +39,8 @@ fn client() -> (Client, [TopicId; 2]) {
 fn produce(client: &mut Client, topic_id: TopicId, index: i32, sequence: i32) -> (ErrorCode, i64) {
     let mut batch = batch(5, &["a"]);
     stamp_producer(&mut batch, ProducerId(9), ProducerEpoch(1), ProducerSequence(sequence));
-    let partition_data = vec![PartitionProduceData { index, records: Records::Within(&batch) }];
-    let topic_data = vec![TopicProduceData { name: "", topic_id, partition_data }];
+    let partition_data = PartitionProduceData { index, records: Records::Within(&batch) }.into();
+    let topic_data = TopicProduceData { name: "", topic_id, partition_data }.into();
     let reply = client.query_shard(0, 13, &ProduceRequest { acks: -1, topic_data, ..Default::default() });
     let response: ProduceResponse<'_> = reply.read();
     assert_eq!(response.responses[0].topic_id, topic_id);

@@ -98,7 +98,7 @@ impl Topic {
 
 impl Topics {
     /// Collects the topics of a request, in request order.
-    #[inline]
+    #[inline(always)]
     pub(super) fn new(topics: impl Iterator<Item = Topic>) -> Self {
         let mut all = Self::default();
         topics.for_each(|topic| all.push(topic));
@@ -106,6 +106,7 @@ impl Topics {
     }
 
     /// Adds the next topic of the request.
+    #[inline(always)]
     pub(super) fn push(&mut self, topic: Topic) {
         let first = self.partitions;
         self.partitions += topic.partitions.len();

@@ -71,7 +71,7 @@ fn a_produce_request_fails_once_wherever_its_batches_are_refused() {
     ];
     for (acks, parts, failed) in cases {
         let topic_data = parts.iter().map(|&(name, index, batch)| {
-            let partition_data = vec![PartitionProduceData { index, records: Records::Within(batch) }];
+            let partition_data = PartitionProduceData { index, records: Records::Within(batch) }.into();
             TopicProduceData { name, partition_data, ..Default::default() }
         });
         let connection = client.connection(0);

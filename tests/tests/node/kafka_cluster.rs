@@ -124,9 +124,9 @@ fn produce(broker: SocketAddr, index: i32) -> ErrorCode {
     builder.append(TimestampMs(5), None, Some(b"tea"), &[]);
     let batch = builder.finish().expect("a batch");
     let part = PartitionProduceData { index, records: Records::Within(&batch) };
-    let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
+    let topic = TopicProduceData { name: "orders", partition_data: part.into(), ..Default::default() };
     let request =
-        ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
+        ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: topic.into(), ..Default::default() };
     let reply = send_request(broker, 11, &request);
     let (_, response) = ProduceResponse::decode(&reply, 11).expect("what became of it");
     let part = &response.responses[0].partition_responses[0];

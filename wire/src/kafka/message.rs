@@ -113,6 +113,7 @@ pub(super) fn encode_response<'a, T: Field<'a>>(
     writer.finish()
 }
 
+#[inline(always)]
 pub(super) fn begin_response(buffer: Vec<u8>, api: Api, correlation_id: i32, version: i16) -> Writer {
     let mut writer = writer(buffer, api, version);
     correlation_id.write(&mut writer);

@@ -79,7 +79,9 @@ pub mod update_features;
 pub mod write_txn_markers;
 
 pub use self::api::Api;
-pub use self::codec::{DecodeError, ELEMENTS_MAX, Elements, Encoded, Records, RepairedTexts, Written};
+pub use self::codec::{
+    DecodeError, ELEMENTS_MAX, Elements, Encoded, Records, RepairedTexts, ShortList, Written,
+};
 pub use self::errors::ErrorCode;
 pub use self::header::RequestHeader;
 pub use self::message::{Request, Response};

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::ErrorCode;
-use super::codec::{Records, table};
+use super::codec::{Records, ShortList, table};
 use crate::ids::TopicId;
 
 table! {
@@ -16,14 +16,14 @@ table! {
         /// 0: no response is sent. 1: respond once the leader has the batches. -1: respond once all in-sync replicas have them.
         acks: i16,
         timeout_ms: i32,
-        topic_data: Vec<TopicProduceData<'a>>,
+        topic_data: ShortList<TopicProduceData<'a>>,
     }
 
     /// An element of [`ProduceRequest::topic_data`].
     pub struct TopicProduceData<'a> {
         name: &'a str [..=12],
         topic_id: TopicId [13..],
-        partition_data: Vec<PartitionProduceData<'a>>,
+        partition_data: ShortList<PartitionProduceData<'a>>,
     }
 
     /// An element of [`TopicProduceData::partition_data`].

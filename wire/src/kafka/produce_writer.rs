@@ -12,6 +12,7 @@ pub struct ProduceResponseWriter(Writer);
 
 impl ProduceResponseWriter {
     /// Begins a response with this many topics, in the memory of `buffer`.
+    #[inline]
     pub fn new(buffer: Vec<u8>, correlation_id: i32, version: i16, topics: usize) -> Self {
         let mut writer = begin_response(buffer, Api::Produce, correlation_id, version);
         writer.length(Some(topics));
@@ -37,6 +38,7 @@ impl ProduceResponseWriter {
     }
 
     /// Ends the response with the endpoints of the leaders that it has named, and returns its frame.
+    #[inline]
     pub fn finish(mut self, throttle_time_ms: i32, endpoints: Vec<NodeEndpoint<'_>>) -> Vec<u8> {
         throttle_time_ms.write(&mut self.0);
         if let Some(count_at) = self.0.begin_tagged_fields()

@@ -56,7 +56,7 @@ impl Producer for KafkaProducer {
             transactional_id: None,
             acks: self.acks.number().into(),
             timeout_ms: TIMEOUT_MS,
-            topic_data: vec![TopicProduceData { name, partition_data: vec![data], ..Default::default() }],
+            topic_data: TopicProduceData { name, partition_data: data.into(), ..Default::default() }.into(),
         };
         frames::encode(&produce, request, Some(batch), out);
     }

@@ -271,8 +271,14 @@ fn query_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     let records = records.finish().expect("a record is small");
     let produce = |name| {
         let partition = produce::PartitionProduceData { index: 0, records: Records::Within(&records) };
-        let topic = produce::TopicProduceData { name, partition_data: vec![partition], ..Default::default() };
-        produce::ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() }
+        let topic =
+            produce::TopicProduceData { name, partition_data: partition.into(), ..Default::default() };
+        produce::ProduceRequest {
+            acks: -1,
+            timeout_ms: 5_000,
+            topic_data: topic.into(),
+            ..Default::default()
+        }
     };
     report!("Produce", 11, produce(orders), produce::ProduceResponse<'_>);
     report!("Produce, no topic", 11, produce(none), produce::ProduceResponse<'_>);

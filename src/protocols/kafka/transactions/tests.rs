@@ -188,8 +188,8 @@ impl Producer {
 }
 
 fn produce(index: i32, batch: &[u8]) -> ProduceRequest<'_> {
-    let partition_data = vec![PartitionProduceData { index, records: Records::Within(batch) }];
-    let topic_data = vec![TopicProduceData { name: TOPIC, partition_data, ..Default::default() }];
+    let partition_data = PartitionProduceData { index, records: Records::Within(batch) }.into();
+    let topic_data = TopicProduceData { name: TOPIC, partition_data, ..Default::default() }.into();
     ProduceRequest { transactional_id: Some(ID), acks: -1, topic_data, ..Default::default() }
 }
 

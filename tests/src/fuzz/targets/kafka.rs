@@ -125,11 +125,9 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
             index: 3,
             records: Records::Within(b"a batch, as far as this goes"),
         };
-        let topic_data = vec![produce::TopicProduceData {
-            name: topic,
-            partition_data: vec![partition],
-            ..Default::default()
-        }];
+        let topic_data =
+            produce::TopicProduceData { name: topic, partition_data: partition.into(), ..Default::default() }
+                .into();
         let produce =
             produce::ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() };
         let partition = fetch::FetchPartition {

@@ -60,7 +60,19 @@ impl<K, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         let hint = self.hint.get(0);
-        let position = self.entry_at(hint, key).map(|_| hint).or_else(|| self.search(key))?;
+        if self.entry_at(hint, key).is_some() {
+            Some(&mut self.at(hint).1)
+        } else {
+            self.search_value_mut(key)
+        }
+    }
+
+    #[inline(never)]
+    fn search_value_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
+        let position = self.search(key)?;
         Some(&mut self.at(position).1)
     }
 
@@ -84,7 +96,7 @@ impl<K, V> SortedMap<K, V> {
     }
 
     /// Returns the position of a key that is not at the newer hint, and makes that the newer hint.
-    #[inline(never)]
+    #[inline(always)]
     fn search<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Position>
     where
         K: Borrow<Q>,

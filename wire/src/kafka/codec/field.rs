@@ -201,12 +201,7 @@ impl<'a, T: Field<'a>> Field<'a> for Vec<T> {
     }
 
     fn read_nullable(reader: &mut Reader<'a>) -> Result<Option<Self>, DecodeError> {
-        let Some(count) = reader.count(T::BYTES_MIN)? else { return Ok(None) };
-        let mut elements = Self::with_capacity(count);
-        for _ in 0..count {
-            elements.push(T::read(reader)?);
-        }
-        Ok(Some(elements))
+        reader.count(T::BYTES_MIN)?.map(|count| read_elements(reader, count)).transpose()
     }
 
     fn write_nullable(value: Option<&Self>, writer: &mut Writer) {
@@ -215,6 +210,18 @@ impl<'a, T: Field<'a>> Field<'a> for Vec<T> {
             element.write(writer);
         }
     }
+}
+
+/// Reads the elements of an array whose `count` has been read.
+pub(super) fn read_elements<'a, T: Field<'a>>(
+    reader: &mut Reader<'a>,
+    count: usize,
+) -> Result<Vec<T>, DecodeError> {
+    let mut elements = Vec::with_capacity(count);
+    for _ in 0..count {
+        elements.push(T::read(reader)?);
+    }
+    Ok(elements)
 }
 
 impl<'a, T: Field<'a>> Field<'a> for Option<T> {

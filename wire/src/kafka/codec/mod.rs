@@ -6,6 +6,7 @@ mod field;
 mod reader;
 mod records;
 mod repaired;
+mod short_list;
 mod table;
 mod writer;
 
@@ -16,6 +17,7 @@ pub use self::reader::ELEMENTS_MAX;
 pub(in crate::kafka) use self::reader::{Reader, as_text};
 pub use self::records::Records;
 pub use self::repaired::RepairedTexts;
+pub use self::short_list::ShortList;
 pub(in crate::kafka) use self::table::{bytes_of, write_field, write_tagged_field};
 pub(in crate::kafka) use self::table::{
     default_of, read_field, read_tagged_field, table, versions_advertised,

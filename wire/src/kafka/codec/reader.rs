@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the element count of an array whose elements take at least `element_bytes_min` bytes each.
-    #[inline(always)]
+    #[inline]
     pub(in crate::kafka) fn count(&mut self, element_bytes_min: usize) -> Result<Option<usize>, DecodeError> {
         let length = self.length()?;
         let Some(count) = present(length)? else { return Ok(None) };

@@ -44,6 +44,7 @@ impl Writer {
         self.version
     }
 
+    #[inline(always)]
     pub(in crate::kafka) fn put(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
@@ -90,7 +91,7 @@ impl Writer {
     ///
     /// # Panics
     /// Panics if the length does not fit in 31 bits. No message comes close to that.
-    #[inline]
+    #[inline(always)]
     pub(in crate::kafka) fn length(&mut self, length: Option<usize>) {
         let length =
             length.map(|length| i32::try_from(length).expect("messages are bounded far below 2 GiB"));
@@ -157,6 +158,7 @@ impl Writer {
     }
 
     /// Finishes a frame of which nothing is sent separately.
+    #[inline]
     pub(in crate::kafka) fn into_frame(mut self) -> Vec<u8> {
         assert_eq!(self.bytes_apart, 0, "records that are sent apart belong into this frame");
         self.write_size();

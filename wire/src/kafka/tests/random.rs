@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::ids::TopicId;
-use crate::kafka::{Elements, ErrorCode, Records};
+use crate::kafka::{Elements, ErrorCode, Records, ShortList};
 
 /// Strings are slices of this text. It is longer than 127 bytes, so that two-byte lengths occur, and has characters of one to four bytes.
 const TEXT: &str = "orders.eu-1 Bestellungen für Köln, заказы, 注文, 𝄞 and then more of it, until all of this text is longer \
@@ -124,6 +124,12 @@ impl<'a, T: Random<'a>> Random<'a> for Vec<T> {
 impl<'a, T: Random<'a>> Random<'a> for Elements<T> {
     fn random(dice: &mut Dice<'a>) -> Self {
         Self::Within(Random::random(dice))
+    }
+}
+
+impl<'a, T: Random<'a>> Random<'a> for ShortList<T> {
+    fn random(dice: &mut Dice<'a>) -> Self {
+        Self::Many(Random::random(dice))
     }
 }
 

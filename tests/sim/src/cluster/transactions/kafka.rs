@@ -93,7 +93,7 @@ pub(super) fn request(operation: &Operation, dialect: Dialect) -> Bytes {
             let part =
                 PartitionProduceData { index: partition.cast_signed(), records: Records::Within(batch) };
             let topic_data =
-                vec![TopicProduceData { name: TOPIC, partition_data: vec![part], ..Default::default() }];
+                TopicProduceData { name: TOPIC, partition_data: part.into(), ..Default::default() }.into();
             let id = id_name(by.id);
             framed(
                 &ProduceRequest { transactional_id: Some(&id), acks: -1, timeout_ms: 3_000, topic_data },
