@@ -186,6 +186,9 @@ impl Replicas {
     pub fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
         let liveness: SortedSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
         self.local_replicas.iter().filter_map(move |(&id, replica)| {
+            if matches!(replica.role, Role::Follower(_)) {
+                return None;
+            }
             let partition = store.partition(id)?;
             let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
             let is_moving = replica.mandate.is_moving();
@@ -220,6 +223,9 @@ impl Replicas {
     /// `is_led` says whether a partition has a known leader.
     pub fn catching_up(&self, store: &Store, is_led: impl Fn(PartitionId) -> bool) -> u64 {
         let is_behind = |&(&id, replica): &(&PartitionId, &LocalReplica)| {
+            if matches!(replica.role, Role::Leader(_)) {
+                return false;
+            }
             let Some(partition) = store.partition(id) else { return false };
             let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
             // Only the leader knows whether a replica that a move adds is needed as a repair, and reports it then.
@@ -250,13 +256,15 @@ impl Replicas {
         }
         self.sampling.last_at = now;
         for (&id, replica) in &mut self.local_replicas {
-            if let (Role::Leader(leading), Some(partition)) = (&mut replica.role, store.partition(id)) {
+            if let Role::Leader(leading) = &mut replica.role
+                && let Some(partition) = store.partition(id)
+            {
                 leading.update_lags(now, partition.end());
                 let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
                 for follower in &mut leading.followers {
                     let keeps_up =
                         |matched| !follower.pace.lags(now, matched, partition.end(), IN_SYNC_LAG_MAX);
-                    let is_heard = self.liveness.keys().any(|peer| peer.node == follower.id.node);
+                    let is_heard = self.liveness.any_key(|peer| peer.node == follower.id.node);
                     let is_in_sync = is_heard && follower.matched.is_some_and(keeps_up);
                     // Replicas that are being filled or were moved away do not count.
                     let votes = voters.contains(&follower.id);
