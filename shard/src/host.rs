@@ -29,7 +29,7 @@ impl Transport for NoTransport {
 /// The logic of one shard. The event loop drives it in production and the simulator in tests, and neither knows its internals.
 ///
 /// An iteration consists of any number of calls to [`handle`](Self::handle) and [`poll_awaited`](Self::poll_awaited), then one to
-/// [`finish_turn`](Self::finish_turn). Effects may be started after each call.
+/// [`finish_turn`](Self::finish_turn), unless the host has let it be skipped. Effects may be started after each call.
 pub trait Host {
     /// The type of cross-shard messages.
     type Mail: Send + 'static;

@@ -13,7 +13,8 @@ pub enum Input {
     /// Nothing, so a timer or another thread has woken the shard.
     #[default]
     Nothing,
-    /// What no request waits for: acknowledgements of records that were committed already, and zeroes written to the next log file.
+    /// Acknowledgements of records that were committed already, and zeroes written to the next log file. A request that waits for that
+    /// file keeps the control plane running.
     Progress,
     /// Completed sends.
     Sent,

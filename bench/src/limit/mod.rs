@@ -338,7 +338,7 @@ fn run_on(
         if ledger.send_to_ack.summary().samples > 0 || duration >= DRAIN {
             return Ok((ledger, served));
         }
-        duration *= 2;
+        duration = (2 * duration).max(Duration::from_millis(1));
     }
 }
 

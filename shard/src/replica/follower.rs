@@ -235,8 +235,8 @@ impl Follower {
             return None;
         };
         let (high_watermark, log_start) = (partition.high_watermark(), partition.log_start());
-        // Other nodes serve from the committed metadata. For other partitions the high watermark can wait for more records or the next
-        // periodic check.
+        // Other nodes serve from the committed metadata. For other partitions the high watermark can wait for more records, or for a
+        // periodic check that finds that they have paused.
         let has_watermark =
             partition.id() == PartitionId::METADATA && self.sent_high_watermark < high_watermark;
         let had_all = core::mem::replace(&mut self.was_sent_all, entries.is_empty());

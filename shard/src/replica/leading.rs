@@ -134,7 +134,7 @@ impl LeaderState {
         Some(offset) > self.acknowledged
     }
 
-    /// Returns whether every follower has just acknowledged records and needs only the next ones, which will bring the high watermark.
+    /// Returns whether every follower has just been sent or has acknowledged records, and needs only the next ones, which will bring the high watermark.
     fn is_streaming(&self, now: Mono, id: PartitionId) -> bool {
         let is_streaming =
             |it: &Follower| it.needs_only_new_records(id) && now < it.responded + STREAM_PAUSE_MAX;

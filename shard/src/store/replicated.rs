@@ -81,7 +81,7 @@ impl Store {
         }
     }
 
-    /// Returns the next replicated partition with batches whose log write has started since the last call.
+    /// Returns the next partition led here with batches whose log write has started, or replicated one whose log start has moved.
     #[inline]
     pub fn poll_frozen(&mut self) -> Option<PartitionId> {
         loop {

@@ -43,6 +43,26 @@ fn poll(connection: &mut Connection, budget: &mut FrameBudget) -> Option<usize> 
 }
 
 #[test]
+fn a_receive_starts_without_a_poll_only_between_requests() {
+    let receives = |mut connection: Connection| {
+        let mut effects: Effects<()> = Vec::new();
+        [(); 2].map(|()| connection.try_receive(&mut effects)).into_iter().filter(|&it| it).count() == 1
+            && effects.len() == 1
+    };
+    let changed = |change: fn(&mut Connection)| {
+        let mut connection = connection(0);
+        change(&mut connection);
+        connection
+    };
+    assert!(receives(connection(0)));
+    assert!(
+        !receives(half_way(0))
+            && !receives(changed(Connection::close))
+            && !receives(changed(|it| it.set_stalled(true)))
+    );
+}
+
+#[test]
 fn stalled_large_frames_stay_within_the_budget() {
     let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
     let mut stalled: Vec<Connection> = (0..100).map(half_way).collect();

@@ -1,4 +1,4 @@
-//! An exhaustive check of the hand-over between the stream and the messages that elect, truncate and catch up.
+//! An exhaustive check that the stream leaves to messages whatever elects, truncates or catches up.
 //!
 //! It runs the replicas themselves through every schedule that has at most two faults at any points of a fixed exchange of records. Each
 //! schedule runs twice: once the receivers take what they can from the stream, and once they handle every frame as a message. Both runs
@@ -95,6 +95,12 @@ enum Step {
     Lose,
     /// The oldest message arrives, and again after the others.
     Repeat,
+    /// The oldest append arrives with a further batch that its follower cannot append.
+    Extend,
+    /// The leader asks its followers to confirm it.
+    Confirm,
+    /// The leader begins to hand over its leadership.
+    Leave,
     /// The first follower's connection is opened again, which begins a new round.
     Reconnect,
     /// That follower loses power.
@@ -111,8 +117,10 @@ const EXCHANGE: [Step; 8] = {
     use Step::{Deliver, Produce, Write};
     [Produce, Deliver, Write, Produce, Deliver, Deliver, Write, Deliver]
 };
-const FAULTS: [Step; 7] =
-    [Step::Lose, Step::Repeat, Step::Reconnect, Step::Crash, Step::Damage, Step::Delete, Step::Elect];
+const FAULTS: [Step; 10] = {
+    use Step::{Confirm, Crash, Damage, Delete, Elect, Extend, Leave, Lose, Reconnect, Repeat};
+    [Lose, Repeat, Extend, Confirm, Leave, Reconnect, Crash, Damage, Delete, Elect]
+};
 
 impl Cluster {
     fn take_step(&mut self, step: Step) {
@@ -127,6 +135,19 @@ impl Cluster {
                 self.under_way.extend(self.under_way.first().cloned());
                 self.deliver_oldest();
             }
+            Step::Extend => {
+                if let Some((.., Message { body: Body::Append(append), .. })) = self.under_way.first_mut()
+                    && let Some(last @ Entry::Batch(_)) = append.entries.last().cloned()
+                {
+                    append.entries.push(last);
+                }
+                self.deliver_oldest();
+            }
+            Step::Confirm => {
+                self.members[0].replicas.start_leadership_check(ID);
+                self.turn(0);
+            }
+            Step::Leave => self.leave(0),
             Step::Reconnect => {
                 self.members[0].replicas.handle_connected(peer(1));
                 self.turn(0);
@@ -151,10 +172,8 @@ impl Cluster {
                 for member in &mut self.members[1..] {
                     member.replicas.handle_lost(now, peer(0), &mut member.store);
                 }
-                for _ in 0..2 {
-                    self.pass(40);
-                    self.settle();
-                }
+                self.pass(1);
+                self.settle();
                 self.members[0].is_cut_off = false;
                 self.members[1..]
                     .iter_mut()
@@ -205,6 +224,32 @@ fn replicas_that_keep_up_need_no_messages() {
     let cluster = run_schedule(&[&EXCHANGE[..], &[Step::Deliver]].concat(), true);
     assert_eq!((cluster.streaming.taken, cluster.streaming.declined), (8, 0));
     assert_eq!(cluster.sent.values().flatten().count(), 3);
+}
+
+#[test]
+fn frames_of_a_former_leader_are_left_to_messages() {
+    let cluster = run_schedule(&[Step::Produce, Step::Elect], true);
+    assert!(cluster.members[1..].iter().any(|member| member.replicas.leads(ID)));
+    let later = run_schedule(&[Step::Produce, Step::Elect, Step::Deliver], true);
+    assert_eq!(later.streaming.declined, cluster.streaming.declined + 2);
+}
+
+#[test]
+fn the_high_watermark_waits_for_the_next_records_only_while_they_flow() {
+    let mut cluster = run_schedule(&[], true);
+    let known = |cluster: &Cluster| cluster.members[1].store.partition(ID).unwrap().high_watermark().get();
+    for records in 2..40 {
+        cluster.produce(0);
+        cluster.settle();
+        cluster.pass(10);
+        cluster.settle();
+        assert_eq!(known(&cluster), records - 1);
+    }
+    for _ in 0..12 {
+        cluster.pass(10);
+        cluster.settle();
+    }
+    assert_eq!(known(&cluster), 39);
 }
 
 #[test]
