@@ -207,6 +207,7 @@ fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) 
             &mut effects,
         );
     }
+    effects.retain(|effect| !matches!(effect, Effect::Receive { .. }));
     let forwarded = effects.len();
     for effect in effects {
         let Effect::Mail { mail, .. } = effect else { panic!("{effect:?}") };
