@@ -52,9 +52,11 @@ def measure(options: argparse.Namespace, case: str) -> dict[str, dict[str, float
         result(bench(options, f"{load} --duration {20 if case == 'idle_partitions' else 2}"))
         # The topic of the warm-up is still being deleted.
         time.sleep(5)
-        idle, idle_seconds = count(lambda: time.sleep(options.seconds))
         results = []
         busy, seconds = count(lambda: results.append(result(bench(options, f"{load} --duration {options.seconds}"))))
+        # So is that of the load. Idle work is counted last, because what new partitions leave to do would be subtracted.
+        time.sleep(5)
+        idle, idle_seconds = count(lambda: time.sleep(options.seconds))
     for counts, background in zip(busy, idle):
         counts.subtract({name: round(total * seconds / idle_seconds) for name, total in background.items()})
         counts["instructions"] -= counts["memset"]
