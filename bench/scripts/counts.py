@@ -22,6 +22,7 @@ from callgrind import SLOWDOWN, profiler
 LOAD = f"run --rate {200 // SLOWDOWN} --replicas 3 --warm-up 0"
 CEILINGS = Path(__file__).parents[2] / "ci/ceilings.toml"
 ROLES = ("leader", "follower")
+RATIO_MIN = 0.97
 
 
 def kernel_counts(pid: int, rpc: int) -> Counter[str]:
@@ -82,8 +83,8 @@ def main() -> None:
             counts, base = measured[role], native[role]["instructions"]
             counts |= {"ratio": counts["instructions"] / base, "added": counts["instructions"] - base}
             for name, ceiling in ceilings.items():
-                # Zero means that the count does not work with this build.
-                is_within = 0 < counts.get(name, 0) <= ceiling
+                # Zero means that the count does not work with this build. No case costs less than the first, unless too much was subtracted.
+                is_within = (RATIO_MIN if name == "ratio" else 0) < counts.get(name, 0) <= ceiling
                 is_exceeded |= not is_within
                 print(f"{case:16} {role:9} {name:13} {counts.get(name, 0):9.2f} of {ceiling:7}{'' if is_within else '  FAILED'}", flush=True)
     raise SystemExit(is_exceeded)
