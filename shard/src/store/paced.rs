@@ -32,9 +32,9 @@ pub(super) struct Pauses {
 }
 
 impl Pauses {
-    /// Returns whether the backlog has to be measured in this iteration, or background writes depend on it.
+    /// Returns whether the backlog has to be measured in this iteration. Paced writes resume in the one that finds it small again.
     pub(super) const fn are_measured(&self, unwritten_bytes: u64) -> bool {
-        self.are_long || self.backlog_at.is_some() || unwritten_bytes > LARGE_BACKLOG_BYTES
+        self.backlog_at.is_some() || unwritten_bytes > LARGE_BACKLOG_BYTES
     }
 
     /// Records the log's unwritten bytes at the end of an iteration.

@@ -57,7 +57,11 @@ impl Store {
     pub fn needs_maintenance(&self) -> bool {
         let is_steady =
             self.ready && !self.closing && !self.failed && !self.abandoned && !self.is_log_stalled();
-        let is_flushing = self.flushing.window.is_some() || self.should_begin_cycle();
+        // A job's next step follows its last one's completion or a deadline. The rest of its cycle can wait for that.
+        let is_flushing = match self.flushing.window {
+            Some(_) => self.flushing.jobs.iter().all(Option::is_none),
+            None => self.should_begin_cycle(),
+        };
         let has_grown =
             self.pauses.unchecked_bytes >= UNCHECKED_BYTES_MAX.min(self.config.commit.file_bytes / 16);
         let is_bulk = self.pauses.are_measured(self.commit.unwritten_bytes());

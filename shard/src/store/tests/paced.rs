@@ -96,3 +96,32 @@ fn memory_for_the_next_batch_is_prepared_in_idle_iterations_while_batches_are_ra
     });
     assert!(turns[0] == 0 && (32..=64).contains(&turns[1]), "{turns:?}");
 }
+
+#[test]
+fn small_batches_need_no_maintenance_while_large_ones_are_rare() {
+    let mut node = node();
+    produce(&mut node);
+    assert!(node.store.needs_maintenance(), "its backlog is measured");
+    node.pass(1);
+    while node.step() {}
+    node.pass(0);
+    node.pass(250);
+    assert_eq!(node.store.background_write_limit(false), Some(CHUNK_BYTES));
+    node.produce(partition_id(0, 0), 1, 100).unwrap();
+    assert!(!node.store.needs_maintenance());
+}
+
+#[test]
+fn flush_cycle_needs_no_maintenance_while_it_waits_for_a_write() {
+    let (mut node, mut waits) = (node(), 0);
+    for _ in 0..300 {
+        node.produce(partition_id(0, 0), 1, 20 << 10).unwrap();
+        while node.step() {
+            if !beside_log(&node)[1].is_empty() {
+                assert!(!node.store.needs_maintenance());
+                waits += 1;
+            }
+        }
+    }
+    assert!(waits > 0);
+}
