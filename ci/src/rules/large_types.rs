@@ -31,7 +31,7 @@ const CEILINGS: &[Ceiling] = &[
         fields: 53,
         functions: 807,
     },
-    Ceiling { folders: &["shard/src/"], types: &["Store"], groups: &[], fields: 37, functions: 326 },
+    Ceiling { folders: &["shard/src/"], types: &["Store"], groups: &[], fields: 37, functions: 325 },
     Ceiling { folders: &["shard/src/"], types: &["Replicas"], groups: &[], fields: 33, functions: 157 },
 ];
 

@@ -39,8 +39,8 @@ impl Replicas {
         }
         self.lost = lost;
         self.local_replicas
-            .values_mut()
-            .for_each(|replica| (replica.elected_since_loss, replica.heirs) = (false, None));
+            .iter_mut()
+            .for_each(|(_, replica)| (replica.elected_since_loss, replica.heirs) = (false, None));
         for id in self.local_replicas.keys().copied().collect::<Vec<PartitionId>>() {
             self.salvage(id, store);
         }

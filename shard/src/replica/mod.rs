@@ -25,9 +25,10 @@
 //! | If most voters are permanently lost, a replica continues only if all survivors vote for it. | `inherit`, `is_election_quorum` |
 //! | It does so in a new range of a million epochs, in which no replica stands that has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
-//! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `election`, `leading`, `follower`, `stream`,
-//! `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
-//! `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`, `leadership_check`.
+//! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `table`, `election`, `leading`, `follower`,
+//! `stream`, `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`,
+//! `full_disk`, `pause`, `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`,
+//! `leadership_check`.
 
 pub mod drain;
 pub mod leadership_check;
@@ -58,6 +59,7 @@ mod pause;
 mod refill;
 mod replica_state;
 mod stalls;
+mod table;
 #[cfg(test)]
 mod testing;
 mod throttle;
@@ -89,8 +91,8 @@ use pause::{PEER_CHECK_GAP_MAX, PeerLiveness};
 use position::Position;
 use refill::{epoch_of, is_refill_vote};
 use replica_state::{LocalReplica, Role};
-use status::Sampling;
 use stream::{AppendStream, durable_message};
+use table::ReplicaTable;
 use throttle::Throttle;
 pub use transfer::Transfers;
 use transfer::{Succession, succession};
@@ -119,7 +121,7 @@ pub struct LeaderChange {
 #[derive(Debug)]
 pub struct Replicas {
     node: NodeId,
-    local_replicas: SortedMap<PartitionId, LocalReplica>,
+    local_replicas: ReplicaTable,
     outbox: Outbox,
     /// The reachable peers. Lost peers are removed.
     liveness: SortedMap<Peer, PeerLiveness>,
@@ -166,7 +168,8 @@ pub struct Replicas {
     damage_reported_at: Mono,
     catching_up: CatchUpReads,
     throttle: Throttle,
-    sampling: Sampling,
+    /// How often a follower was in sync at one sample and not at the next.
+    isr_shrinks: u64,
     checked_at: Mono,
     /// When this shard resumed after a pause. Others may have made decisions that it has not received yet.
     resumed_at: Option<Mono>,
@@ -178,7 +181,7 @@ impl Replicas {
     pub fn new(node: NodeId, seed: u64) -> Self {
         Self {
             node,
-            local_replicas: SortedMap::new(),
+            local_replicas: ReplicaTable::default(),
             outbox: Outbox::default(),
             liveness: SortedMap::new(),
             timers: SortedSet::new(),
@@ -206,7 +209,7 @@ impl Replicas {
             damage_reported_at: Mono::default(),
             catching_up: CatchUpReads::default(),
             throttle: Throttle::default(),
-            sampling: Sampling::default(),
+            isr_shrinks: 0,
             checked_at: Mono::default(),
             resumed_at: None,
             random: seed | 1,
@@ -278,7 +281,7 @@ impl Replicas {
     /// Removes a partition's replica from this node.
     pub fn remove(&mut self, id: PartitionId) {
         self.disarm(id);
-        self.local_replicas.remove(&id);
+        self.local_replicas.remove(id);
         self.due.remove(&id);
         self.open.remove(&id);
         self.transfers.remove(id);
@@ -305,7 +308,7 @@ impl Replicas {
 
     /// Handles a new connection to a peer. Messages in flight on a previous one may be lost.
     pub fn handle_connected(&mut self, peer: Peer) {
-        for (&id, replica) in &mut self.local_replicas {
+        for (&id, replica) in self.local_replicas.iter_mut() {
             if let Role::Leader(leading) = &mut replica.role
                 && leading.start_over(peer.node)
             {
@@ -317,6 +320,7 @@ impl Replicas {
     /// Handles the loss of a peer, whose process ended or which was silent for too long.
     pub fn handle_lost(&mut self, now: Mono, peer: Peer, store: &mut Store) {
         self.liveness.remove(&peer);
+        self.local_replicas.activate_all();
         let orphans: Vec<PartitionId> = self
             .local_replicas
             .iter()

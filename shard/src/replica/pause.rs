@@ -64,6 +64,7 @@ impl Replicas {
     /// election does not wait for a silence timeout. It does not disrupt a newer leader, which has at least the epoch that this replica
     /// stands for, and a majority's votes in it. A replica that was a candidate may be at a higher epoch, so it runs a pre-vote first.
     pub(super) fn handle_pause(&mut self, now: Mono, span: Duration, store: &mut Store) {
+        self.local_replicas.activate_all();
         let missed = span.saturating_sub(PEER_CHECK_GAP_MAX);
         for liveness in self.liveness.values_mut() {
             liveness.last = now.min(liveness.last + missed);
@@ -72,7 +73,7 @@ impl Replicas {
         if self.availability == Availability::Leaving || span < LOST_AFTER {
             return;
         }
-        for replica in self.local_replicas.values_mut() {
+        for (_, replica) in self.local_replicas.iter_mut() {
             if let Role::Follower(following) = &mut replica.role {
                 following.pace = LagTracker::behind();
             }

@@ -99,8 +99,9 @@ impl LeaderState {
 impl Replicas {
     /// Handles the discovery of damage in a partition's stored data.
     pub(crate) fn handle_damage(&mut self, id: PartitionId) {
+        let exists = self.local_replicas.get_mut(&id).is_some();
         // The metadata is not refilled, because a node without it does not know what it has. Its leader only gives way.
-        if id != PartitionId::METADATA && self.local_replicas.contains_key(&id) {
+        if id != PartitionId::METADATA && exists {
             self.damaged_replicas.insert(id);
             // A leader first hands over its leadership.
             self.note_leading(id);

@@ -50,6 +50,8 @@ pub(super) struct LocalReplica {
     pub(super) pre_votes_started: u32,
     /// When it stands for election unless it hears from a leader first.
     pub(super) election_at: Option<Mono>,
+    /// See [`table`](super::table).
+    pub(super) is_idle: bool,
 }
 
 /// The role of a replica.
@@ -112,6 +114,7 @@ impl LocalReplica {
             elections_started: 0,
             pre_votes_started: 0,
             election_at: None,
+            is_idle: false,
         }
     }
 

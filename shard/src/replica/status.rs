@@ -60,20 +60,12 @@ pub enum LagReason {
     Copying,
 }
 
-/// The state of a shard's periodic sampling of its followers.
-#[derive(Debug, Default)]
-pub(super) struct Sampling {
-    last_at: Mono,
-    /// How often a replica was in sync at one sample and not at the next.
-    shrink_count: u64,
-}
-
 /// The progress that a follower has reported since its node connected.
 #[derive(Debug, Default)]
 pub(super) struct ReportedProgress {
     /// It has everything below this offset.
     matched: Offset,
-    pace: LagTracker,
+    pub(super) pace: LagTracker,
 }
 
 impl ReportedProgress {
@@ -132,10 +124,9 @@ impl Replicas {
         self.liveness.any_key(|peer| peer.node == node)
     }
 
-    /// Returns the number of partitions led here with a replica that may lack more than what is in flight, or is not a voter yet. Stopping
-    /// another node could leave too few.
-    pub fn under_replicated(&self, store: &Store) -> u64 {
-        self.under_replicated_nodes(store).count() as u64
+    /// Returns the partitions whose replicas are not idle. All others have a leader, and are not damaged.
+    pub fn active_partitions(&self) -> impl Iterator<Item = PartitionId> {
+        self.local_replicas.active().map(|(id, _)| id)
     }
 
     /// Returns the partition and node of each replica that makes a partition under-replicated.
@@ -156,7 +147,7 @@ impl Replicas {
 
     /// Returns how often a replica of a partition led here has left the in-sync set since startup. Absences under a second may be missed.
     pub const fn isr_shrinks(&self) -> u64 {
-        self.sampling.shrink_count
+        self.isr_shrinks
     }
 
     /// Handles a peer's report that its cluster has continued without its data directory. The peer repeats it while that is so.
@@ -181,97 +172,145 @@ impl Replicas {
         }
     }
 
-    /// Returns each under-replicated partition led here with the nodes whose replicas are lacking. The list is empty if the leader does not
-    /// know yet.
+    /// Returns each partition led here with a replica that may lack more than what is in flight, or is not a voter yet, and the nodes of
+    /// those replicas. The list is empty if the leader does not know yet. Stopping another node could leave too few.
     pub fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
-        let liveness: SortedSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
-        self.local_replicas.iter().filter_map(move |(&id, replica)| {
-            if matches!(replica.role, Role::Follower(_)) {
-                return None;
-            }
-            let partition = store.partition(id)?;
-            let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
-            let is_moving = replica.mandate.is_moving();
-            let leading = match &replica.role {
-                Role::Leader(leading) => leading,
-                // A leader that stands again to change the voters keeps leading.
-                Role::Candidate { voters: next, .. } => {
-                    let is_short = !is_moving || replica.under_repair(voters).next().is_some();
-                    return (next.is_some() && is_short).then(|| (id, Vec::new()));
-                }
-                Role::Follower(_) | Role::PreCandidate { .. } => return None,
-            };
-            // While a partition moves, it depends on all its voters, also on those that are to leave.
-            let wanted = if is_moving { voters } else { &replica.wanted.0 };
-            let is_whole = |other: &ReplicaId| {
-                *other == replica.me
-                    || liveness.contains(&other.node)
-                        && leading.is_whole(*other, self.checked_at, partition.end())
-            };
-            let has_voters = wanted.is_empty() || voters.len() == wanted.len();
-            let lagging = wanted.iter().copied().filter(|other| voters.contains(other) && !is_whole(other));
-            let mut lacking: Vec<NodeId> =
-                lagging.chain(replica.under_repair(voters)).map(|other| other.node).collect();
-            // The lost replica of a node and its new one are one problem.
-            lacking.sort_unstable();
-            lacking.dedup();
-            (!leading.is_confirmed || !has_voters || !lacking.is_empty()).then_some((id, lacking))
+        self.local_replicas.active().filter_map(move |(id, replica)| {
+            Some((id, replica.lacking(self.checked_at, store.partition(id)?, |node| self.is_heard(node))?))
         })
     }
 
     /// Returns the number of partitions led elsewhere whose local replica may lack more than what is in flight, or is not a voter yet.
     /// `is_led` says whether a partition has a known leader.
     pub fn catching_up(&self, store: &Store, is_led: impl Fn(PartitionId) -> bool) -> u64 {
-        let is_behind = |&(&id, replica): &(&PartitionId, &LocalReplica)| {
-            if matches!(replica.role, Role::Leader(_)) {
-                return false;
-            }
-            let Some(partition) = store.partition(id) else { return false };
-            let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
-            // Only the leader knows whether a replica that a move adds is needed as a repair, and reports it then.
-            if replica.mandate.adds(replica.me) && !voters.contains(&replica.me) {
-                return false;
-            }
-            let following = match &replica.role {
-                Role::Follower(following) if following.leader.is_some() => following,
-                // Its leader has not reported its progress yet.
-                Role::Follower(_) | Role::PreCandidate { .. } => return is_led(id),
-                Role::Candidate { .. } | Role::Leader(_) => return false,
-            };
-            let lags = |committed| {
-                following.pace.lags(self.checked_at, partition.end(), committed, IN_FLIGHT_LAG_MAX)
-            };
-            let lacks_vote =
-                !voters.contains(&replica.me) && !replica.mandate.learners().contains(&replica.me);
-            // After a pause, what the leaders last reported is stale.
-            self.was_recently_paused() || lacks_vote || following.committed.is_none_or(lags)
+        let is_behind = |&(id, replica): &(PartitionId, &LocalReplica)| {
+            let (now, was_paused) = (self.checked_at, self.was_recently_paused());
+            store
+                .partition(id)
+                .is_some_and(|partition| replica.is_behind(now, partition, was_paused, || is_led(id)))
         };
-        self.local_replicas.iter().filter(is_behind).count() as u64
+        self.local_replicas.active().filter(is_behind).count() as u64
     }
 
-    /// Samples follower progress once per second, because caught-up followers send no responses.
+    /// Samples the active replicas once per second, because caught-up followers send no responses.
     pub(super) fn sample_follower_progress(&mut self, now: Mono, store: &Store) {
-        if now < self.sampling.last_at + SAMPLE_INTERVAL {
+        if now < self.local_replicas.sampled_at() + SAMPLE_INTERVAL {
             return;
         }
-        self.sampling.last_at = now;
-        for (&id, replica) in &mut self.local_replicas {
-            if let Role::Leader(leading) = &mut replica.role
-                && let Some(partition) = store.partition(id)
-            {
-                leading.update_lags(now, partition.end());
-                let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
-                for follower in &mut leading.followers {
-                    let keeps_up =
-                        |matched| !follower.pace.lags(now, matched, partition.end(), IN_SYNC_LAG_MAX);
-                    let is_heard = self.liveness.any_key(|peer| peer.node == follower.id.node);
-                    let is_in_sync = is_heard && follower.matched.is_some_and(keeps_up);
-                    // Replicas that are being filled or were moved away do not count.
-                    let votes = voters.contains(&follower.id);
-                    self.sampling.shrink_count += u64::from(votes && follower.was_in_sync && !is_in_sync);
-                    follower.was_in_sync = votes && is_in_sync;
-                }
+        let was_paused = self.was_recently_paused();
+        let is_heard = |node| self.liveness.any_key(|peer| peer.node == node);
+        let is_healthy = |replica: &LocalReplica, partition: &Partition| {
+            !partition.is_damaged()
+                && replica.lacking(now, partition, is_heard).is_none()
+                && !replica.is_behind(now, partition, was_paused, || true)
+        };
+        self.local_replicas.sample(now, |id, replica| {
+            let Some(partition) = store.partition(id) else { return false };
+            self.isr_shrinks += replica.sample_followers(now, partition, is_heard);
+            replica.is_caught_up(partition.end()) && is_healthy(replica, partition)
+        });
+        debug_assert!(
+            self.local_replicas.iter().filter(|(_, replica)| replica.is_idle).all(|(&id, replica)| {
+                // Damage is reported at the end of the iteration.
+                store.partition(id).is_none_or(|it| it.is_damaged() || is_healthy(replica, it))
+            }),
+            "the health of an idle replica has changed"
+        );
+    }
+}
+
+impl LocalReplica {
+    /// On a leader: returns the nodes whose replicas make the partition under-replicated, or `None` if it is not.
+    fn lacking(
+        &self,
+        now: Mono,
+        partition: &Partition,
+        is_heard: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        let Voters(voters) = partition.voters().unwrap_or(&self.initial);
+        let is_moving = self.mandate.is_moving();
+        let leading = match &self.role {
+            Role::Leader(leading) => leading,
+            // A leader that stands again to change the voters keeps leading.
+            Role::Candidate { voters: next, .. } => {
+                let is_short = !is_moving || self.under_repair(voters).next().is_some();
+                return (next.is_some() && is_short).then(Vec::new);
             }
+            Role::Follower(_) | Role::PreCandidate { .. } => return None,
+        };
+        // While a partition moves, it depends on all its voters, also on those that are to leave.
+        let wanted = if is_moving { voters } else { &self.wanted.0 };
+        let is_whole = |other: &ReplicaId| {
+            *other == self.me || is_heard(other.node) && leading.is_whole(*other, now, partition.end())
+        };
+        let has_voters = wanted.is_empty() || voters.len() == wanted.len();
+        let lagging = wanted.iter().copied().filter(|other| voters.contains(other) && !is_whole(other));
+        let mut lacking: Vec<NodeId> =
+            lagging.chain(self.under_repair(voters)).map(|other| other.node).collect();
+        // The lost replica of a node and its new one are one problem.
+        lacking.sort_unstable();
+        lacking.dedup();
+        (!leading.is_confirmed || !has_voters || !lacking.is_empty()).then_some(lacking)
+    }
+
+    /// See [`Replicas::catching_up`].
+    fn is_behind(
+        &self,
+        now: Mono,
+        partition: &Partition,
+        was_paused: bool,
+        is_led: impl Fn() -> bool,
+    ) -> bool {
+        let Voters(voters) = partition.voters().unwrap_or(&self.initial);
+        // Only the leader knows whether a replica that a move adds is needed as a repair, and reports it then.
+        if self.mandate.adds(self.me) && !voters.contains(&self.me) {
+            return false;
+        }
+        let following = match &self.role {
+            Role::Follower(following) if following.leader.is_some() => following,
+            // Its leader has not reported its progress yet.
+            Role::Follower(_) | Role::PreCandidate { .. } => return is_led(),
+            Role::Candidate { .. } | Role::Leader(_) => return false,
+        };
+        let lags = |committed| following.pace.lags(now, partition.end(), committed, IN_FLIGHT_LAG_MAX);
+        let lacks_vote = !voters.contains(&self.me) && !self.mandate.learners().contains(&self.me);
+        // After a pause, what the leaders last reported is stale.
+        was_paused || lacks_vote || following.committed.is_none_or(lags)
+    }
+
+    /// On a leader: updates the lag of the followers. Returns how many have left the in-sync set since the last sample.
+    fn sample_followers(
+        &mut self,
+        now: Mono,
+        partition: &Partition,
+        is_heard: impl Fn(NodeId) -> bool,
+    ) -> u64 {
+        let Role::Leader(leading) = &mut self.role else { return 0 };
+        leading.update_lags(now, partition.end());
+        let Voters(voters) = partition.voters().unwrap_or(&self.initial);
+        let mut shrinks = 0;
+        for follower in &mut leading.followers {
+            let keeps_up = |matched| !follower.pace.lags(now, matched, partition.end(), IN_SYNC_LAG_MAX);
+            let is_in_sync = is_heard(follower.id.node) && follower.matched.is_some_and(keeps_up);
+            // Replicas that are being filled or were moved away do not count.
+            let votes = voters.contains(&follower.id);
+            shrinks += u64::from(votes && follower.was_in_sync && !is_in_sync);
+            follower.was_in_sync = votes && is_in_sync;
+        }
+        shrinks
+    }
+
+    /// Returns whether there is a leader, and no replica is known to lack a record. Time alone then changes no replica's health.
+    fn is_caught_up(&self, end: Offset) -> bool {
+        match &self.role {
+            Role::Leader(leading) => leading.followers.iter().all(|follower| {
+                follower.matched == Some(end)
+                    && follower.said.as_ref().is_some_and(|said| said.matched >= end)
+            }),
+            Role::Follower(following) => {
+                following.leader.is_some() && following.committed.is_some_and(|committed| committed <= end)
+            }
+            Role::PreCandidate { .. } | Role::Candidate { .. } => false,
         }
     }
 }

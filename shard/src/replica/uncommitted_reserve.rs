@@ -24,7 +24,7 @@ impl Replicas {
             return;
         }
         let (mut silent, mut idle) = (SortedSet::<NodeId>::new(), Vec::<PartitionId>::new());
-        for (&id, replica) in &self.local_replicas {
+        for (&id, replica) in self.local_replicas.iter() {
             let (Role::Leader(leading), Some(partition)) = (&replica.role, store.partition(id)) else {
                 continue;
             };

@@ -256,7 +256,9 @@ impl ShardHost {
 impl ShardState {
     /// Returns the number of under-replicated partitions that this shard leads.
     pub(crate) fn under_replicated(&self) -> u64 {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.under_replicated(&self.store))
+        self.cluster
+            .as_ref()
+            .map_or(0, |cluster| cluster.replicas.under_replicated_nodes(&self.store).count() as u64)
     }
 
     /// Returns how often a replica of a partition that this shard leads has left the in-sync set.

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use ringmain_metadata::controller::{Refusal, unknown_topic};
+use ringmain_shard::partition::Partition;
 use ringmain_shard::partition::epochs::unreplicated_epoch;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::replica::LeaderChange;
@@ -175,9 +176,19 @@ impl ShardState {
             // This node's abandoned replicas are not supposed to have a leader.
             return 0;
         }
-        let replicated = self.store.partitions().filter(|partition| partition.is_replicated());
-        let is_led = |id| self.cluster.as_ref().is_some_and(|cluster| cluster.leaders.of(id).is_some());
-        replicated.filter(|partition| !is_led(partition.id())).count() as u64
+        let replicated =
+            self.store.partitions().filter(|partition| partition.is_replicated()).map(Partition::id);
+        let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.has_started) else {
+            return replicated.count() as u64;
+        };
+        let is_leaderless = |id: &PartitionId| cluster.leaders.of(*id).is_none();
+        let count = cluster.replicas.active_partitions().filter(is_leaderless).count();
+        debug_assert_eq!(
+            count,
+            replicated.filter(is_leaderless).count(),
+            "a leaderless partition has no active replica"
+        );
+        count as u64
     }
 
     /// Whether other nodes may know topics that this shard does not: it has no controller, has not caught up with it, has no lease, or was

@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use ringmain_metadata::health::{DISK_SPACE_PREFIX, ROLLOUT_PREFIX};
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
+use ringmain_shard::partition::Partition;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, ShardId};
@@ -98,11 +99,12 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
 /// Whether this shard can accept records, its replicas have caught up and vote, and so do those of the partitions that it leads.
 /// `unhealthy` is the number of its partitions that are leaderless or under-replicated.
 fn is_in_sync(host: &ShardHost, unhealthy: u64) -> bool {
+    let mut active = host.state.cluster.iter().flat_map(|cluster| cluster.replicas.active_partitions());
     host.life.is_serving()
         && !host.state.is_given_up()
         && !host.state.may_lack_topics()
         && !host.state.store.lacks_disk_space()
-        && !host.state.store.partitions().any(|partition| partition.is_replicated() && partition.is_damaged())
+        && !active.any(|id| host.state.store.partition(id).is_some_and(Partition::is_damaged))
         && unhealthy == 0
         && host.state.catching_up() == 0
 }

@@ -7,7 +7,7 @@ use crate::replica::status::{LagReason, NodeBehind};
 fn reported(cluster: &Cluster) -> [u64; 2] {
     let [leader, follower] = [0, 2].map(|node: usize| &cluster.members[node]);
     [
-        leader.replicas.under_replicated(&leader.store),
+        leader.replicas.under_replicated_nodes(&leader.store).count() as u64,
         follower.replicas.catching_up(&follower.store, |_| true),
     ]
 }
@@ -29,6 +29,59 @@ fn quiet(seed: u64) -> Cluster {
     assert!(cluster.members[0].replicas.leads(ID));
     assert_eq!(reported(&cluster), [0, 0]);
     cluster
+}
+
+fn active(cluster: &Cluster) -> Vec<usize> {
+    cluster.members.iter().map(|member| member.replicas.active_partitions().count()).collect()
+}
+
+#[test]
+fn replicas_are_checked_only_from_a_change_until_all_have_caught_up() {
+    let mut cluster = quiet(67);
+    assert_eq!(active(&cluster), [0, 0, 0]);
+    cluster.produce(0);
+    cluster.settle();
+    assert_eq!(active(&cluster), [1, 1, 1]);
+    pass(&mut cluster, 25);
+    assert_eq!(active(&cluster), [0, 0, 0]);
+    cluster.members[2].replicas.handle_damage(ID);
+    assert_eq!(active(&cluster), [0, 0, 1]);
+}
+
+#[test]
+fn followers_of_an_idle_leader_lag_from_its_next_record() {
+    let mut cluster = quiet(68);
+    pass(&mut cluster, 100);
+    let (now, leader) = (cluster.now, &mut cluster.members[0]);
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.append(now.wall, None, Some(&[7; 8]), &[]);
+    let batch = builder.finish().unwrap();
+    let terms = Terms { until: Until::Committed, newcomers: NewProducerPolicy::AtZero, enrolled: None };
+    leader.store.produce_with_terms(terms, ID, (&BatchHeader::parse(&batch).unwrap(), &batch), None, None);
+    assert_eq!(leader.replicas.in_sync(now.mono, ID, &leader.store, NODES), NODES, "it is not written yet");
+
+    // The third node keeps sending heartbeats, but its disk completes nothing.
+    let pass_without_third = |cluster: &mut Cluster, times| {
+        for _ in 0..times {
+            for _ in 0..20 {
+                (0..2).for_each(|node| _ = cluster.step(node));
+                cluster.deliver(false);
+            }
+            cluster.pass(100);
+        }
+    };
+    pass_without_third(&mut cluster, 8);
+    assert_eq!((active(&cluster)[0], reported(&cluster)[0]), (1, 0));
+    pass_without_third(&mut cluster, 15);
+    assert_eq!(reported(&cluster)[0], 1);
+}
+
+#[test]
+fn idle_follower_is_behind_after_a_pause() {
+    let mut cluster = quiet(69);
+    let (woken_at, follower) = (cluster.now.mono + crate::replica::SILENCE_MAX, &mut cluster.members[2]);
+    follower.replicas.handle_time(woken_at, &mut follower.store);
+    assert_eq!(reported(&cluster), [0, 1]);
 }
 
 #[test]
