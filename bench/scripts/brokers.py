@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import os
 import random
 import socket
 import subprocess
@@ -9,6 +10,8 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from itertools import cycle
+from pathlib import Path
 from typing import Any
 
 NATIVE, KAFKA, RPC = 27100, 27200, 27300
@@ -26,6 +29,16 @@ class Cluster:
         first = (KAFKA if is_kafka else NATIVE) + self.port_offset + 1
         addresses = ",".join(f"127.0.0.1:{first + index}" for index in range(len(self.pids)))
         return f"{'kafka' if is_kafka else 'ringmain'}://{addresses}"
+
+    def pin(self) -> None:
+        """Pins the shards to the CPUs in turn. By themselves, all nodes would begin with the first CPU."""
+        for shard, cpu in zip((shard for pid in self.pids for shard in shards(pid)), cycle(sorted(os.sched_getaffinity(0)))):
+            os.sched_setaffinity(shard, {cpu})
+
+
+def shards(pid: int) -> list[int]:
+    """The thread ids of a node's shards."""
+    return sorted(int(task.name) for task in Path(f"/proc/{pid}/task").iterdir() if (task / "comm").read_text().startswith("shard-"))
 
 
 def argument_parser(description: str | None) -> argparse.ArgumentParser:

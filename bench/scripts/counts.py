@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-from brokers import NATIVE, RPC, argument_parser, bench, brokers, free_port_offset, proc_value, result
+from brokers import NATIVE, RPC, argument_parser, bench, brokers, free_port_offset, proc_value, result, shards
 from callgrind import SLOWDOWN, profiler
 
 LOAD = f"run --rate {200 // SLOWDOWN} --replicas 3 --warm-up 0"
@@ -26,12 +26,11 @@ RATIO_MIN = 0.97
 
 
 def kernel_counts(pid: int, rpc: int) -> Counter[str]:
-    """The shard's wake-ups, and the TCP segments with data that the node has sent to the three ports after `rpc`."""
-    shard = next(task.name for task in Path(f"/proc/{pid}/task").iterdir() if (task / "comm").read_text().startswith("shard-"))
-    line = ["ss", "--tcp", "--info", "--processes", "--oneline", "dport", ">", f":{rpc}", "and", "dport", "<=", f":{rpc + 3}"]
+    """The shard's wake-ups, and the TCP segments with data that the node has sent to or from the three ports after `rpc`."""
+    line = ["ss", "--tcp", "--info", "--processes", "--oneline", " or ".join(f"( {end} > :{rpc} and {end} <= :{rpc + 3} )" for end in ("dport", "sport"))]
     sockets = subprocess.run(line, check=True, capture_output=True, text=True).stdout
     messages = sum(int(count) for count in re.findall(rf"pid={pid},.* data_segs_out:(\d+)", sockets))
-    return Counter(wake_ups=proc_value(f"{pid}/task/{shard}/status", "voluntary_ctxt_switches"), messages=messages)
+    return Counter(wake_ups=proc_value(f"{pid}/task/{shards(pid)[0]}/status", "voluntary_ctxt_switches"), messages=messages)
 
 
 def measure(options: argparse.Namespace, case: str) -> dict[str, dict[str, float]]:

@@ -10,6 +10,7 @@ use ringmain_wire::peer::{Hello, Instance, Introduction, Kind, Peer, Reason, Ref
 use super::greeting::{peer_of, remedy, validate_hello, validate_welcome};
 use super::incoming::HANDSHAKE_BYTES_MAX;
 use super::instances::Greeting;
+use super::link::STABLE_AFTER;
 use super::members::listening_host;
 use super::problems::{Party, ReportWhen};
 use super::{Arrived, Links, Loss, Sender};
@@ -18,7 +19,7 @@ use super::{Arrived, Links, Loss, Sender};
 pub(super) const CLIENT_PORTS_HINT: &str = "; clients connect to the address of --native, --kafka or --http";
 
 impl Links {
-    /// Handles input on an outgoing connection: the response to hello, or end of stream.
+    /// Handles input on an outgoing connection: the response to hello, frames that have overtaken a switch, or end of stream.
     pub(super) fn handle_response<M>(
         &mut self,
         now: Mono,
@@ -31,11 +32,16 @@ impl Links {
             self.close_connection(connection, effects);
             return self.lose(now, to, Loss::Closed);
         };
-        let response = self.links.get_mut(&to).and_then(|link| link.handle_response(bytes));
-        let validated = match response.map(|response| frame::split(response, HANDSHAKE_BYTES_MAX)) {
-            None | Some(Ok(None)) => Ok(None),
-            Some(Ok(Some((frame, _)))) => read_response(&self.this, to, &frame).map(Some),
-            Some(Err(error)) => Err(not_a_node_refusal(&error)),
+        let Some(link) = self.links.get_mut(&to) else { return };
+        let Some(response) = link.handle_response(bytes) else {
+            link.handle_early_bytes(now, bytes);
+            let deadline = link.deadline();
+            return self.expect(deadline);
+        };
+        let validated = match frame::split(response, HANDSHAKE_BYTES_MAX) {
+            Ok(None) => Ok(None),
+            Ok(Some((frame, _))) => read_response(&self.this, to, &frame).map(Some),
+            Err(error) => Err(not_a_node_refusal(&error)),
         };
         match validated {
             Ok(None) => effects.push(Effect::Receive { connection, into: None }),
@@ -67,6 +73,11 @@ impl Links {
         let process = greeting.process();
         if let Some(link) = self.links.get_mut(&to) {
             link.handle_welcome(now, process, &mut self.events);
+            let switches = self.this.node > to.node && greeting.version >= Kind::Switch.since();
+            // Waiting keeps two shards from closing each other's new connections for ever.
+            link.switch_at = switches.then_some(now + STABLE_AFTER);
+            let deadline = link.deadline();
+            self.expect(deadline);
         }
         if !self.is_superseded(greeting) {
             self.record_peer_info(now, greeting, effects);
@@ -121,6 +132,7 @@ impl Links {
                 let welcome = Welcome { version: greeting.version, from: self.this.clone() };
                 let segments = encode(Kind::Welcome, &welcome, [self.instance.to_payload()]);
                 effects.push(Effect::Send { connection, segments });
+                self.incoming.get_mut(&connection)?.is_sending = true;
                 if self.needs_verification(&greeting) {
                     self.add(Peer { node: greeting.from.node, shard: ShardId(0) }, now);
                     self.verify(now, connection, greeting);

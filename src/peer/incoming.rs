@@ -46,6 +46,8 @@ pub(super) struct Incoming {
     pub(super) heard: Mono,
     /// Whether anything has arrived since the hello was accepted.
     pub(super) is_in_use: bool,
+    /// Whether the welcome is still being sent.
+    pub(super) is_sending: bool,
     /// A partial frame. The event loop holds this buffer while a large frame is received.
     received: BytesMut,
     /// The number of bytes already in the buffer that the event loop holds.
@@ -63,6 +65,7 @@ impl Incoming {
             unverified: None,
             heard: now,
             is_in_use: false,
+            is_sending: false,
             received: BytesMut::new(),
             in_flight_buffer_bytes: 0,
         }
@@ -126,7 +129,7 @@ impl Incoming {
         if self.from.is_some() {
             self.heard = now;
         }
-        Some(Arrived { connection, from: self.from, data, consumed: 0, error: None })
+        Some(Arrived { connection, from: self.from, data, consumed: 0, error: None, has_switched: false })
     }
 
     /// Keeps the bytes that were not consumed as frames.
@@ -134,8 +137,13 @@ impl Incoming {
     pub(super) fn retain_unconsumed(&mut self, arrived: &Arrived<'_>) {
         // This copy is small: a large frame is received exactly to its end.
         if let rest @ [_, ..] = &arrived.data.bytes()[arrived.consumed..] {
-            self.received.extend_from_slice(rest);
+            self.keep(rest);
         }
+    }
+
+    /// Keeps bytes that precede those of the next receive.
+    pub(super) fn keep(&mut self, bytes: &[u8]) {
+        self.received.extend_from_slice(bytes);
     }
 
     /// Returns the next receive: into a buffer of the event loop, or directly into the buffer of a large frame.
@@ -211,6 +219,8 @@ pub struct Arrived<'a> {
     consumed: usize,
     /// Set if the remaining bytes are not a valid frame.
     pub(super) error: Option<FrameError>,
+    /// The sender has ended the connection with a [switch](super::duplex).
+    pub(super) has_switched: bool,
 }
 
 #[derive(Debug)]
@@ -239,11 +249,15 @@ impl Arrived<'_> {
     /// Returns the next complete frame of a kind that is `wanted`, and skips the others.
     #[inline(always)]
     pub fn next_frame_if(&mut self, wanted: impl Fn(Kind) -> bool) -> Option<PeerFrame<'_>> {
-        let from = self.from?;
+        let from = self.from.filter(|_| !self.has_switched)?;
         loop {
             let (data, consumed, error) = (&self.data, &mut self.consumed, &mut self.error);
             let Frame { header, body, payload } = split(data, consumed, error, FRAME_BYTES_MAX_DEFAULT)?;
             match Kind::from_number(header.api) {
+                Some(Kind::Switch) => {
+                    self.has_switched = true;
+                    return None;
+                }
                 Some(kind) if !kind.is_greeting() && wanted(kind) => {
                     let owned_buffer =
                         if let Data::Owned(owned_buffer) = data { Some(owned_buffer) } else { None };

@@ -1,17 +1,17 @@
 //! Manages one shard's connections to the shards of other nodes. Logic without IO.
 //!
 //! Must never import: sockets, files, clocks, randomness, threads. [`Links`] keeps a connection to its `partners` on each peer node, and
-//! always reconnects. Only this shard sends on those; the peers' frames arrive on their own connections. Frames to one peer therefore
-//! arrive in order or not at all: a closed connection loses the frames in flight, which is reported and left to the protocol above. That
-//! protocol also sends the heartbeats; this layer notices silence only when it blocks a send.
+//! always reconnects. Frames to one peer arrive in order or not at all: a closed connection loses the frames in flight, which is reported and
+//! left to the protocol above. That protocol also sends the heartbeats; this layer notices silence only when it blocks a send.
 //!
 //! Reading order: `link` (outgoing connections), `sending`, `incoming` (incoming ones), `hello` (the handshake), `greeting` (handshake validation),
-//! `members` (the set of peers), `addresses` and `discovery` (their addresses), `instances` (which process is which node), `probes`,
-//! `applicants` (join requests), `problems` (logging).
+//! `duplex` (one connection for both directions), `members` (the set of peers), `addresses` and `discovery` (their addresses), `instances`
+//! (which process is which node), `probes`, `applicants` (join requests), `problems` (logging).
 
 mod addresses;
 mod applicants;
 mod discovery;
+mod duplex;
 mod greeting;
 mod hello;
 mod incoming;
@@ -368,6 +368,7 @@ impl Links {
         self.record_certified(to.node, proof, effects);
         let link = self.links.get_mut(&to).expect("checked above");
         link.handle_connected(now, connection);
+        link.proof = proof;
         let deadline = link.deadline();
         self.expect(deadline);
         self.outgoing.insert(connection, to);
@@ -438,8 +439,8 @@ impl Links {
         self.discovery = Discovery::default();
         let outgoing = core::mem::take(&mut self.outgoing).into_keys();
         let incoming = core::mem::take(&mut self.incoming).into_keys();
-        let all = outgoing.chain(incoming).chain(self.probes.abandon());
-        effects.extend(all.map(|connection| Effect::Close { connection }));
+        let all: SortedSet<_> = outgoing.chain(incoming).chain(self.probes.abandon()).collect();
+        effects.extend(all.into_iter().map(|connection| Effect::Close { connection }));
     }
 
     fn add(&mut self, to: Peer, now: Mono) {
@@ -457,6 +458,8 @@ impl Links {
     fn handle_due<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.poll_names(now);
         self.poll_probes(now, effects);
+        self.poll_switches(now, effects);
+        let mut silent = Vec::new();
         for (&to, link) in &mut self.links {
             match link.poll_due(now, &mut self.events) {
                 None => {}
@@ -476,10 +479,11 @@ impl Links {
                 }
                 Some(DueAction::Close(connection)) => {
                     self.outgoing.remove(&connection);
-                    effects.push(Effect::Close { connection });
+                    silent.push(connection);
                 }
             }
         }
+        silent.into_iter().for_each(|connection| self.close_connection(connection, effects));
         let is_late = |incoming: &Incoming| incoming.deadline().is_some_and(|deadline| deadline <= now);
         for (connection, _) in self.incoming.extract_if(.., |_, incoming| is_late(incoming)) {
             effects.push(Effect::Close { connection });
@@ -503,9 +507,11 @@ impl Links {
         }
     }
 
-    /// Closes a connection from this side.
+    /// Closes a connection from this side. The link of one that is only outgoing is left to the caller.
     fn close_connection<M>(&mut self, connection: ConnectionId, effects: &mut Effects<M>) {
-        self.outgoing.remove(&connection);
+        if let Some((to, incoming)) = self.outgoing.remove(&connection).zip(self.incoming.get(&connection)) {
+            self.lose(incoming.heard, to, Loss::Closed);
+        }
         self.close_incoming(connection);
         effects.push(Effect::Close { connection });
     }

@@ -7,10 +7,12 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::host::Transport;
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, earliest};
 
 use super::addresses::Source;
+use super::incoming::Incoming;
 use super::instances::Process;
+use super::proof::Proof;
 use super::{LinkEvent, Loss, Peer, Unsent};
 
 /// Maximum bytes of frames queued for one connection; a single frame may exceed it.
@@ -24,7 +26,11 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A connection that lasted less than this does not reset the backoff.
-const STABLE_AFTER: Duration = Duration::from_secs(1);
+pub(super) const STABLE_AFTER: Duration = Duration::from_secs(1);
+/// How long frames wait for the [switch](super::duplex) that they have overtaken. A reconnect after that ends before the peer counts as lost.
+const SWITCH_TIMEOUT: Duration = Duration::from_millis(400);
+/// Maximum bytes of queued frames that a switch takes along, so that they fit into one send.
+const SWITCH_BYTES_MAX: usize = 64 << 10;
 
 /// The link to one shard of another node.
 #[derive(Debug)]
@@ -42,6 +48,12 @@ pub(super) struct Link {
     process: Option<Process>,
     /// Which address of its node was dialled last.
     pub(super) source: Source,
+    /// What the last connection that it opened has proved.
+    pub(super) proof: Proof,
+    /// When it tries to [switch](super::duplex) to the peer's connection.
+    pub(super) switch_at: Option<Mono>,
+    /// What the peer has sent on this connection before its switch arrived, and until when that is awaited. Nothing is received meanwhile.
+    early: Option<(Vec<u8>, Mono)>,
 }
 
 #[derive(Debug)]
@@ -92,6 +104,9 @@ impl Link {
             last_reported: Reported::Nothing,
             process: None,
             source: Source::Given,
+            proof: Proof::Plain,
+            switch_at: None,
+            early: None,
         }
     }
 
@@ -114,6 +129,31 @@ impl Link {
         self.is_up() && self.process != Some(process)
     }
 
+    /// Whether the link to `peer` is connected to the same process as `incoming`, with the same proof.
+    pub(super) fn is_up_with(&self, peer: Peer, incoming: &Incoming) -> bool {
+        self.is_up()
+            && incoming.from().is_some_and(|from| from.peer == peer)
+            && (self.process, self.proof) == (Some(incoming.process), incoming.proof)
+    }
+
+    /// Continues on the connection `next`, unless it is busy. Returns the previous one, and the frames that still have to be sent on it.
+    pub(super) fn switch_to(&mut self, next: ConnectionId) -> Option<(ConnectionId, Vec<Bytes>)> {
+        let State::Up { connection, .. } = &mut self.state else { return None };
+        (self.sending.is_none() && self.queue.bytes() <= SWITCH_BYTES_MAX).then(|| {
+            let queued = self.queue.pop_send().map(|(segments, _)| segments);
+            (core::mem::replace(connection, next), queued.unwrap_or_default())
+        })
+    }
+
+    /// Keeps the bytes that have arrived after the handshake, but before the peer's switch.
+    pub(super) fn handle_early_bytes(&mut self, now: Mono, bytes: &[u8]) {
+        self.early = Some((bytes.to_vec(), now + SWITCH_TIMEOUT));
+    }
+
+    pub(super) fn take_early_bytes(&mut self) -> Option<Vec<u8>> {
+        self.early.take().map(|(bytes, _)| bytes)
+    }
+
     /// Returns the bytes that are queued or being sent.
     #[inline]
     pub(super) fn held_bytes(&self) -> usize {
@@ -131,7 +171,11 @@ impl Link {
     pub(super) fn deadline(&self) -> Option<Mono> {
         match &self.state {
             State::BackingOff { until } | State::Greeting { until, .. } => Some(*until),
-            State::Up { .. } => self.sending.map(|sending| sending.until),
+            State::Up { .. } => earliest([
+                self.sending.map(|sending| sending.until),
+                self.early.as_ref().map(|&(_, until)| until),
+                self.switch_at,
+            ]),
             State::Dialling => None,
         }
     }
@@ -150,7 +194,7 @@ impl Link {
         }
     }
 
-    /// Returns the action that is due, if any.
+    /// Returns the action that is due, if any. The caller has handled a switch that is due.
     pub(super) fn poll_due(&mut self, now: Mono, events: &mut VecDeque<LinkEvent>) -> Option<DueAction> {
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return None;
@@ -159,7 +203,7 @@ impl Link {
             self.state = State::Dialling;
             return Some(DueAction::Dial);
         };
-        self.lose(now, Loss::Silent, events);
+        self.lose(now, if self.early.is_some() { Loss::Closed } else { Loss::Silent }, events);
         Some(DueAction::Close(connection))
     }
 
@@ -170,8 +214,7 @@ impl Link {
         self.sending = Some(Sending { bytes: 0, until });
     }
 
-    /// Buffers the response to hello and returns all of it so far. Returns `None` after the handshake, when a peer sends nothing more on
-    /// this connection.
+    /// Buffers the response to hello and returns all of it so far. Returns `None` after the handshake.
     pub(super) fn handle_response(&mut self, bytes: &[u8]) -> Option<&[u8]> {
         match &mut self.state {
             State::Greeting { response, .. } => {
@@ -214,7 +257,7 @@ impl Link {
         self.attempts = self.attempts.saturating_add(1);
         self.state = State::BackingOff { until: now + pause };
         self.queue = SendQueue::default();
-        self.sending = None;
+        (self.sending, self.switch_at, self.early) = (None, None, None);
         if self.last_reported != Reported::Lost(loss) {
             self.last_reported = Reported::Lost(loss);
             events.push_back(LinkEvent::Lost { peer: self.to, loss });

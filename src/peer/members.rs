@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::peer::{Hello, Instance, Introduction, LAYOUT_VERSION, Peer, Reason, Refusal};
 
@@ -159,7 +160,7 @@ impl Links {
         self.nodes.remove(&node);
         self.problems.handle_resolved(node);
         self.dials.retain(|_, to| to.node != node);
-        let mut connections: Vec<ConnectionId> =
+        let mut connections: SortedSet<ConnectionId> =
             self.incoming_of(node).map(|(connection, _)| connection).collect();
         for (peer, link) in self.links.extract_if(.., |to, _| to.node == node) {
             connections.extend(link.connection());

@@ -56,6 +56,9 @@ impl Links {
         if let Some(error) = arrived.error {
             return self.handle_malformed(now, connection, arrived.from, error, effects);
         }
+        if let Some(from) = arrived.from.filter(|_| arrived.has_switched) {
+            return self.handle_switch(connection, from.peer, effects);
+        }
         incoming.retain_unconsumed(&arrived);
         if incoming.unverified.is_none() {
             effects.push(incoming.receive(connection));

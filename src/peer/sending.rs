@@ -78,6 +78,8 @@ impl Links {
             if link.held_bytes() > 0 {
                 self.ready_links.push(to);
             }
+        } else if let Some(incoming) = self.incoming.get_mut(&connection) {
+            incoming.is_sending = false;
         }
     }
 

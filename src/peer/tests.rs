@@ -9,6 +9,8 @@ use ringmain_wire::native::frame;
 
 use super::*;
 
+mod duplex;
+
 /// Number of bytes delivered at a time.
 const PIECE_BYTES: usize = 5_000;
 

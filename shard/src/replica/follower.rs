@@ -155,7 +155,7 @@ impl Follower {
         }
     }
 
-    /// Returns whether it has not responded since its node connected. Its response uses another connection and may be lost.
+    /// Returns whether it has not responded since its node connected. Its response may use another connection, and be lost.
     pub(super) const fn awaits_first_response(&self) -> bool {
         self.said.is_none() && self.lags.is_none() && !self.replaces
     }

@@ -286,6 +286,7 @@ impl ShardHost {
                 self.state.service_port().inspect(|port| port.send(event()));
             }
             Kind::Alive
+            | Kind::Switch
             | Kind::Hello
             | Kind::Welcome
             | Kind::Refusal

@@ -1,8 +1,7 @@
 //! The protocol between nodes.
 //!
-//! Each shard opens its own connection to every remote shard that it works with, and sends only on that connection: messages from node A to
-//! node B use A's connection, and those from B to A use B's. A connection begins with [`Hello`] from the initiator and [`Welcome`] or
-//! [`Refusal`] in return. After that only the initiator sends.
+//! Each shard opens its own connection to every remote shard that it works with. A connection begins with [`Hello`] from the initiator and
+//! [`Welcome`] or [`Refusal`] in return. After that only the initiator sends, until the other shard [switches](Kind::Switch) to it.
 //!
 //! A frame is a [native one](crate::native::frame): the same header, an archived body that is read in place, and then raw record batches,
 //! which are sent as slices and never copied. Its `api` is a [`Kind`], whose numbers start above the range of client APIs. The header's
@@ -72,7 +71,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest protocol version that this code supports.
-pub const VERSION: u16 = 19;
+pub const VERSION: u16 = 20;
 /// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
 /// The first version that reads per-group setting changes in the metadata log.
@@ -119,6 +118,8 @@ pub const SETTINGS_VERSION: u16 = 18;
 pub const RESTORES_VERSION: u16 = 19;
 /// The first version that reports its traffic.
 pub const TRAFFIC_VERSION: u16 = 19;
+/// The first version in which two shards use one connection for both directions.
+pub const DUPLEX_VERSION: u16 = 20;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -266,6 +267,8 @@ pub enum Kind {
     Durable = KINDS_FROM + 60,
     /// Asks the controller for a snapshot of the metadata. Its body is the base offset of the sender's corrupt segment.
     SnapshotRequest = KINDS_FROM + 61,
+    /// The last frame on its connection: the sender continues on the one that the receiver has opened. Its body is `()`.
+    Switch = KINDS_FROM + 62,
 }
 
 impl Kind {
@@ -333,6 +336,7 @@ impl Kind {
         Self::Append,
         Self::Durable,
         Self::SnapshotRequest,
+        Self::Switch,
     ];
 
     /// Returns the wire encoding.
@@ -398,6 +402,7 @@ impl Kind {
             Self::StatusRequest | Self::StatusResponse => STATUS_VERSION,
             Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
             Self::Host | Self::Append | Self::Durable | Self::SnapshotRequest => RESTORES_VERSION,
+            Self::Switch => DUPLEX_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site
