@@ -56,6 +56,13 @@ pub trait Host {
         false
     }
 
+    /// Like [`finish_turn`](Self::finish_turn) if that takes so little time that started effects can wait for it. Otherwise returns false,
+    /// and `finish_turn` has to follow. Calling this is optional.
+    #[doc(hidden)]
+    fn try_finish_turn(&mut self, _: Now, _: &mut Effects<Self::Mail>) -> bool {
+        false
+    }
+
     /// Called after all pending events are handled. Emits batched work and acts on expired deadlines.
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Self::Mail>);
 

@@ -142,13 +142,11 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         let happened =
             self.deliver_closed() + self.expire_dials() + self.deliver_completions() + self.deliver_mail();
         let is_skipped = self.effects.is_empty() && self.host.try_skip_turn(self.now);
+        let is_finished = is_skipped || happened > 0 && self.submit_urgent_work(happened > 1)?;
         if happened > 0 {
-            if !is_skipped {
-                self.submit_urgent_work()?;
-            }
             self.last_event_at = self.now.mono;
         }
-        if !is_skipped {
+        if !is_finished {
             self.host.finish_turn(self.now, &mut self.effects);
             self.start_effects();
         }
@@ -168,7 +166,10 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
 
     /// Submits latency-critical work before the host handles the slower rest of the iteration. Most sends complete immediately, and more
     /// may have arrived in the meantime. Those completions are handled in the same iteration.
-    fn submit_urgent_work(&mut self) -> Result<(), RingError> {
+    ///
+    /// If the shard `is_busy` and the rest is short, the wait submits the work instead, which saves a system call. Returns whether the
+    /// host has finished the iteration for that.
+    fn submit_urgent_work(&mut self, is_busy: bool) -> Result<bool, RingError> {
         self.update_clock();
         for _ in 0..URGENT_SUBMITS_MAX {
             // Nothing is sent after a stop.
@@ -179,6 +180,10 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             self.host.poll_with_transport(self.now, transport, &mut self.effects);
             self.start_effects();
             self.send_wakes();
+            if is_busy && !stops && self.host.try_finish_turn(self.now, &mut self.effects) {
+                self.start_effects();
+                return Ok(true);
+            }
             let was_submitted = self.stopping.is_none() && self.engine.submit_awaited()?;
             if !was_submitted || !self.engine.has_completions() {
                 break;
@@ -186,7 +191,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             self.read_clock();
             self.deliver_completions();
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Delivers `Closed` events. This comes first, so that the host requests nothing on a connection reported as closed, and all its

@@ -102,15 +102,20 @@ impl Host for ShardHost {
         true
     }
 
-    fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        if self.try_skip_turn(now) {
-            return;
-        }
+    fn try_finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) -> bool {
         self.stages.handle_time(now.mono);
-        if !data_path::finish_alone(self, now, effects) {
-            control_plane::run(self, now, effects);
+        let is_finished = data_path::finish_alone(self, now, effects);
+        if is_finished {
+            self.stages.finish_turn();
         }
-        self.stages.finish_turn();
+        is_finished
+    }
+
+    fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        if !self.try_skip_turn(now) && !self.try_finish_turn(now, effects) {
+            control_plane::run(self, now, effects);
+            self.stages.finish_turn();
+        }
     }
 
     #[inline]
