@@ -41,7 +41,7 @@ impl<'a> RequestHeader<'a> {
             }
         };
         let mut reader = Reader::new(reader.rest(), version, api.is_flexible(version), 0);
-        reader.tagged_fields(&mut |_, _| Ok(false))?;
+        reader.skip_tagged_fields()?;
         let client_id = as_text(client_id).map_or_else(|| String::from_utf8_lossy(client_id), Cow::Borrowed);
         Ok((Self { api, version, correlation_id, client_id }, reader.rest()))
     }

@@ -98,7 +98,7 @@ pub(super) fn decode_response<'a, T: Field<'a>>(
 fn split_response(api: Api, frame: &[u8], version: i16) -> Result<(i32, Reader<'_>), DecodeError> {
     let mut header = Reader::new(frame, version, has_tagged_header(api, version), u32::MAX);
     let correlation_id = i32::read(&mut header)?;
-    header.tagged_fields(&mut |_, _| Ok(false))?;
+    header.skip_tagged_fields()?;
     Ok((correlation_id, reader(api, header.rest(), version, u32::MAX)?))
 }
 

@@ -115,25 +115,26 @@ impl<'a> Reader<'a> {
         Ok(Some(count))
     }
 
-    /// Reads the tagged fields that end every structure in a flexible version. `read` returns whether it knows the field; unknown fields
-    /// are skipped.
+    /// Returns whether there are any of the tagged fields that end every structure in a flexible version. Reads an empty list.
     #[inline]
-    pub(in crate::kafka) fn tagged_fields(
-        &mut self,
-        read: &mut dyn FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
-    ) -> Result<(), DecodeError> {
-        if !self.flexible {
-            return Ok(());
-        }
-        if let [0, rest @ ..] = self.bytes {
+    pub(in crate::kafka) fn has_tagged_fields(&mut self) -> bool {
+        if self.flexible
+            && let [0, rest @ ..] = self.bytes
+        {
             self.bytes = rest;
-            return Ok(());
+            return false;
         }
-        self.each_tagged_field(read)
+        self.flexible
     }
 
-    /// Compiled once for all structures, most of which have no tagged fields.
-    fn each_tagged_field(
+    #[inline]
+    pub(in crate::kafka) fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
+        if self.has_tagged_fields() { self.each_tagged_field(&mut |_, _| Ok(false)) } else { Ok(()) }
+    }
+
+    /// Reads the tagged fields that there [are](Self::has_tagged_fields). `read` returns whether it knows the field; unknown fields are
+    /// skipped. Compiled once for all structures.
+    pub(in crate::kafka) fn each_tagged_field(
         &mut self,
         read: &mut dyn FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {

@@ -51,10 +51,15 @@ macro_rules! table {
                 fn read(
                     reader: &mut $crate::kafka::codec::Reader<'a>,
                 ) -> Result<Self, $crate::kafka::DecodeError> {
-                    let mut this = Self {
+                    let this = Self {
                         $( $field: $crate::kafka::codec::read_field!(reader $(, $($rule)+)?), )*
                     };
-                    reader.tagged_fields(&mut |tag, value| {
+                    if !reader.has_tagged_fields() {
+                        return Ok(this);
+                    }
+                    // Only this copy has its address taken, so the one above stays in registers.
+                    let mut this = this;
+                    reader.each_tagged_field(&mut |tag, value| {
                         let this = &mut this;
                         $( $crate::kafka::codec::read_tagged_field!(tag, value, this.$field $(, $($rule)+)?); )*
                         _ = (this, tag, value);
