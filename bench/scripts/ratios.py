@@ -72,15 +72,19 @@ def main() -> None:
     parser.add_argument("before", nargs="?", help="an earlier build, whose brokers take part in the same rounds")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--short", action="store_true", help="measure for 1 s instead of 2.5 s, and the Kafka port only on one node")
+    parser.add_argument("--no-pin", action="store_true", help="let the kernel place the shards of three nodes; the echo stays pinned")
+    parser.add_argument("--nodes", type=int, choices=[1, 3], help="measure only the loads on so many nodes")
     options = parser.parse_args()
     builds = {"before-": options.before, "after-": options.ringmain} if options.before else {"": options.ringmain}
     timing = "--duration 1 --warm-up 0.2" if options.short else "--duration 2.5 --warm-up 0.5"
-    for nodes, shards in ((1, 2), (3, 1)):
+    for nodes, shards in (it for it in ((1, 2), (3, 1)) if options.nodes in (None, it[0])):
         common = f"--replicas {nodes} --leader-per-node --rounds {options.rounds} --warm-up-runs 0 {timing}"
         with ExitStack() as stack:
             for index, (prefix, build) in enumerate(builds.items()):
                 started = brokers(Namespace(ringmain=build, dir=options.dir), nodes, f"--shards {shards}", port_offset=50 * index)
                 cluster = stack.enter_context(started)
+                if nodes > 1 and not options.no_pin:
+                    cluster.pin()
                 warm_up(options, cluster)
                 common += f" --target {prefix}native={cluster.target()}"
                 if nodes == 1 or not options.short:

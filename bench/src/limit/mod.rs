@@ -90,7 +90,7 @@ impl LimitOptions {
             light_requests_per_second: 500.0,
             groups_in_flight: 4,
             file_bytes: 64 * 1024 * 1024,
-            cpu: first_allowed_cpu(),
+            cpu: allowed_cpus().first().copied(),
         }
     }
 
@@ -128,10 +128,10 @@ impl LimitOptions {
     }
 }
 
-/// Returns the first allowed CPU, which is also where a broker's shard 0 runs.
-fn first_allowed_cpu() -> Option<usize> {
-    let allowed = rustix::thread::sched_getaffinity(None).ok()?;
-    (0..CpuSet::MAX_CPU).find(|&cpu| allowed.is_set(cpu))
+/// Returns the allowed CPUs, in the order in which a broker's shards take them.
+fn allowed_cpus() -> Vec<usize> {
+    let allowed = rustix::thread::sched_getaffinity(None).ok();
+    (0..CpuSet::MAX_CPU).filter(|&cpu| allowed.is_some_and(|allowed| allowed.is_set(cpu))).collect()
 }
 
 /// Progress of a run.

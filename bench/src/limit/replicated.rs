@@ -8,7 +8,7 @@ use super::echo::{EchoServer, EchoSettings, EchoStats, connect_pairs};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::report::{ClosedLoopReport, EchoReport, LightLoadReport};
-use super::{EchoTarget, LimitOptions, Steps, run_on};
+use super::{EchoTarget, LimitOptions, Steps, allowed_cpus, run_on};
 use crate::ledger::Ledger;
 use crate::scenario::Scenario;
 
@@ -43,7 +43,7 @@ pub(super) fn measure(
 
 /// Starts one echo per file. Unless each is a leader, the first serves the clients and the others are followers.
 pub(super) fn start(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoTarget, LimitError> {
-    // No pinning or spinning: on a small host, the kernel schedules the nodes across shared CPUs.
+    // No spinning: on a small host, the nodes share CPUs.
     let settings = EchoSettings { spin: None, cpu: None, ..settings };
     if settings.leader_per_node {
         return start_leaders(files, settings);
@@ -60,7 +60,7 @@ pub(super) fn start(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoT
     Ok(EchoTarget::of(vec![leading], following, settings))
 }
 
-/// Starts one leader per file, with one connection between any two.
+/// Starts one leader per file, with one connection between any two. They are pinned to the CPUs in turn, like shards.
 fn start_leaders(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoTarget, LimitError> {
     let mut peers: Vec<Vec<TcpStream>> = Vec::new();
     for node in 0..files.len() {
@@ -68,10 +68,10 @@ fn start_leaders(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoTarg
         peers.iter_mut().zip(others).for_each(|(earlier, socket)| earlier.push(socket));
         peers.push(own);
     }
-    let leaders = files
-        .iter()
-        .zip(peers)
-        .map(|(file, peers)| EchoServer::start_leading(settings, file.try_clone()?, peers));
+    let mut cpus = allowed_cpus().into_iter().cycle();
+    let leaders = files.iter().zip(peers).map(|(file, peers)| {
+        EchoServer::start_leading(EchoSettings { cpu: cpus.next(), ..settings }, file.try_clone()?, peers)
+    });
     Ok(EchoTarget::of(leaders.collect::<Result<_, _>>()?, Vec::new(), settings))
 }
 
