@@ -285,7 +285,9 @@ fn simulate(copy: &Path, words: &[String]) -> io::Result<Outcome> {
 fn cargo(copy: &Path, words: &[&str]) -> io::Result<Output> {
     let mut command = Command::new("cargo");
     command.args(words).current_dir(copy).env("CARGO_TARGET_DIR", copy.join("target"));
-    command.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_LTO", "off").output()
+    // Only the codegen units that a patch changes are compiled again.
+    command.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256");
+    command.env("CARGO_PROFILE_RELEASE_LTO", "off").output()
 }
 
 /// Returns the first failing seed in a run's output, and the invariant that it violated.
