@@ -19,7 +19,7 @@ use super::{Arrived, Links, Loss, Sender};
 pub(super) const CLIENT_PORTS_HINT: &str = "; clients connect to the address of --native, --kafka or --http";
 
 impl Links {
-    /// Handles input on an outgoing connection: the response to hello, frames that have overtaken a switch, or end of stream.
+    /// Handles input on an outgoing connection: the response to hello, or end of stream.
     pub(super) fn handle_response<M>(
         &mut self,
         now: Mono,
@@ -30,13 +30,12 @@ impl Links {
     ) {
         let Received::Lent(bytes @ [_, ..]) = data else {
             self.close_connection(connection, effects);
-            return self.lose(now, to, Loss::Closed);
+            return self.handle_end_of_stream(now, to);
         };
-        let Some(link) = self.links.get_mut(&to) else { return };
-        let Some(response) = link.handle_response(bytes) else {
-            link.handle_early_bytes(now, bytes);
-            let deadline = link.deadline();
-            return self.expect(deadline);
+        let Some(response) = self.links.get_mut(&to).and_then(|link| link.handle_response(bytes)) else {
+            // The peer has switched to this connection, but its last frames on the other one were lost.
+            self.close_connection(connection, effects);
+            return self.lose(now, to, Loss::Closed);
         };
         let validated = match frame::split(response, HANDSHAKE_BYTES_MAX) {
             Ok(None) => Ok(None),

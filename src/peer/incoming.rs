@@ -137,13 +137,8 @@ impl Incoming {
     pub(super) fn retain_unconsumed(&mut self, arrived: &Arrived<'_>) {
         // This copy is small: a large frame is received exactly to its end.
         if let rest @ [_, ..] = &arrived.data.bytes()[arrived.consumed..] {
-            self.keep(rest);
+            self.received.extend_from_slice(rest);
         }
-    }
-
-    /// Keeps bytes that precede those of the next receive.
-    pub(super) fn keep(&mut self, bytes: &[u8]) {
-        self.received.extend_from_slice(bytes);
     }
 
     /// Returns the next receive: into a buffer of the event loop, or directly into the buffer of a large frame.

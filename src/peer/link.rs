@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::host::Transport;
 use ringmain_shard::time::{Mono, earliest};
+use ringmain_wire::peer::{Kind, encode};
 
 use super::addresses::Source;
 use super::incoming::Incoming;
@@ -27,8 +28,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A connection that lasted less than this does not reset the backoff.
 pub(super) const STABLE_AFTER: Duration = Duration::from_secs(1);
-/// How long frames wait for the [switch](super::duplex) that they have overtaken. A reconnect after that ends before the peer counts as lost.
-const SWITCH_TIMEOUT: Duration = Duration::from_millis(400);
 /// Maximum bytes of queued frames that a switch takes along, so that they fit into one send.
 const SWITCH_BYTES_MAX: usize = 64 << 10;
 
@@ -52,8 +51,8 @@ pub(super) struct Link {
     pub(super) proof: Proof,
     /// When it tries to [switch](super::duplex) to the peer's connection.
     pub(super) switch_at: Option<Mono>,
-    /// What the peer has sent on this connection before its switch arrived, and until when that is awaited. Nothing is received meanwhile.
-    early: Option<(Vec<u8>, Mono)>,
+    /// The connection that it is switching to, and until when it waits for the peer. Nothing is sent meanwhile.
+    switching: Option<(ConnectionId, Mono)>,
 }
 
 #[derive(Debug)]
@@ -106,7 +105,7 @@ impl Link {
             source: Source::Given,
             proof: Proof::Plain,
             switch_at: None,
-            early: None,
+            switching: None,
         }
     }
 
@@ -136,22 +135,26 @@ impl Link {
             && (self.process, self.proof) == (Some(incoming.process), incoming.proof)
     }
 
-    /// Continues on the connection `next`, unless it is busy. Returns the previous one, and the frames that still have to be sent on it.
-    pub(super) fn switch_to(&mut self, next: ConnectionId) -> Option<(ConnectionId, Vec<Bytes>)> {
+    /// Begins to switch to the connection `next`, unless the link is busy. Returns the last send on its own.
+    pub(super) fn begin_switch(
+        &mut self,
+        now: Mono,
+        next: ConnectionId,
+    ) -> Option<(ConnectionId, Vec<Bytes>)> {
+        if self.sending.is_some() || self.queue.bytes() > SWITCH_BYTES_MAX {
+            return None;
+        }
+        self.send(&[], &mut encode(Kind::Switch, &(), [])).ok()?;
+        let last = self.poll_send(now);
+        self.switching = Some((next, now + SEND_TIMEOUT));
+        last
+    }
+
+    /// Continues on the connection that it was switching to, if any, and returns that.
+    pub(super) fn finish_switch(&mut self) -> Option<ConnectionId> {
         let State::Up { connection, .. } = &mut self.state else { return None };
-        (self.sending.is_none() && self.queue.bytes() <= SWITCH_BYTES_MAX).then(|| {
-            let queued = self.queue.pop_send().map(|(segments, _)| segments);
-            (core::mem::replace(connection, next), queued.unwrap_or_default())
-        })
-    }
-
-    /// Keeps the bytes that have arrived after the handshake, but before the peer's switch.
-    pub(super) fn handle_early_bytes(&mut self, now: Mono, bytes: &[u8]) {
-        self.early = Some((bytes.to_vec(), now + SWITCH_TIMEOUT));
-    }
-
-    pub(super) fn take_early_bytes(&mut self) -> Option<Vec<u8>> {
-        self.early.take().map(|(bytes, _)| bytes)
+        (*connection, self.sending) = (self.switching.take()?.0, None);
+        Some(*connection)
     }
 
     /// Returns the bytes that are queued or being sent.
@@ -173,7 +176,7 @@ impl Link {
             State::BackingOff { until } | State::Greeting { until, .. } => Some(*until),
             State::Up { .. } => earliest([
                 self.sending.map(|sending| sending.until),
-                self.early.as_ref().map(|&(_, until)| until),
+                self.switching.map(|(_, until)| until),
                 self.switch_at,
             ]),
             State::Dialling => None,
@@ -203,7 +206,7 @@ impl Link {
             self.state = State::Dialling;
             return Some(DueAction::Dial);
         };
-        self.lose(now, if self.early.is_some() { Loss::Closed } else { Loss::Silent }, events);
+        self.lose(now, Loss::Silent, events);
         Some(DueAction::Close(connection))
     }
 
@@ -257,7 +260,7 @@ impl Link {
         self.attempts = self.attempts.saturating_add(1);
         self.state = State::BackingOff { until: now + pause };
         self.queue = SendQueue::default();
-        (self.sending, self.switch_at, self.early) = (None, None, None);
+        (self.sending, self.switch_at, self.switching) = (None, None, None);
         if self.last_reported != Reported::Lost(loss) {
             self.last_reported = Reported::Lost(loss);
             events.push_back(LinkEvent::Lost { peer: self.to, loss });
@@ -282,7 +285,7 @@ impl Link {
     #[inline]
     pub(super) fn poll_send(&mut self, now: Mono) -> Option<(ConnectionId, Vec<Bytes>)> {
         let State::Up { connection, .. } = self.state else { return None };
-        if self.sending.is_some() {
+        if self.sending.is_some() || self.switching.is_some() {
             return None;
         }
         let (segments, bytes) = self.queue.pop_send()?;
@@ -293,7 +296,7 @@ impl Link {
     /// Sends what the connection takes at once. Returns whether that was everything.
     #[inline]
     pub(super) fn try_send(&mut self, transport: &mut dyn Transport) -> bool {
-        if let (&State::Up { connection, .. }, None) = (&self.state, &self.sending) {
+        if let (&State::Up { connection, .. }, None, None) = (&self.state, &self.sending, &self.switching) {
             self.queue.try_send(|bytes| transport.try_send(connection, bytes));
         }
         self.queue.bytes() == 0

@@ -40,8 +40,16 @@ fn delay_switch(net: &mut Net) -> ConnectionId {
     net.send(20, peer(1, 0), b"before").unwrap();
     net.run_until(net.now + STABLE_AFTER);
     net.send(20, peer(1, 0), b"after").unwrap();
-    assert_eq!((connections(net), heard(net).len()), ([2, 1], 0));
+    assert_eq!((connections(net), heard(net).len()), ([2, 2], 0));
     connection
+}
+
+/// Closes a connection from one side, and lets both reconnect.
+fn close(net: &mut Net, index: usize, connection: ConnectionId) {
+    let mut effects = Vec::new();
+    net.shards[index].links.close_connection(connection, &mut effects);
+    net.take(index, effects);
+    net.run_until(net.now + Duration::from_millis(100));
 }
 
 #[test]
@@ -60,12 +68,12 @@ fn two_shards_keep_one_connection_and_report_no_change() {
 }
 
 #[test]
-fn frames_that_overtake_the_switch_wait_for_it() {
+fn frames_wait_until_the_peer_has_read_the_switch() {
     let mut net = two();
     let connection = delay_switch(&mut net);
     net.carry_out(LOW, Effect::Receive { connection, into: None });
-    net.send(20, peer(1, 0), b"heartbeat").unwrap();
-    assert_eq!(heard(&mut net), [&b"before"[..], b"after", b"heartbeat"]);
+    net.run();
+    assert_eq!(heard(&mut net), [&b"before"[..], b"after"]);
     net.run_until(net.now + STABLE_AFTER);
     assert_eq!((connections(&net), net.events.len()), ([1, 1], 0));
 }
@@ -73,11 +81,20 @@ fn frames_that_overtake_the_switch_wait_for_it() {
 #[test]
 fn a_lost_switch_is_a_closed_connection() {
     let mut net = two();
-    delay_switch(&mut net);
-    net.run_until(net.now + Duration::from_millis(500));
+    let connection = delay_switch(&mut net);
+    close(&mut net, LOW, connection);
     assert!(heard(&mut net).is_empty(), "frames after a gap");
     assert!(net.events.contains(&(HIGH, LinkEvent::Lost { peer: peer(1, 0), loss: Loss::Closed })));
     assert!(net.events.contains(&(LOW, LinkEvent::Lost { peer: peer(2, 0), loss: Loss::Closed })));
+    exchange(&mut net);
+}
+
+#[test]
+fn a_peer_that_never_reads_the_switch_is_silent() {
+    let mut net = two();
+    delay_switch(&mut net);
+    net.run_until(net.now + Duration::from_secs(10));
+    assert!(net.events.contains(&(HIGH, LinkEvent::Lost { peer: peer(1, 0), loss: Loss::Silent })));
     exchange(&mut net);
 }
 
@@ -87,10 +104,7 @@ fn both_shards_learn_that_both_directions_are_lost_and_switch_again() {
         let mut net = two();
         net.run_until(net.now + STABLE_AFTER);
         let (&connection, _) = net.shards[closer].ends.first_key_value().unwrap();
-        let mut effects = Vec::new();
-        net.shards[closer].links.close_connection(connection, &mut effects);
-        net.take(closer, effects);
-        net.run_until(net.now + Duration::from_millis(100));
+        close(&mut net, closer, connection);
         for (index, from) in [(closer, other), (other, closer)] {
             let peer = peer(from as u32 + 1, 0);
             assert!(net.events.contains(&(index, LinkEvent::Lost { peer, loss: Loss::Closed })));
