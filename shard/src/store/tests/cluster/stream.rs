@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ringmain_wire::peer::{AppendHeader, LogPosition, ReplicaPosition};
 
 use super::*;
-use crate::replica::message::{AppendResult, Body, Entry};
+use crate::replica::message::{Append, AppendResult, Body, Entry};
 use crate::replica::position::Position;
 use crate::replica::stream::{AppendStream, StreamFrame};
 
@@ -250,6 +250,41 @@ fn the_high_watermark_waits_for_the_next_records_only_while_they_flow() {
         cluster.settle();
     }
     assert_eq!(known(&cluster), 39);
+}
+
+#[test]
+fn frames_of_another_round_are_left_to_messages() {
+    for (steps, is_append) in [(&EXCHANGE[..1], true), (&EXCHANGE[..3], false)] {
+        let mut cluster = run_schedule(steps, true);
+        let (Body::Append(Append { round, .. }) | Body::Appended { round, .. }) =
+            &mut cluster.under_way[0].2.body
+        else {
+            panic!("neither an append nor its response")
+        };
+        *round += 1;
+        assert_eq!(matches!(cluster.under_way[0].2.body, Body::Append(_)), is_append);
+        cluster.deliver_oldest();
+        assert_eq!(cluster.streaming.declined, 1);
+    }
+}
+
+#[test]
+fn the_stream_does_what_messages_do_while_a_damaged_replica_is_refilled() {
+    let mut clusters = [true, false].map(|receives| {
+        let mut cluster = run_schedule(&[], receives);
+        let store = &mut cluster.members[1].store;
+        resident(&mut store.partition_entries, store.slots[&ID]).partition.mark_damaged();
+        cluster.take_step(Step::Damage);
+        cluster
+    });
+    for _ in 0..40 {
+        for step in EXCHANGE.into_iter().chain([Step::Deliver; 2]) {
+            clusters.iter_mut().for_each(|cluster| cluster.take_step(step));
+            assert_eq!(clusters[0].describe(), clusters[1].describe(), "{step:?}");
+        }
+        clusters.iter_mut().for_each(|cluster| cluster.pass(100));
+    }
+    assert_eq!(clusters[0].members[1].replicas.poll_refilled(), Some(ID));
 }
 
 #[test]
