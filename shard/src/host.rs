@@ -57,7 +57,7 @@ pub trait Host {
     }
 
     /// Like [`finish_turn`](Self::finish_turn) if that takes so little time that started effects can wait for it. Otherwise returns false,
-    /// and `finish_turn` has to follow. Calling this is optional.
+    /// possibly after some effects, and `finish_turn` has to follow. Calling this is optional.
     #[doc(hidden)]
     fn try_finish_turn(&mut self, _: Now, _: &mut Effects<Self::Mail>) -> bool {
         false

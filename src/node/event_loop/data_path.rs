@@ -68,5 +68,8 @@ pub(super) fn finish_alone(host: &mut ShardHost, now: Now, effects: &mut Effects
         host.clients.turns.control.schedule(now.mono, background);
     }
     let deadline = earliest([log, control_plane::request_deadline(host)]);
-    effects.len() == before && host.clients.turns.control.try_skip(now.mono, deadline)
+    if effects.len() > before {
+        host.clients.turns.control.note(Input::Control);
+    }
+    host.clients.turns.control.try_skip(now.mono, deadline)
 }
