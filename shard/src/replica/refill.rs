@@ -99,6 +99,7 @@ impl LeaderState {
 impl Replicas {
     /// Handles the discovery of damage in a partition's stored data.
     pub(crate) fn handle_damage(&mut self, id: PartitionId) {
+        // This also makes an idle replica active.
         let exists = self.local_replicas.get_mut(&id).is_some();
         // The metadata is not refilled, because a node without it does not know what it has. Its leader only gives way.
         if id != PartitionId::METADATA && exists {

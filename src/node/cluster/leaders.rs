@@ -170,7 +170,7 @@ impl ShardState {
         }
     }
 
-    /// Returns the number of this shard's partitions without a leader, including the metadata log.
+    /// Returns the number of this shard's replicas without a leader, including the metadata log.
     pub(crate) fn leaderless(&self) -> u64 {
         if self.is_given_up() {
             // This node's abandoned replicas are not supposed to have a leader.
@@ -185,8 +185,8 @@ impl ShardState {
         let count = cluster.replicas.active_partitions().filter(is_leaderless).count();
         debug_assert_eq!(
             count,
-            replicated.filter(is_leaderless).count(),
-            "a leaderless partition has no active replica"
+            replicated.filter(|id| cluster.replicas.epoch(*id).is_some() && is_leaderless(id)).count(),
+            "a replica without a leader is idle"
         );
         count as u64
     }
