@@ -49,7 +49,8 @@ def measure(options: argparse.Namespace, case: str) -> dict[str, dict[str, float
             create = f"topic create idle --partitions 1000 --replication-factor 3 --broker 127.0.0.1:{NATIVE + offset + 1}"
             subprocess.run([options.ringmain, *create.split()], check=True, stdout=subprocess.DEVNULL)
         load = f"{LOAD} --target {cluster.target(case == 'kafka')} --consumers {int(case == 'consumer')}"
-        result(bench(options, f"{load} --duration {20 if case == 'idle_partitions' else 2}"))
+        # New replicas become idle at their second sample, and a shard takes one in each of its seconds.
+        result(bench(options, f"{load} --duration {3 * SLOWDOWN if case == 'idle_partitions' else 2}"))
         # The topic of the warm-up is still being deleted.
         time.sleep(5)
         results = []
