@@ -9,6 +9,7 @@ use ringmain_wire::native::frame;
 
 use super::*;
 
+#[path = "duplex_tests.rs"]
 mod duplex;
 
 /// Number of bytes delivered at a time.
