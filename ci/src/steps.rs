@@ -320,7 +320,7 @@ const SIM_TIER: &[&str] = &["sim", "cluster", "--tier", "--seeds", "0..12", "--j
 const SIM_TIERS: &[&str] = &["sim", "cluster", "--tier", "--seeds", "12..500", "--jobs", "2"];
 
 /// Lost objects and disks. Each seed restores all its backups.
-const SIM_LOSS: &[&str] = &["sim", "cluster", "--losses", "--seeds", "8..20", "--jobs", "1"];
+const SIM_LOSS: &[&str] = &["sim", "cluster", "--losses", "--seeds", "14..26", "--jobs", "1"];
 const SIM_LOSSES: &[&str] = &["sim", "cluster", "--losses", "--seeds", "4..200", "--jobs", "2"];
 const SIM_MIRROR: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "0..16", "--jobs", "1"];
 const SIM_MIRRORS: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "16..200", "--jobs", "2"];
