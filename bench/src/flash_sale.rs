@@ -180,6 +180,7 @@ impl FlashSale {
             // Without consumers, the records are read back afterwards to count losses.
             verify: scenario.consumers == 0,
             stages: false,
+            cpu: None,
         };
         let mut target = target::open(self.url.parse()?, &scenario.produce_options())?;
         measure(&mut *target, &measurement, stop, pulse)

@@ -5,6 +5,7 @@
 //!
 //! Must never import: the broker (`ringmain`, `ringmain-shard`, `ringmain-wal`). Only [`limit`] uses io_uring or contains `unsafe` code.
 
+mod affinity;
 pub mod client_loop;
 mod clock;
 pub mod compare;

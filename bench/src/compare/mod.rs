@@ -9,6 +9,7 @@ mod warm_up;
 
 use std::path::PathBuf;
 
+use crate::affinity::allowed_cpus;
 use crate::client_loop::{Pulse, Stop};
 use crate::generator::{MeasureError, Measurement, measure};
 use crate::limit::{EchoTarget, LimitError, LimitOptions};
@@ -95,8 +96,7 @@ pub fn compare(
     let halted = Halted::find(&options.contenders, &options.scenario, stop.halts())?;
     let warmed = warm_up::warm_up(options, &halted, stop, observer);
     let limit = options.limit.as_ref().map(Turn::Limit);
-    let has_leaders = options.leader_per_node && options.scenario.replicas > Some(1);
-    let leaders = options.limit.as_ref().filter(|_| has_leaders).map(Turn::LeaderPerNode);
+    let leaders = options.limit.as_ref().filter(|_| options.leaders().is_some()).map(Turn::LeaderPerNode);
     let contenders =
         options.contenders.iter().enumerate().map(|(index, contender)| Turn::Contender(index, contender));
     let turns: Vec<Turn<'_>> = limit.into_iter().chain(leaders).chain(contenders).collect();
@@ -203,6 +203,8 @@ fn measure_once(
         pids: Vec::new(),
         verify: false,
         stages: false,
+        // The nodes have taken the CPUs in turn.
+        cpu: options.leaders().and_then(|nodes| allowed_cpus().into_iter().cycle().nth(nodes.into())),
     };
     let pulse: &mut dyn FnMut(Pulse) = &mut |pulse| observer.pulse(pulse);
     match turn {
@@ -233,6 +235,11 @@ fn begin_slot() {
 }
 
 impl CompareOptions {
+    /// Returns the number of nodes of the leader-per-node echo, if it takes part.
+    fn leaders(&self) -> Option<u16> {
+        self.scenario.replicas.filter(|&replicas| self.leader_per_node && replicas > 1)
+    }
+
     /// Checks that the bare durable echo can handle the scenario's requests.
     ///
     /// # Errors

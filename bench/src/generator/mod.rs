@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::affinity::pinned;
 use crate::client_loop::{self, Pulse, Stop};
 use crate::clock::{self, Stopwatch};
 use crate::host::Host;
@@ -44,6 +45,8 @@ pub struct Measurement {
     pub verify: bool,
     /// Query the broker for the time that requests spend in each of its stages.
     pub stages: bool,
+    /// The CPU that the generator is pinned to while it sends.
+    pub cpu: Option<usize>,
 }
 
 impl Scenario {
@@ -138,8 +141,9 @@ fn measure_on_topics(
     }
     let sampler = Sampler::start(pids, host.cpus, stages, load.warm_up, load.measured)
         .map_err(|error| MeasureError::Io { during: "starting a thread", error })?;
-    let outcome = client_loop::run(cast, traffic, &load, stop, pulse);
+    let outcome = pinned(measurement.cpu, || client_loop::run(cast, traffic, &load, stop, pulse));
     let sampled = sampler.finish();
+    let outcome = outcome.map_err(|error| MeasureError::Io { during: "pinning the generator", error })?;
     let context = outcome::Context {
         measurement,
         started_unix_ms,

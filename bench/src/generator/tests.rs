@@ -34,6 +34,7 @@ fn measurement(url: &str, scenario: Scenario) -> Measurement {
         pids: Vec::new(),
         verify: true,
         stages: false,
+        cpu: None,
     }
 }
 

@@ -20,12 +20,11 @@ use std::os::fd::AsFd;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use rustix::thread::CpuSet;
-
 use super::aligned::{AlignedBuffer, BLOCK_BYTES};
 use super::driver::{Carrier, Completion, Driver, ReceivedBytes};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
+use crate::affinity::pinned;
 
 /// Length of a response, which repeats the first bytes of the request.
 pub(super) const RESPONSE_BYTES: usize = 64;
@@ -145,15 +144,12 @@ fn serve(
     clients: Vec<TcpStream>,
     followers: Vec<TcpStream>,
 ) -> Result<EchoStats, LimitError> {
-    if let Some(cpu) = settings.cpu {
-        let mut cpus = CpuSet::new();
-        cpus.set(cpu);
-        rustix::thread::sched_setaffinity(None, &cpus)
-            .map_err(|error| LimitError::io("pinning the durable echo")(error.into()))?;
-    }
-    let mut echo = Echo::new(settings, file, clients, followers)?;
-    echo.serve()?;
-    Ok(echo.served)
+    let serve = || {
+        let mut echo = Echo::new(settings, file, clients, followers)?;
+        echo.serve()?;
+        Ok(echo.served)
+    };
+    pinned(settings.cpu, serve).map_err(LimitError::io("pinning the durable echo"))?
 }
 
 struct Echo {

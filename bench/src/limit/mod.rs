@@ -21,8 +21,7 @@ mod synced_writes;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::thread::CpuSet;
-
+use crate::affinity::allowed_cpus;
 use crate::client_loop::{self, Cast, Stop};
 use crate::clock::Stopwatch;
 use crate::figures::rounded;
@@ -126,12 +125,6 @@ impl LimitOptions {
             None => Ok(()),
         }
     }
-}
-
-/// Returns the allowed CPUs, in the order in which a broker's shards take them.
-fn allowed_cpus() -> Vec<usize> {
-    let allowed = rustix::thread::sched_getaffinity(None).ok();
-    (0..CpuSet::MAX_CPU).filter(|&cpu| allowed.is_some_and(|allowed| allowed.is_set(cpu))).collect()
 }
 
 /// Progress of a run.

@@ -8,7 +8,8 @@ use super::echo::{EchoServer, EchoSettings, EchoStats, connect_pairs};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::report::{ClosedLoopReport, EchoReport, LightLoadReport};
-use super::{EchoTarget, LimitOptions, Steps, allowed_cpus, run_on};
+use super::{EchoTarget, LimitOptions, Steps, run_on};
+use crate::affinity::allowed_cpus;
 use crate::ledger::Ledger;
 use crate::scenario::Scenario;
 

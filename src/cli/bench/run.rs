@@ -111,6 +111,7 @@ pub(super) fn run(arguments: RunArguments, format: Format) -> Result<(), Failure
         pids: arguments.target.pids()?,
         verify: arguments.verify,
         stages: arguments.stages,
+        cpu: None,
     };
     let stop = Stop::default();
     stop_when_interrupted(&stop, format)?;

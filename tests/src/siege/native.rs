@@ -209,6 +209,7 @@ fn generate(address: SocketAddr) -> Result<Cost, SiegeError> {
         pids: Vec::new(),
         verify: false,
         stages: false,
+        cpu: None,
     };
     let meter = Meter::start();
     let run = measure(&mut *target, &measurement, &Stop::default(), None)

@@ -48,6 +48,7 @@ fn generator_counts_match_the_node_counts() {
         pids: Vec::new(),
         verify: false,
         stages: true,
+        cpu: None,
     };
     let before = batches_appended(&client);
     let url = url.parse().expect("a URL");
