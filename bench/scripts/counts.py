@@ -49,8 +49,8 @@ def measure(options: argparse.Namespace, case: str) -> dict[str, dict[str, float
             create = f"topic create idle --partitions 1000 --replication-factor 3 --broker 127.0.0.1:{NATIVE + offset + 1}"
             subprocess.run([options.ringmain, *create.split()], check=True, stdout=subprocess.DEVNULL)
         load = f"{LOAD} --target {cluster.target(case == 'kafka')} --consumers {int(case == 'consumer')}"
-        # New replicas become idle at their second sample, and a shard takes one in each of its seconds.
-        result(bench(options, f"{load} --duration {3 * SLOWDOWN if case == 'idle_partitions' else 2}"))
+        # In the shards' time, their connections switch after a second, and new replicas become idle after two.
+        result(bench(options, f"{load} --duration {SLOWDOWN * (3 if case == 'idle_partitions' else 1)}"))
         # The topic of the warm-up is still being deleted.
         time.sleep(5)
         results = []
