@@ -56,14 +56,21 @@ pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
     Ok(())
 }
 
+/// Says so if no snapshot of the metadata has been taken. None is until a second after the last report of a full disk.
+pub(super) fn missing_snapshot(nodes: &[Node]) -> Option<String> {
+    let mut shards = nodes.iter().flat_map(|node| &node.shards);
+    let is_missing = shards.all(|shard| shard.host.inner().catalog().history().latest_snapshot().is_none());
+    is_missing.then(|| "no snapshot of the metadata was taken".to_owned())
+}
+
 /// Checks that there has been a snapshot, and that the shards which have applied the same records have the same catalog, whether or not
 /// they began with one.
 fn compare_catalogs(nodes: &[Node]) -> Step {
     let shards = nodes.iter().flat_map(|node| &node.shards).map(|shard| shard.host.inner().catalog());
     let catalogs = Vec::from_iter(shards.filter(|catalog| catalog.cluster().is_some()));
     let violation = |what: &str| Err(Violation { invariant: "I4", what: what.to_owned() });
-    if catalogs.iter().all(|catalog| catalog.history().latest_snapshot().is_none()) {
-        return violation("no snapshot of the metadata was taken");
+    if let Some(what) = missing_snapshot(nodes) {
+        return violation(&what);
     }
     let encoded = |catalog: &Catalog| catalog.snapshot(Offset::ZERO, usize::MAX);
     for (one, other) in catalogs.iter().zip(&catalogs[1..]) {

@@ -510,6 +510,7 @@ impl World {
             Phase::Reading { until } => (until, self.describe_unread_records()),
             Phase::Active | Phase::Done => return Ok(()),
         };
+        let left = left.or_else(|| evaluation::missing_snapshot(&self.nodes));
         let left = left.or_else(|| self.describe_pending_transactions());
         let left = left.or_else(|| self.describe_mirror_lag()).or_else(|| self.describe_unfinished_jobs());
         self.acknowledged.note(self.now, self.history.acknowledged());
