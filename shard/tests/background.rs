@@ -50,8 +50,14 @@ fn segment(directory: &Path, base: i64, bytes_per_second: u64) -> InspectionRequ
     };
     let partition = PartitionId::default();
     let epochs = EpochTable::default();
-    let request =
-        InspectionRequest { kind: InspectionKind::Seal, partition, extent, epochs, bytes_per_second };
+    let request = InspectionRequest {
+        kind: InspectionKind::Seal,
+        partition,
+        extent,
+        is_open: false,
+        epochs,
+        bytes_per_second,
+    };
     let path = directory.join(request.path());
     fs::create_dir_all(path.parent().expect("a partition's directory")).expect("writable");
     fs::write(path, file).expect("writable");

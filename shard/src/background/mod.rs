@@ -311,7 +311,14 @@ mod tests {
         };
         let partition = PartitionId::default();
         let epochs = EpochTable::default();
-        InspectionRequest { kind: InspectionKind::Seal, partition, extent, epochs, bytes_per_second: 1 << 20 }
+        InspectionRequest {
+            kind: InspectionKind::Seal,
+            partition,
+            extent,
+            is_open: false,
+            epochs,
+            bytes_per_second: 1 << 20,
+        }
     }
 
     /// Waits until the doorbell rings, and acknowledges it.

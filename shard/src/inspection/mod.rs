@@ -1,4 +1,4 @@
-//! Segment inspection: reads a closed segment in full, verifies every batch, and brings its index file up to date.
+//! Segment inspection: reads a segment in full, verifies every batch, and brings the index file of a closed one up to date.
 //!
 //! A shard's store requests an inspection, which runs step by step off the event loop. This is logic without IO: [`Inspection`] returns the
 //! next file operation and receives its outcome. The same work serves three purposes. The first inspection *seals* a segment by writing its
@@ -38,6 +38,8 @@ pub struct InspectionRequest {
     pub partition: PartitionId,
     /// The valid range of the segment.
     pub extent: SegmentExtent,
+    /// Whether the segment may still grow. It has no index file until it is closed.
+    pub is_open: bool,
     /// The expected leader epochs. A batch's checksum does not cover its leader epoch.
     pub epochs: EpochTable,
     /// The read rate limit, in bytes per second.

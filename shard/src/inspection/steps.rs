@@ -45,9 +45,9 @@ impl Inspection {
     pub fn new(request: InspectionRequest, file: FileId) -> Self {
         Self {
             walk: SegmentScanner::of(request.extent, request.epochs.clone()),
+            step: if request.is_open { Step::OpenSegment } else { Step::OpenIndex },
             request,
             file,
-            step: Step::OpenIndex,
             index: Bytes::new(),
             is_cancelled: false,
             result: None,
@@ -150,6 +150,7 @@ impl Inspection {
     fn compare_index(&self) -> IndexComparison {
         let found = self.walk.footer();
         match self.decode_index() {
+            _ if self.request.is_open => IndexComparison::Matches,
             Ok((_, footer)) if (footer.segment_bytes, footer.end) == (found.segment_bytes, found.end) => {
                 if footer.segment_crc != found.segment_crc {
                     IndexComparison::SegmentChanged { found: found.segment_crc, sealed: footer.segment_crc }

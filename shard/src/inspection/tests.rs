@@ -48,8 +48,14 @@ fn segment(batches: usize) -> (InspectionRequest, Vec<u8>) {
     let partition = PartitionId::default();
     let mut epochs = EpochTable::default();
     epochs.record(LeaderEpoch(1), Offset(0));
-    let request =
-        InspectionRequest { kind: InspectionKind::Seal, partition, extent, epochs, bytes_per_second: 1 };
+    let request = InspectionRequest {
+        kind: InspectionKind::Seal,
+        partition,
+        extent,
+        is_open: false,
+        epochs,
+        bytes_per_second: 1,
+    };
     (request, file)
 }
 

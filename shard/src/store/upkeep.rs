@@ -251,15 +251,21 @@ impl Store {
         });
         match result {
             Ok(Intact { index_was_written, index_damage, newest }) => {
-                if is_current && let Some(&slot) = self.slots.get(&id) {
+                if is_current
+                    && !request.is_open
+                    && let Some(&slot) = self.slots.get(&id)
+                {
                     resident(&mut self.partition_entries, slot)
                         .partition
                         .prove_newest_time(&request.extent, newest);
                 }
                 self.upkeep.rest = BACKOFF;
-                // A previously corrupt file has been restored.
-                self.unserved.remove(&(id, base));
-                self.upkeep.corrupt.remove(&(id, base));
+                // A previously corrupt file has been restored, unless the damage is in records that were flushed meanwhile.
+                let current = self.partition(id).and_then(|partition| partition.segments().based(base));
+                if current.is_none_or(|current| current.end <= request.extent.end) {
+                    self.unserved.remove(&(id, base));
+                    self.upkeep.corrupt.remove(&(id, base));
+                }
                 if index_was_written && is_current {
                     self.reading.handle_index_written(id, name);
                 }
@@ -326,13 +332,13 @@ impl Store {
 
     /// Scrubs the next segment, or ends the pass.
     fn scrub_next<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
-        // Only closed segments are inspected, and the node cannot start without any of the metadata's.
+        // The node cannot start without any of the metadata's segments, and a snapshot replaces only closed ones.
         let id = PartitionId::METADATA;
         if self.upkeep.scrub.began.is_none() && !self.flushing.works_on(id, None) {
             self.close_open_segment(id);
         }
         let began = *self.upkeep.scrub.began.get_or_insert(now);
-        match self.sealed_after(self.upkeep.scrub.last) {
+        match self.segment_after(self.upkeep.scrub.last) {
             Some((id, extent)) => {
                 let last = self.upkeep.scrub.last.replace((id, extent.base));
                 self.upkeep.scrub.before = last;
@@ -361,7 +367,8 @@ impl Store {
         let Some(inspected) = self.partition(partition) else { return };
         let (epochs, truncations) =
             (inspected.epochs().within(extent.base, extent.end), inspected.truncations());
-        let request = InspectionRequest { kind, partition, extent, epochs, bytes_per_second };
+        let is_open = inspected.segments().open().is_some_and(|open| open.base == extent.base);
+        let request = InspectionRequest { kind, partition, extent, is_open, epochs, bytes_per_second };
         self.upkeep.under_way.push(RunningInspection {
             request: request.clone(),
             truncations,
@@ -389,14 +396,16 @@ impl Store {
     }
 
     /// Returns the first segment after `last` that can be inspected.
-    fn sealed_after(&self, last: Option<SegmentName>) -> Option<(PartitionId, SegmentExtent)> {
+    fn segment_after(&self, last: Option<SegmentName>) -> Option<(PartitionId, SegmentExtent)> {
         let (first, behind) = last.unwrap_or((PartitionId::default(), Offset(-1)));
         self.slots.range(first..).find_map(|(&id, _)| {
             let extents = self.partition(id)?.segments().extents();
-            let mut candidates = extents.iter().filter(|extent| {
-                (id != first || extent.base > behind) && !self.upkeep.works_on(id, Some(extent.base))
+            let next = extents.iter().find(|extent| {
+                (id != first || extent.base > behind)
+                    && !self.upkeep.works_on(id, Some(extent.base))
+                    && !self.removal.has_pending_segment(id, extent.name())
             });
-            candidates.find_map(|extent| Some((id, self.sealed_extent((id, extent.base))?)))
+            Some((id, *next?))
         })
     }
 

@@ -150,3 +150,24 @@ fn a_new_rate_restarts_the_segment_that_is_being_read() {
         (request.partition, request.extent, 123)
     );
 }
+
+#[test]
+fn an_open_segment_is_scrubbed_and_stays_open_without_an_index_file() {
+    let id = partition_id(0, 0);
+    let mut node = Node::new(flush_config(), 9);
+    fill(&mut node, 400);
+    let mut scrub = |corrupts: bool| {
+        node.rest(1);
+        let open = *node.store.partition(id).unwrap().segments().open().unwrap();
+        if corrupts {
+            node.disk.flip(&segment_file_name(id, open.name()), HEADER_BYTES + 10);
+        }
+        node.pass(A_PASS_MS);
+        node.rest(1);
+        assert_eq!(node.store.partition(id).unwrap().segments().open().map(|it| it.base), Some(open.base));
+        assert!(node.disk.read(&index_file_name(id, open.name())).is_none());
+        (node.store.segments_corrupt(), node.store.poll_damaged())
+    };
+    assert_eq!(scrub(false), (0, None));
+    assert_eq!(scrub(true), (1, Some(id)));
+}

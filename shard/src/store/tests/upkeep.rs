@@ -12,10 +12,18 @@ fn fill_if_possible(node: &mut Node, batches: usize) {
     }
 }
 
+/// Creates a node whose only inspections are those that seal segments.
+fn without_scrub(seed: u64) -> Node {
+    let mut node = Node::new(flush_config(), seed);
+    node.scrubs = false;
+    node.crash(false);
+    node
+}
+
 #[test]
 fn a_removal_that_waits_for_an_inspection_holds_nothing_else_up() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(flush_config(), 31);
+    let mut node = without_scrub(31);
     node.holds_inspections = true;
     fill(&mut node, 100);
     node.rest(1);
@@ -89,7 +97,7 @@ fn what_could_not_be_inspected_is_inspected_later() {
 
 #[test]
 fn an_index_file_for_which_there_is_no_descriptor_is_written_later() {
-    let mut node = Node::new(flush_config(), 34);
+    let mut node = without_scrub(34);
     node.holds_inspections = true;
     fill(&mut node, 60);
     let is_index = |operation: &FileOperation| matches!(operation, FileOperation::Open { path, .. } if path.ends_with(".index"));
