@@ -48,7 +48,7 @@ pub(super) struct Leadership {
     /// -1 if unknown.
     pub(super) leader_epoch: i32,
     pub(super) replicas: Vec<i32>,
-    /// The replicas on reachable brokers, except those still being filled for a move.
+    /// The replicas on brokers that respond, except those still being filled for a move.
     pub(super) live: Vec<i32>,
     /// The replicas on unreachable brokers.
     pub(super) offline: Vec<i32>,
@@ -167,11 +167,17 @@ pub(super) fn placement_of(
     let nodes = replica_list.iter().copied().chain(replica_list.is_empty().then_some(state.identity.node));
     let (mut replicas, mut live, mut offline) =
         (Vec::with_capacity(replica_list.len().max(1)), Vec::new(), Vec::new());
+    // The connections to a node that hangs stay open.
+    let is_heard = |node| {
+        node == state.identity.node || state.cluster.as_ref().is_some_and(|it| it.replicas.is_heard(node))
+    };
     for node in nodes {
         replicas.push(broker_id(node));
         if brokers.of(node).is_none() {
             offline.push(broker_id(node));
-        } else if settled.as_ref().is_none_or(|settled| settled.contains(&node) || leader == Some(node)) {
+        } else if leader == Some(node)
+            || is_heard(node) && settled.as_ref().is_none_or(|it| it.contains(&node))
+        {
             live.push(broker_id(node));
         }
     }
@@ -229,5 +235,41 @@ pub(super) fn refuse_led_elsewhere_unless(
     for (position, (leader, epoch)) in elsewhere {
         let broker = leader.and_then(|node| brokers.of(node));
         topics.refuse_not_leader(position, broker.map(|broker| (broker, epoch)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Record;
+    use ringmain_node::cluster::testing::follower_with;
+    use ringmain_shard::replica::{HEARTBEAT_EVERY, SILENCE_MAX};
+    use ringmain_wire::ids::{PartitionIndex, ShardId, TopicId};
+    use ringmain_wire::peer::Peer;
+
+    use super::*;
+
+    #[test]
+    fn a_connected_broker_leaves_the_isr_when_it_falls_silent() {
+        let (mut node, _) = follower_with(|host| host);
+        let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        node.apply(&Record::CreateTopic {
+            id: id.topic,
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 2,
+            configs: Vec::new(),
+            assignment: None,
+        });
+        let broker = |node| (node, Broker { id: broker_id(node), host: "host".into(), port: 1, rack: None });
+        let brokers = Brokers([NodeId(1), NodeId(2)].into_iter().map(broker).collect());
+        let isr =
+            |state: &ShardState| placement_of(state, state.catalog.topic_of(id).unwrap(), id, &brokers).live;
+        let (heard, peer) = (node.now.mono, Peer { node: NodeId(2), shard: ShardId(0) });
+        node.shard_mut(0).state.cluster.as_mut().unwrap().replicas.handle_peer_activity(heard, peer);
+        assert_eq!(isr(&node.shard(0).state).len(), 2);
+        while node.now.mono < heard + 2 * SILENCE_MAX {
+            node.pass(HEARTBEAT_EVERY);
+        }
+        assert_eq!(isr(&node.shard(0).state), [1]);
     }
 }
