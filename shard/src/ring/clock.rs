@@ -1,21 +1,55 @@
 //! The only place where a shard reads the time.
 #![expect(unsafe_code, reason = "clock_gettime: the standard library hides the monotonic clock's value")]
 
+use core::time::Duration;
+
 use ringmain_wire::ids::TimestampMs;
 
 use crate::time::{Mono, Now};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
+const NANOS_PER_MILLISECOND: i64 = 1_000_000;
+/// A step of the wall clock is noticed within this time.
+const WALL_CLOCK_INTERVAL: Duration = Duration::from_millis(50);
+/// The largest error of the offset between the two clocks.
+const READINGS_GAP_MAX: Duration = Duration::from_micros(20);
 
 /// Reads both clocks.
 pub(super) fn now() -> Now {
-    Now { mono: monotonic(), wall: wall() }
+    let mono = monotonic();
+    Now { mono, wall: WallClock::default().at(mono) }
 }
 
-/// Reads the wall clock.
-pub(super) fn wall() -> TimestampMs {
-    let time = read(libc::CLOCK_REALTIME);
-    TimestampMs(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)
+/// Derives the wall clock from the monotonic one. NTP slews both alike, so their offset changes only when the wall clock is set.
+#[derive(Default)]
+pub(super) struct WallClock {
+    offset_ns: i64,
+    valid_until: Mono,
+}
+
+impl WallClock {
+    /// Returns the wall clock's time at a recent reading of the monotonic clock.
+    #[inline]
+    pub(super) fn at(&mut self, now: Mono) -> TimestampMs {
+        if now >= self.valid_until {
+            self.measure(now);
+        }
+        TimestampMs((now.0.cast_signed() + self.offset_ns) / NANOS_PER_MILLISECOND)
+    }
+
+    #[cold]
+    fn measure(&mut self, now: Mono) {
+        let wall = read(libc::CLOCK_REALTIME);
+        let offset_ns = wall.tv_sec * NANOS_PER_SECOND.cast_signed() + wall.tv_nsec - now.0.cast_signed();
+        // The error of a measurement must not set the time back.
+        if Duration::from_nanos(offset_ns.abs_diff(self.offset_ns)) > READINGS_GAP_MAX {
+            self.offset_ns = offset_ns;
+        }
+        // If the thread was descheduled between the two readings, the offset holds only for `now`.
+        if monotonic() < now + READINGS_GAP_MAX {
+            self.valid_until = now + WALL_CLOCK_INTERVAL;
+        }
+    }
 }
 
 /// Reads the monotonic clock, which is the same for all threads of the machine.
@@ -39,6 +73,15 @@ fn read(clock: libc::clockid_t) -> libc::timespec {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_offset_is_used_until_it_expires_and_only_if_its_readings_were_close() {
+        let mut clock = WallClock { offset_ns: 7_000_000, valid_until: Mono(2_000_000) };
+        assert_eq!(clock.at(Mono(1_999_999)), TimestampMs(8));
+        let before = now().wall;
+        let measured = [Mono(2_000_000), Mono(40_000_000)].map(|stale| clock.at(stale));
+        assert!(before <= measured[0] && measured[1] <= now().wall, "{before} and {measured:?}");
+    }
 
     #[test]
     fn clocks_agree_with_the_standard_library() {

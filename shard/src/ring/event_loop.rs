@@ -38,8 +38,6 @@ const MAIL_PER_ITERATION_MAX: usize = 256;
 /// The clock is read again once events have carried this many bytes. Each counts for [`EVENT_BYTES`] more than it has.
 const UNTIMED_BYTES_MAX: usize = 8 << 10;
 const EVENT_BYTES: usize = 1 << 10;
-/// The wall clock is used in milliseconds.
-const WALL_CLOCK_INTERVAL: Duration = Duration::from_micros(500);
 
 /// The event loop that executes one host's effects. Owned by the shard's thread.
 pub(super) struct EventLoop<H: Host, N: Engine> {
@@ -70,7 +68,7 @@ pub(super) struct EventLoop<H: Host, N: Engine> {
     pub(super) now: Now,
     /// The bytes that events have carried since the monotonic clock was read.
     untimed_bytes: usize,
-    wall_read_at: Mono,
+    wall_clock: clock::WallClock,
     /// The time of the last event, for spinning.
     last_event_at: Mono,
     /// The end of the last iteration, unless the loop has run out of work since.
@@ -113,7 +111,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             spin: Some(config.spin).filter(|spin| !spin.is_zero()),
             now,
             untimed_bytes: 0,
-            wall_read_at: now.mono,
+            wall_clock: clock::WallClock::default(),
             last_event_at: now.mono,
             working_since: None,
             stopping: None,
@@ -135,14 +133,12 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
 
     fn run_iteration(&mut self) -> Result<(), RingError> {
         self.read_clock();
-        if self.now.mono >= self.wall_read_at + WALL_CLOCK_INTERVAL {
-            (self.now.wall, self.wall_read_at) = (clock::wall(), self.now.mono);
-        }
+        self.now.wall = self.wall_clock.at(self.now.mono);
         let began = self.now.mono;
         let happened =
             self.deliver_closed() + self.expire_dials() + self.deliver_completions() + self.deliver_mail();
         let is_skipped = self.effects.is_empty() && self.host.try_skip_turn(self.now);
-        let is_finished = is_skipped || happened > 0 && self.submit_urgent_work(happened > 1)?;
+        let is_finished = is_skipped || happened > 0 && self.submit_urgent_work()?;
         if happened > 0 {
             self.last_event_at = self.now.mono;
         }
@@ -167,9 +163,9 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Submits latency-critical work before the host handles the slower rest of the iteration. Most sends complete immediately, and more
     /// may have arrived in the meantime. Those completions are handled in the same iteration.
     ///
-    /// If the shard `is_busy` and the rest is short, the wait submits the work instead, which saves a system call. Returns whether the
+    /// If the rest is short, the wait submits the work instead, which saves a system call. Returns whether the
     /// host has finished the iteration for that.
-    fn submit_urgent_work(&mut self, is_busy: bool) -> Result<bool, RingError> {
+    fn submit_urgent_work(&mut self) -> Result<bool, RingError> {
         self.update_clock();
         for _ in 0..URGENT_SUBMITS_MAX {
             // Nothing is sent after a stop.
@@ -178,9 +174,10 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
             let left = if stops { 0 } else { DIRECT_SENDS_MAX };
             let transport = &mut DirectSends { connections: &mut self.connections, left };
             self.host.poll_with_transport(self.now, transport, &mut self.effects);
+            let has_submissions = !self.effects.is_empty();
             self.start_effects();
             self.send_wakes();
-            if is_busy && !stops && self.host.try_finish_turn(self.now, &mut self.effects) {
+            if has_submissions && !stops && self.host.try_finish_turn(self.now, &mut self.effects) {
                 self.start_effects();
                 return Ok(true);
             }

@@ -416,10 +416,12 @@ impl GroupCommit {
         self.spare_entries = entries;
     }
 
-    /// Pre-faults the next group's first block, off the critical path, so that the next append is slightly faster.
+    /// Pre-faults the next group's first block, so that the next append is slightly faster. That must not delay the submission of a write.
     #[inline]
     pub fn prefault_next_block(&mut self) {
-        self.gather.prefault_next_block();
+        if self.window.is_written() {
+            self.gather.prefault_next_block();
+        }
     }
 
     /// Returns whether nothing is waiting to be written and a full group might incur page faults.
