@@ -25,6 +25,11 @@ impl Partition {
         self.transactions.as_deref().unwrap_or(&NONE)
     }
 
+    /// Returns whether it has any state of transactions.
+    pub(crate) const fn has_transactions(&self) -> bool {
+        self.transactions.is_some()
+    }
+
     /// Returns the last stable offset. All transactions with records below it have markers below the high watermark.
     pub fn stable_end(&self) -> Offset {
         let first = self.transactions.as_ref().and_then(|all| all.first_unstable(self.high_watermark));

@@ -193,15 +193,13 @@ impl ProducerState {
     }
 
     fn check(&self, header: &BatchHeader) -> SequenceCheck {
-        let last = last_sequence(header);
-        let repeated =
-            self.batches.iter().find(|batch| batch.first == header.base_sequence && batch.last == last);
-        if let Some(&batch) = repeated {
-            return SequenceCheck::Duplicate(batch);
-        }
         let expected = self.batches.back().map_or(ProducerSequence(0), |batch| batch.last.plus(1));
+        let is_repeated =
+            |batch: &&RecentBatch| batch.first == header.base_sequence && batch.last == last_sequence(header);
         if header.base_sequence == expected {
             SequenceCheck::InOrder
+        } else if let Some(&batch) = self.batches.iter().find(is_repeated) {
+            SequenceCheck::Duplicate(batch)
         } else if header.base_sequence.is_before(expected) {
             // All batches since the producer's first one here are tracked. This one is older, so it is not known to be stored.
             let is_older =

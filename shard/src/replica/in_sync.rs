@@ -96,12 +96,13 @@ impl LocalReplica {
     /// Returns whether another replica is in sync with this one, which leads or is about to lead again.
     #[inline(always)]
     fn has_in_sync(&self, now: Mono, other: ReplicaId, end: Offset) -> bool {
-        match &self.role {
-            Role::Leader(leading) if leading.matched(other).is_some() => {
-                leading.keeps_up(other, now, end, IN_SYNC_LAG_MAX)
-            }
-            _ => now < self.previous_isr.until && self.previous_isr.local_replicas.contains(&other),
+        if let Role::Leader(leading) = &self.role
+            && let Some(follower) = leading.followers.iter().find(|follower| follower.id == other)
+            && let Some(matched) = follower.matched
+        {
+            return !follower.pace.lags(now, matched, end, IN_SYNC_LAG_MAX);
         }
+        now < self.previous_isr.until && self.previous_isr.local_replicas.contains(&other)
     }
 }
 
@@ -114,11 +115,11 @@ impl Replicas {
         let voters = partition.voters().unwrap_or(&replica.initial);
         let mut count = 1;
         for &voter in voters.0.iter().filter(|voter| **voter != replica.me) {
+            count +=
+                usize::from(self.is_heard(voter.node) && replica.has_in_sync(now, voter, partition.end()));
             if count >= enough {
                 break;
             }
-            count +=
-                usize::from(self.is_heard(voter.node) && replica.has_in_sync(now, voter, partition.end()));
         }
         count
     }

@@ -223,22 +223,22 @@ impl LocalReplica {
         let position = LogPosition { epoch: from.epoch, offset: from.offset };
         let (id, high_watermark, log_start) =
             (partition.id(), partition.high_watermark(), partition.log_start());
-        bytes > 0
-            && start == from.offset
-            && leading.followers.iter_mut().all(|follower| {
-                let (node, round) = (follower.id.node, follower.round);
-                let previous =
-                    ReplicaPosition { partition: id, epoch: *epoch, replica: me.copy, round, position };
-                let forgotten_upto = follower.forgotten_upto(partition);
-                let header = AppendHeader { previous, high_watermark, log_start, forgotten_upto };
-                let is_sent = follower.next == from
-                    && follower.needs_only_new_records(id)
-                    && is_reachable(node)
-                    && stream.try_append(node, &header, bytes, &batches);
-                if is_sent {
-                    follower.handle_update_sent(now, partition, (end, bytes), true);
-                }
-                is_sent
-            })
+        if bytes == 0 || start != from.offset {
+            return false;
+        }
+        let previous = ReplicaPosition { partition: id, epoch: *epoch, replica: me.copy, round: 0, position };
+        let mut header = AppendHeader { previous, high_watermark, log_start, forgotten_upto: Offset::ZERO };
+        for follower in &mut leading.followers {
+            (header.previous.round, header.forgotten_upto) =
+                (follower.round, follower.forgotten_upto(partition));
+            let is_ready = follower.next == from
+                && follower.needs_only_new_records(id)
+                && is_reachable(follower.id.node);
+            if !is_ready || !stream.try_append(follower.id.node, &header, bytes, &batches) {
+                return false;
+            }
+            follower.handle_update_sent(now, partition, (end, bytes), true);
+        }
+        true
     }
 }

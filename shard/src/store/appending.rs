@@ -50,6 +50,7 @@ impl Store {
         let mut admission = partition.admit(header, newcomers);
         if matches!(admission, Admission::Append { .. })
             && !header.is_control()
+            && (header.is_transactional() || partition.has_transactions())
             && let Err(code) = partition.transactions().check(header, enrolled)
         {
             admission = Admission::Refused(code);
@@ -107,11 +108,12 @@ impl Store {
                 let index = self.log_position(sequence);
                 let here = resident(&mut self.partition_entries, slot);
                 let remembered = here.partition.producers().len();
-                let has_marked = here.partition.transactions().last_marker(header.producer).is_some();
+                let is_first_marker = header.is_control()
+                    && here.partition.transactions().last_marker(header.producer).is_none();
                 here.partition.note_transactional(&header, batch);
                 here.partition.appended(&header, index);
                 self.compaction.want(header.is_control());
-                if here.partition.producers().len() > remembered || header.is_control() && !has_marked {
+                if here.partition.producers().len() > remembered || is_first_marker {
                     self.flushing.note_producer();
                 }
                 let (next_offset, once_written) = (here.partition.end(), flush.is_some());

@@ -148,7 +148,7 @@ impl BatchBuilder {
 
     /// Adds the bytes appended since the last call to the records' checksum.
     fn check_records(&mut self) {
-        self.records_crc = crc32c::crc32c_append(self.records_crc, &self.batch[self.checked_upto..]);
+        self.records_crc = crate::crc::append(self.records_crc, &self.batch[self.checked_upto..]);
         self.checked_upto = self.batch.len();
     }
 
@@ -207,7 +207,7 @@ impl BatchBuilder {
             let mut batch = self.batch;
             header.length = encodable(batch.len())?;
             header.write(&mut batch);
-            let header_crc = crc32c::crc32c(&batch[CHECKED_FROM..HEADER_BYTES]);
+            let header_crc = crate::crc::checksum(&batch[CHECKED_FROM..HEADER_BYTES]);
             let crc = checksum::join(header_crc, self.records_crc, batch.len() - HEADER_BYTES);
             batch[CRC].copy_from_slice(&crc.to_be_bytes());
             return Ok(batch.into());
