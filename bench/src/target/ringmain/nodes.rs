@@ -57,7 +57,9 @@ impl Node {
         let request = DescribeTopicRequest { name: name.to_owned() };
         match self.session.request(Api::DescribeTopic, &request) {
             Err(TargetError::Refused { message, .. })
-                if message.starts_with(ErrorCode::UnknownTopicOrPartition.name()) =>
+                if [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeader]
+                    .iter()
+                    .any(|it| message.starts_with(it.name())) =>
             {
                 Ok(None)
             }
