@@ -185,7 +185,8 @@ impl Links {
         }
     }
 
-    fn is_first_shard_up(&self, node: NodeId) -> bool {
+    /// Whether the link to a node's first shard is up.
+    pub fn is_first_shard_up(&self, node: NodeId) -> bool {
         self.links.get(&Peer { node, shard: ShardId(0) }).is_some_and(super::Link::is_up)
     }
 }

@@ -3,17 +3,28 @@
 //! Both connections are opened and verified first. The shard of the node with the higher id then ends its own with [`Kind::Switch`]. Its
 //! peer closes that one in response, and only then does the shard continue on the other, so frames stay in order. From then on, that
 //! connection is both an incoming and an outgoing one, and its loss is that of both.
+//!
+//! The peer's port is then unused until the next reconnect. A node's first shard probes it, so that a blocked port is reported before that.
 
 use core::time::Duration;
 
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::replica::SILENCE_MAX;
 use ringmain_shard::time::Mono;
+use ringmain_wire::ids::ShardId;
 
+use super::greeting::peer_of;
+use super::probes::{Outcome, Purpose};
+use super::problems::ReportWhen;
 use super::{Links, Loss, Peer};
 
 /// How long after a failed attempt a link tries to switch again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between two tests of an unused port.
+pub(super) const PORT_TEST_INTERVAL: Duration = Duration::from_secs(30);
+/// How long after a failed test the next one follows.
+pub(super) const PORT_RETEST_DELAY: Duration = Duration::from_secs(2);
 
 impl Links {
     /// Begins the switches that are due.
@@ -55,10 +66,45 @@ impl Links {
         let Some(link) = self.links.get_mut(&to) else { return };
         match link.finish_switch().filter(|next| self.incoming.contains_key(next)) {
             Some(next) => {
+                let test_at = (self.this.shard == ShardId(0)).then_some(now + PORT_TEST_INTERVAL);
+                link.port_test_at = test_at;
+                self.expect(test_at);
                 self.outgoing.insert(next, to);
                 self.ready_links.push(to);
             }
             None => self.lose(now, to, Loss::Closed),
+        }
+    }
+
+    /// Starts the tests of unused ports that are due.
+    pub(super) fn poll_port_tests(&mut self, now: Mono) {
+        let due = self.links.iter_mut().filter_map(|(&to, link)| {
+            *link.port_test_at.as_mut().filter(|due| **due <= now)? = now + PORT_TEST_INTERVAL;
+            Some((to, link.address.clone()))
+        });
+        for (to, address) in due.collect::<Vec<_>>() {
+            self.probe(now, Purpose::TestPort(to), address);
+        }
+    }
+
+    /// Reports a port after two failures in a row, since one may be a lost packet.
+    pub(super) fn handle_port_tested(&mut self, now: Mono, to: Peer, outcome: &Outcome) {
+        let Some(link) = self.links.get_mut(&to).filter(|link| link.port_test_at.is_some()) else { return };
+        // A node that is silent on its connection too has another problem.
+        let incoming = link.connection().and_then(|connection| self.incoming.get(&connection));
+        let has_failed = incoming.is_some_and(|incoming| now < incoming.heard + SILENCE_MAX)
+            && !matches!(outcome, Outcome::Identified(identity) if peer_of(&identity.from) == to);
+        let has_failed_before = core::mem::replace(&mut link.has_failed_port_test, has_failed);
+        if !has_failed {
+            return self.clear_problem(to.node);
+        }
+        link.port_test_at = Some(now + PORT_RETEST_DELAY);
+        if has_failed_before {
+            let message = format!(
+                "accepts no new connections at {}; open that port before either node restarts",
+                link.address
+            );
+            self.record_problem(now, to, &message, ReportWhen::Immediately);
         }
     }
 }

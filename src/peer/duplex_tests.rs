@@ -1,6 +1,7 @@
 //! Tests of the switch from two connections between two shards to one.
 
 use super::*;
+use crate::duplex::{PORT_RETEST_DELAY, PORT_TEST_INTERVAL};
 use crate::link::STABLE_AFTER;
 
 const LOW: usize = 0;
@@ -133,4 +134,30 @@ fn a_connection_for_both_directions_is_closed_once() {
     let mut effects: Effects<()> = Vec::new();
     net.shards[LOW].links.close(&mut effects);
     assert!(matches!(effects[..], [Effect::Close { .. }]), "{effects:?}");
+}
+
+#[test]
+fn an_unused_port_is_reported_while_it_is_blocked_and_its_node_runs() {
+    let problem_after = |net: &mut Net, time: Duration| {
+        let until = net.now + time;
+        while net.now < until {
+            exchange(net);
+            net.run_until(net.now + Duration::from_millis(100));
+        }
+        net.problem(20, 1)
+    };
+    let mut net = two();
+    assert_eq!(problem_after(&mut net, STABLE_AFTER + PORT_TEST_INTERVAL), None);
+    net.shards[LOW].reach = Reach::Silent;
+    net.run_until(net.now + 2 * PORT_TEST_INTERVAL);
+    assert_eq!(net.problem(20, 1), None, "the node hangs");
+    assert_eq!(problem_after(&mut net, PORT_TEST_INTERVAL), None, "one packet may have been lost");
+    assert!(
+        problem_after(&mut net, PORT_RETEST_DELAY)
+            .unwrap()
+            .starts_with("accepts no new connections at host:10;")
+    );
+    net.shards[LOW].reach = Reach::Listening;
+    assert_eq!(problem_after(&mut net, PORT_RETEST_DELAY), None);
+    assert_eq!((connections(&net), net.events.len()), ([1, 1], 0));
 }

@@ -83,10 +83,7 @@ impl Links {
             // The peer was reached at a known address, which is all that a probe would show.
             self.accept_verified(now, to.node, process, effects);
         }
-        let is_fully_connected = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
-        if is_fully_connected && self.problems.handle_resolved(to.node) && self.logs_problems() {
-            tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].addresses.reported());
-        }
+        self.clear_problem(to.node);
     }
 
     /// Handles the first frame of an incoming connection. Returns the sender if it is a complete, valid hello that needs no verification.

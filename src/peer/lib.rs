@@ -6,10 +6,12 @@
 //!
 //! Reading order: `link` (outgoing connections), `sending`, `incoming` (incoming ones), `hello` (the handshake), `greeting` (handshake validation),
 //! `duplex` (one connection for both directions), `members` (the set of peers), `addresses` and `discovery` (their addresses), `instances`
-//! (which process is which node), `probes`, `applicants` (join requests), `problems` (logging).
+//! (which process is which node), `probes`, `applicants` (join requests), `problems` (logging), `connectivity` (links between
+//! other nodes).
 
 mod addresses;
 mod applicants;
+mod connectivity;
 mod discovery;
 mod duplex;
 mod greeting;
@@ -41,6 +43,7 @@ pub use ringmain_wire::peer::{Introduction, Kind, Peer, encode};
 use addresses::Source;
 pub use addresses::ip_of;
 pub use applicants::{Applicant, host_of};
+pub use connectivity::Connectivity;
 use discovery::Discovery;
 use incoming::Incoming;
 pub use incoming::{Arrived, PeerFrame, Sender};
@@ -457,6 +460,7 @@ impl Links {
     #[inline(never)]
     fn handle_due<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.poll_names(now);
+        self.poll_port_tests(now);
         self.poll_probes(now, effects);
         self.poll_switches(now, effects);
         let mut silent = Vec::new();
@@ -475,6 +479,7 @@ impl Links {
                     let dial = DialToken(self.dial_counter);
                     self.dials.insert(dial, to);
                     let address = format!("{}:{port}", address.host);
+                    link.address.clone_from(&address);
                     effects.push(Effect::Connect { dial, address, within: PEER_CONNECT_TIMEOUT });
                 }
                 Some(DueAction::Close(connection)) => {
@@ -488,7 +493,7 @@ impl Links {
         for (connection, _) in self.incoming.extract_if(.., |_, incoming| is_late(incoming)) {
             effects.push(Effect::Close { connection });
         }
-        let links = self.links.values().filter_map(Link::deadline);
+        let links = self.links.values().flat_map(|link| [link.deadline(), link.port_test_at]).flatten();
         let probes = self.probes.deadline().into_iter().chain(self.discovery.deadline());
         self.due = links.chain(probes).chain(self.incoming.values().filter_map(Incoming::deadline)).min();
     }
@@ -530,6 +535,15 @@ impl Links {
             // If the first shard's link is down too, the problem is the node's and has already been reported.
             let message = format!("(shard {}) {message}", to.shard);
             self.log_problem(now, Party::Node(to.node), &message, ReportWhen::IfPersistent);
+        }
+    }
+
+    /// Clears a node's problem if all links to it work.
+    fn clear_problem(&mut self, node: NodeId) {
+        let works = |link: &Link| link.is_up() && !link.has_failed_port_test;
+        let is_fully_connected = self.links.iter().all(|(to, link)| to.node != node || works(link));
+        if is_fully_connected && self.problems.handle_resolved(node) && self.logs_problems() {
+            tracing::info!("node {node} ({}) is connected", self.nodes[&node].addresses.reported());
         }
     }
 

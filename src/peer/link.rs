@@ -47,12 +47,17 @@ pub(super) struct Link {
     process: Option<Process>,
     /// Which address of its node was dialled last.
     pub(super) source: Source,
+    /// That address, with the shard's port.
+    pub(super) address: String,
     /// What the last connection that it opened has proved.
     pub(super) proof: Proof,
     /// When it tries to [switch](super::duplex) to the peer's connection.
     pub(super) switch_at: Option<Mono>,
     /// The connection that it is switching to, and until when it waits for the peer. Nothing is sent meanwhile.
     switching: Option<(ConnectionId, Mono)>,
+    /// After a switch: when to test that the peer still accepts connections.
+    pub(super) port_test_at: Option<Mono>,
+    pub(super) has_failed_port_test: bool,
 }
 
 #[derive(Debug)]
@@ -103,9 +108,12 @@ impl Link {
             last_reported: Reported::Nothing,
             process: None,
             source: Source::Given,
+            address: String::new(),
             proof: Proof::Plain,
             switch_at: None,
             switching: None,
+            port_test_at: None,
+            has_failed_port_test: false,
         }
     }
 
@@ -261,6 +269,7 @@ impl Link {
         self.state = State::BackingOff { until: now + pause };
         self.queue = SendQueue::default();
         (self.sending, self.switch_at, self.switching) = (None, None, None);
+        (self.port_test_at, self.has_failed_port_test) = (None, false);
         if self.last_reported != Reported::Lost(loss) {
             self.last_reported = Reported::Lost(loss);
             events.push_back(LinkEvent::Lost { peer: self.to, loss });

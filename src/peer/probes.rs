@@ -9,7 +9,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{Identify, Identity, Kind, encode};
+use ringmain_wire::peer::{Identify, Identity, Kind, Peer, encode};
 
 use super::instances::Verification;
 use super::{Links, PEER_CONNECT_TIMEOUT, Proof, host_of};
@@ -30,6 +30,8 @@ pub(super) enum Purpose {
     TestName { node: NodeId, name: String },
     /// To notify the node that its name works.
     ConfirmName(String),
+    /// To test that a connected shard accepts new connections.
+    TestPort(Peer),
 }
 
 /// What a probe has found.
@@ -102,6 +104,7 @@ impl Links {
                 Purpose::Seed { host, port } => self.handle_seed_probed(now, (host, port), outcome),
                 Purpose::TestName { node, name } => self.handle_name_tested(now, node, name, &outcome),
                 Purpose::ConfirmName(_) => {}
+                Purpose::TestPort(to) => self.handle_port_tested(now, to, &outcome),
             }
         }
         for (purpose, address) in self.probes.queued.drain(..) {

@@ -1,6 +1,6 @@
-//! Draining: a node that is going to be stopped hands over its leaderships, and other leaders hand none to it.
+//! Draining: a node that is going to be stopped, or cannot serve clients, hands over its leaderships, and other leaders hand none to it.
 //!
-//! Unlike a node that is shutting down, a drained node still stands in elections. If it has the only complete log, it leads until another
+//! Unlike a node that is shutting down, such a node still stands in elections. If it has the only complete log, it leads until another
 //! replica has caught up, so a drain never makes a partition unavailable.
 
 use core::time::Duration;
@@ -22,38 +22,66 @@ use super::status::LagReason;
 
 /// How long a drained node leads a partition before it tries a transfer, also after one that has failed.
 const TRANSFER_BACKOFF: Duration = Duration::from_secs(1);
+/// How long a node is fenced before it hands anything over. If all leases expire, the other nodes have reported that by then.
+const FENCED_GRACE: Duration = Duration::from_secs(1);
+
+/// Why a node leads only what no other replica can.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Decline {
+    /// It has no metadata lease.
+    Fenced,
+    /// It is going to be stopped.
+    Drained,
+}
 
 /// Whether this node wants to lead partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Availability {
-    Serving,
-    /// It leads only what no other replica can.
-    Drained,
+#[derive(Debug, Default)]
+pub struct Availability {
+    /// An operator has drained it.
+    pub is_drained: bool,
     /// It is about to stop and no longer leads anything.
-    Leaving,
+    pub(super) is_leaving: bool,
+    fenced_since: Option<Mono>,
 }
 
-/// Starts or ends the drain of this node. It has no effect on a node that is shutting down.
-pub fn set_drained(replicas: &mut Replicas, is_drained: bool) {
-    if replicas.availability != Availability::Leaving {
-        replicas.availability = if is_drained { Availability::Drained } else { Availability::Serving };
+impl Availability {
+    /// Records whether this node lacks a metadata lease.
+    pub fn set_fenced(&mut self, now: Mono, is_fenced: bool) {
+        self.fenced_since = is_fenced.then(|| self.fenced_since.unwrap_or(now));
+    }
+
+    /// Returns why this node declines leadership, if it does. It counts as drained while it shuts down.
+    pub fn decline(&self) -> Option<Decline> {
+        let drained = (self.is_drained || self.is_leaving).then_some(Decline::Drained);
+        drained.or(self.fenced_since.map(|_| Decline::Fenced))
+    }
+
+    fn hands_over(&self, now: Mono) -> bool {
+        !self.is_leaving
+            && (self.is_drained || self.fenced_since.is_some_and(|since| now >= since + FENCED_GRACE))
     }
 }
 
-/// Handles a peer's report that it is drained. The peer repeats it while that is so.
-pub fn handle_drained(replicas: &mut Replicas, now: Mono, peer: Peer) {
+/// Handles a peer's report that it declines leadership. The peer repeats it while that is so.
+pub fn handle_decline(replicas: &mut Replicas, now: Mono, peer: Peer, decline: Decline) {
     if let Some(liveness) = replicas.liveness.get_mut(&peer) {
-        liveness.drained_at = Some(now);
+        liveness.declined = Some((now, decline));
     }
 }
 
-/// Returns whether a node, which may be this one, is drained. This one also counts as drained while it shuts down.
-pub fn is_drained(replicas: &Replicas, node: NodeId) -> bool {
+/// Returns why a node, which may be this one, declines leadership, if it does.
+pub fn decline_of(replicas: &Replicas, node: NodeId) -> Option<Decline> {
     if node == replicas.node {
-        return replicas.availability != Availability::Serving;
+        return replicas.availability.decline();
     }
     let shards = replicas.liveness.iter().filter(|(peer, _)| peer.node == node);
-    shards.filter_map(|(_, liveness)| liveness.drained_at).any(|at| replicas.checked_at < at + REPORT_AGE_MAX)
+    let reports = shards.filter_map(|(_, liveness)| liveness.declined);
+    reports.filter(|&(at, _)| replicas.checked_at < at + REPORT_AGE_MAX).map(|(_, decline)| decline).max()
+}
+
+/// Returns whether a node, which may be this one, is drained.
+pub fn is_drained(replicas: &Replicas, node: NodeId) -> bool {
+    decline_of(replicas, node) == Some(Decline::Drained)
 }
 
 /// Returns the nodes of a partition's voters and, if it is led here, those of them that lack only what is in flight.
@@ -75,9 +103,9 @@ pub fn voters(replicas: &Replicas, store: &Store, partition: &Partition) -> (Vec
     (voters.iter().map(|voter| voter.node).collect(), caught_up)
 }
 
-/// On a drained node: hands over the partitions that another replica is ready to lead.
+/// On a drained or fenced node: hands over the partitions that another replica is ready to lead.
 pub(super) fn transfer_leaderships(replicas: &mut Replicas, now: Mono, store: &mut Store) {
-    if replicas.availability != Availability::Drained {
+    if !replicas.availability.hands_over(now) {
         return;
     }
     let ready =
@@ -100,6 +128,6 @@ fn successor(replicas: &Replicas, now: Mono, id: PartitionId, store: &Store) -> 
         leading.keeps_up(*next, now, end, TRANSFER_LAG_MAX)
             && !replica.knows_damaged(now, *next)
             && !replicas.has_full_disk(now, next.node)
-            && !is_drained(replicas, next.node)
+            && decline_of(replicas, next.node).is_none()
     })
 }

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 
-use super::drain::Availability;
 use ringmain_wal::state::{ReplicaId, Vote, Voters};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
@@ -70,7 +69,7 @@ impl Replicas {
 
     /// Returns whether local replicas may lead: the log accepts their votes, and the node is not about to stop.
     pub(super) fn may_lead(&self) -> bool {
-        !self.is_stalled && self.availability != Availability::Leaving
+        !self.is_stalled && !self.availability.is_leaving
     }
 
     /// Returns whether this replica can lead, which also requires that it is a voter and its log is intact. A sole voter may lead with
@@ -358,7 +357,7 @@ impl Replicas {
         self.successions.remove(&id);
         self.changing.insert(id);
         self.note_leading(id);
-        if self.availability == Availability::Leaving {
+        if self.availability.is_leaving {
             self.transfer(now, id, None, store);
         }
     }

@@ -20,7 +20,6 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::balance::TRANSFER_LAG_MAX;
-use super::drain::Availability;
 use super::replica_state::Role;
 
 /// How long a disk counts as full after its node's last report, while a replica with free space can lead.
@@ -103,7 +102,7 @@ impl Replicas {
 
     /// Hands over the partitions led here while the local disk has no space for records.
     pub(super) fn transfer_if_disk_full(&mut self, now: Mono, store: &mut Store) {
-        if !store.lacks_disk_space() || self.availability == Availability::Leaving {
+        if !store.lacks_disk_space() || self.availability.is_leaving {
             return;
         }
         let liveness: SortedSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();

@@ -162,7 +162,8 @@ pub struct Replicas {
     balanced_at: Mono,
     /// The log is stalled, so nothing can be led here.
     is_stalled: bool,
-    availability: drain::Availability,
+    /// Whether this node wants to lead.
+    pub availability: drain::Availability,
     /// Local replicas that are damaged.
     damaged_replicas: SortedSet<PartitionId>,
     damage_reported_at: Mono,
@@ -204,7 +205,7 @@ impl Replicas {
             non_preferred: SortedSet::new(),
             balanced_at: Mono::default(),
             is_stalled: false,
-            availability: drain::Availability::Serving,
+            availability: drain::Availability::default(),
             damaged_replicas: SortedSet::new(),
             damage_reported_at: Mono::default(),
             catching_up: CatchUpReads::default(),

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 
-use super::drain::Availability;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId};
 
@@ -10,6 +9,7 @@ use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
 
+use super::drain::Decline;
 use super::in_sync::LagTracker;
 use super::replica_state::{LocalReplica, Role};
 use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
@@ -70,7 +70,7 @@ impl Replicas {
             liveness.last = now.min(liveness.last + missed);
         }
         // A node that is about to stop hands over its leaderships anyway.
-        if self.availability == Availability::Leaving || span < LOST_AFTER {
+        if self.availability.is_leaving || span < LOST_AFTER {
             return;
         }
         for (_, replica) in self.local_replicas.iter_mut() {
@@ -116,13 +116,13 @@ pub(super) struct PeerLiveness {
     pub(super) disk_full_at: Option<Mono>,
     /// When the peer last reported that its cluster has continued without its data directory.
     pub(super) abandoned_at: Option<Mono>,
-    /// When the peer last reported that it is drained.
-    pub(super) drained_at: Option<Mono>,
+    /// When the peer last reported that it declines leadership, and why.
+    pub(super) declined: Option<(Mono, Decline)>,
 }
 
 impl PeerLiveness {
     pub(super) const fn new(now: Mono) -> Self {
-        Self { since: now, last: now, disk_full_at: None, abandoned_at: None, drained_at: None }
+        Self { since: now, last: now, disk_full_at: None, abandoned_at: None, declined: None }
     }
 }
 

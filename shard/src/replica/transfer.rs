@@ -18,7 +18,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::drain::{Availability, is_drained};
+use super::drain::decline_of;
 use super::election::Head;
 use super::message::{Body, Message};
 use super::replica_state::Role;
@@ -88,7 +88,7 @@ pub(super) struct Succession {
 impl Replicas {
     /// Starts a graceful shutdown: transfers all leaderships of this node and takes no new ones. See [`has_left`](Self::has_left).
     pub fn leave(&mut self, now: Mono, store: &mut Store) {
-        self.availability = Availability::Leaving;
+        self.availability.is_leaving = true;
         // Include leaders that are standing again, to change the voters or after a pause, because others still follow them.
         let is_led = |id: &PartitionId| store.partition(*id).is_some_and(Partition::is_led_here);
         for id in self.local_replicas.keys().copied().filter(is_led).collect::<Vec<_>>() {
@@ -147,7 +147,7 @@ impl Replicas {
             successors.swap(0, ready);
         } else if now < until {
             return;
-        } else if self.availability == Availability::Leaving {
+        } else if self.availability.is_leaving {
             // The replica with the most data is the most likely to win. Records that no other replica has were never acknowledged.
             successors.make_contiguous().sort_by_key(|replica| core::cmp::Reverse(leading.matched(*replica)));
         } else {
@@ -240,11 +240,11 @@ impl Replicas {
         }
     }
 
-    /// Returns the other reachable voters of a partition, in order of succession, with those of drained nodes last.
+    /// Returns the other reachable voters of a partition, in order of succession, with those that decline last.
     pub(super) fn successors(&self, id: PartitionId, store: &Store) -> VecDeque<ReplicaId> {
         let mut others = succession(id, &self.voters(id, store), self.node);
         others.retain(|voter| self.is_heard(voter.node));
-        others.make_contiguous().sort_by_key(|voter| is_drained(self, voter.node));
+        others.make_contiguous().sort_by_key(|voter| decline_of(self, voter.node).is_some());
         others
     }
 }

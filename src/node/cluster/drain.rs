@@ -15,7 +15,7 @@ pub(crate) fn handle_request(
 ) -> DrainResponse {
     let this = state.identity.node;
     if let (Some(cluster), Some(is_drained)) = (&mut state.cluster, is_drained.filter(|_| node == this)) {
-        drain::set_drained(&mut cluster.replicas, is_drained);
+        cluster.replicas.availability.is_drained = is_drained;
     }
     let mut endpoints = state.native_endpoints();
     endpoints.retain(|other| state.links.as_ref().is_some_and(|links| links.reaches(other.node)));

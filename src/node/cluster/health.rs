@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::health::{leaderless_message, under_replicated_message};
-use ringmain_peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
+use ringmain_peer::{Connectivity, Kind, Peer, PeerFrame, PeerStatus, encode};
 use ringmain_shard::replica::status::NodeBehind;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::SortedMap;
@@ -40,6 +40,7 @@ pub(crate) struct Watch {
     clocks: SortedMap<NodeId, PeerClock>,
     status: SortedMap<Condition, ConditionState>,
     pub(super) reports: SyncReports,
+    pub(super) connectivity: Connectivity,
 }
 
 /// The measured clock offset of another node.
@@ -75,6 +76,7 @@ enum Condition {
     Clock(NodeId),
     SharedAddress(NodeId),
     Drained(NodeId),
+    BrokenLink(NodeId, NodeId),
 }
 
 /// When a problem began, and when it was last logged.
@@ -87,6 +89,10 @@ struct ConditionState {
 impl Watch {
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.checked_at.map(|checked_at| checked_at + POLL_INTERVAL)
+    }
+
+    pub(super) fn is_due(&self, now: Mono) -> bool {
+        self.deadline().is_none_or(|due| due <= now)
     }
 
     /// Forgets a node that has left the cluster.
@@ -145,7 +151,7 @@ impl ShardHost {
     /// Checks for problems once a second, and logs those that have persisted.
     pub(crate) fn check_cluster_health(&mut self, now: Now) {
         let Some(cluster) = &mut self.state.cluster else { return };
-        if cluster.watch.checked_at.is_some_and(|checked_at| now.mono < checked_at + POLL_INTERVAL) {
+        if !cluster.watch.is_due(now.mono) {
             return;
         }
         cluster.watch.checked_at = Some(now.mono);
@@ -195,6 +201,14 @@ impl ShardHost {
         let endless = self.state.endless_moves().map(|message| (Condition::EndlessMoves, message));
         let drained =
             super::drain::problems(&self.state).map(|(node, message)| (Condition::Drained(node), message));
+        let broken = cluster.watch.connectivity.broken_links(self.state.identity.node).into_iter().map(
+            |(from, to)| {
+                let message = format!(
+                    "node {from} cannot reach node {to}, which is running; check the network between them"
+                );
+                (Condition::BrokenLink(from, to), message)
+            },
+        );
         quorum
             .into_iter()
             .chain(further)
@@ -203,6 +217,7 @@ impl ShardHost {
             .chain(clocks)
             .chain(shared)
             .chain(drained)
+            .chain(broken)
             .collect()
     }
 

@@ -17,6 +17,7 @@
 mod auth;
 mod backlog;
 mod clients;
+mod connectivity;
 pub(crate) mod disk_rollback;
 pub(crate) mod drain;
 pub(crate) mod drivers;
@@ -60,7 +61,7 @@ use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::host::Transport;
-use ringmain_shard::replica::drain::{handle_drained, is_drained};
+use ringmain_shard::replica::drain::{Decline, handle_decline};
 use ringmain_shard::replica::{HEARTBEAT_EVERY, Replicas};
 use ringmain_shard::time::earliest;
 use ringmain_shard::time::{Mono, Now};
@@ -227,7 +228,10 @@ impl ShardHost {
         if frame.kind.is_response() {
             cluster.echoes.handle_response(from);
         }
-        if !matches!(frame.kind, Kind::Replication | Kind::Append | Kind::Durable | Kind::Alive) {
+        if !matches!(
+            frame.kind,
+            Kind::Replication | Kind::Append | Kind::Durable | Kind::Alive | Kind::Reached
+        ) {
             self.clients.turns.control.note(Input::Control);
         }
         match frame.kind {
@@ -266,7 +270,9 @@ impl ShardHost {
             Kind::ShareRequest => crate::queues::handle_peer_request(&mut self.data.queues, from, frame),
             Kind::ShareResponse => crate::queues::handle_peer_response(self, frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
-            Kind::Drained => handle_drained(&mut cluster.replicas, now.mono, from),
+            Kind::Drained => handle_decline(&mut cluster.replicas, now.mono, from, Decline::Drained),
+            Kind::Fenced => handle_decline(&mut cluster.replicas, now.mono, from, Decline::Fenced),
+            Kind::Unreachable => cluster.handle_unreachable(from.node, frame),
             Kind::GivenUp => cluster.replicas.handle_abandoned(now.mono, from),
             Kind::Reached => self.state.handle_disk_progress(from, frame),
             Kind::Remembered => self.handle_remembered_progress(from, frame),
@@ -345,9 +351,17 @@ impl ShardHost {
         self.init_replicas(now);
         self.state.poll_founding(wall);
         self.poll_loss();
-        let Some(cluster) = &mut self.state.cluster else { return };
-        cluster.replicas.handle_store(now, &mut self.state.store, &mut (), effects);
-        cluster.replicas.poll_timers(now, &mut self.state.store);
+        let ShardState { cluster: Some(cluster), links, store, catalog, identity, .. } = &mut self.state
+        else {
+            return;
+        };
+        if let Some(links) =
+            links.as_mut().filter(|_| identity.shard == ShardId(0) && cluster.watch.is_due(now))
+        {
+            cluster.check_connectivity(catalog, links, store);
+        }
+        cluster.replicas.handle_store(now, store, &mut (), effects);
+        cluster.replicas.poll_timers(now, store);
         while let Some(peer) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent())
         {
             self.abandon_peer_requests(now, peer, effects);
@@ -409,21 +423,26 @@ impl ShardState {
 
     /// Sends a heartbeat, along with any condition that holds this node's replicas back.
     pub(crate) fn send_heartbeat(&mut self, now: Mono) {
+        let is_fenced = !self.has_lease();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         if cluster.last_heartbeat.is_some_and(|last_heartbeat| now < last_heartbeat + HEARTBEAT_EVERY) {
             return;
         }
         cluster.last_heartbeat = Some(now);
         let is_full = self.store.lacks_disk_space();
-        let is_drained = is_drained(&cluster.replicas, self.identity.node);
+        cluster.replicas.availability.set_fenced(now, is_fenced);
+        let decline = cluster.replicas.availability.decline().map(|decline| match decline {
+            Decline::Fenced => Kind::Fenced,
+            Decline::Drained => Kind::Drained,
+        });
         for peer in links.connected() {
             // A link whose queue is full has enough other traffic to act as a heartbeat.
             let _ = links.send(peer, encode(Kind::Alive, &(), []));
             if is_full {
                 let _ = links.send(peer, encode(Kind::DiskFull, &(), []));
             }
-            if is_drained && links.version(peer.node) >= Kind::Drained.since() {
-                let _ = links.send(peer, encode(Kind::Drained, &(), []));
+            if let Some(kind) = decline.filter(|kind| links.version(peer.node) >= kind.since()) {
+                let _ = links.send(peer, encode(kind, &(), []));
             }
             if cluster.is_given_up {
                 let _ = links.send(peer, encode(Kind::GivenUp, &(), []));

@@ -120,6 +120,8 @@ pub const RESTORES_VERSION: u16 = 19;
 pub const TRAFFIC_VERSION: u16 = 19;
 /// The first version in which two shards use one connection for both directions.
 pub const DUPLEX_VERSION: u16 = 20;
+/// The first version that reports which nodes it cannot reach, and that it has no lease.
+pub const CONNECTIVITY_VERSION: u16 = 20;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -269,6 +271,10 @@ pub enum Kind {
     SnapshotRequest = KINDS_FROM + 61,
     /// The last frame on its connection: the sender continues on the one that the receiver has opened. Its body is `()`.
     Switch = KINDS_FROM + 62,
+    /// The members that the sender cannot reach; its body is a `Vec<NodeId>`. First shards exchange it once a second.
+    Unreachable = KINDS_FROM + 63,
+    /// The sender has no metadata lease and should not be made a leader. It has no body, and is repeated with every heartbeat.
+    Fenced = KINDS_FROM + 64,
 }
 
 impl Kind {
@@ -337,6 +343,8 @@ impl Kind {
         Self::Durable,
         Self::SnapshotRequest,
         Self::Switch,
+        Self::Unreachable,
+        Self::Fenced,
     ];
 
     /// Returns the wire encoding.
@@ -403,6 +411,7 @@ impl Kind {
             Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
             Self::Host | Self::Append | Self::Durable | Self::SnapshotRequest => RESTORES_VERSION,
             Self::Switch => DUPLEX_VERSION,
+            Self::Unreachable | Self::Fenced => CONNECTIVITY_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

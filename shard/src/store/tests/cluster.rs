@@ -29,6 +29,7 @@ use super::node::store_config;
 use super::replayed::{Served, replay};
 use crate::inspection::{Inspected, Unsound};
 use crate::partition::producers::NewProducerPolicy;
+use crate::replica::drain::handle_decline;
 use crate::replica::message::Message;
 use crate::replica::{HEARTBEAT_EVERY, Replicas};
 use crate::store::*;
@@ -323,6 +324,9 @@ impl Cluster {
                     self.members[to].replicas.handle_peer_activity(self.now.mono, peer(from));
                     if self.members[from].store.lacks_disk_space() {
                         self.members[to].replicas.handle_disk_full(self.now.mono, peer(from));
+                    }
+                    if let Some(decline) = self.members[from].replicas.availability.decline() {
+                        handle_decline(&mut self.members[to].replicas, self.now.mono, peer(from), decline);
                     }
                 }
             }

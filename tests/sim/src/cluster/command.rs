@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing_subscriber::filter::LevelFilter;
 
+use super::agreement::Met;
+use super::plan::Fault;
 use super::scenarios::{SCENARIOS, Scenario};
 use super::{
-    ClusterOutcome, growth, identity, mirror, queues, run, run_growing, run_scenario, run_transactions, tier,
-    transactions, wanted,
+    ClusterOutcome, access, deleted_topics, growth, identity, mirror, outage, queues, run, run_growing,
+    run_scenario, run_transactions, tier, transactions,
 };
 
 #[derive(Debug)]
@@ -114,6 +116,24 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     }
     println!("{number} clusters, no promise broken");
     Some(ExitCode::SUCCESS)
+}
+
+/// Returns the situations that runs must cover, each with the number of seeds within which it must occur.
+fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
+    // Every fault occurs in at least one of ten seeds.
+    let often = Fault::ALL.iter().map(|fault| fault.name());
+    let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
+    let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
+    let often = often.chain([deleted_topics::CHECKED, access::REFUSED, access::USER_REFUSED]);
+    let consequences = Met::CONSEQUENCES.map(Met::name);
+    let seldom = consequences.into_iter().chain([
+        "topic undeleted",
+        "node has stopped",
+        "comes back empty",
+        "bits flip",
+        "older copy refused",
+    ]);
+    often.map(|what| (what, 300)).chain(seldom.map(|what| (what, 1_000)))
 }
 
 /// Returns the situations that should have occurred within `seeds` seeds but did not.

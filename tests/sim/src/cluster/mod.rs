@@ -13,6 +13,8 @@
 mod access;
 mod agreement;
 mod arrival;
+#[doc(hidden)]
+mod broken_link;
 pub mod checks;
 mod clients;
 pub mod command;
@@ -51,7 +53,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use ringmain_node::host::mail::Mail;
 use ringmain_shard::effect::Effects;
 
-use agreement::{Agreement, Met};
+use agreement::Agreement;
 use clients::Client;
 use node::Node;
 use older::OlderCopy;
@@ -306,24 +308,6 @@ fn finish(mut world: World) -> ClusterOutcome {
         failure: violation.map(reported),
         met: world.met,
     }
-}
-
-/// Returns the situations that runs must cover, each with the number of seeds within which it must occur.
-pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
-    // Every fault occurs in at least one of ten seeds.
-    let often = Fault::ALL.iter().map(|fault| fault.name());
-    let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
-    let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
-    let often = often.chain([deleted_topics::CHECKED, access::REFUSED, access::USER_REFUSED]);
-    let consequences = Met::CONSEQUENCES.map(Met::name);
-    let seldom = consequences.into_iter().chain([
-        "topic undeleted",
-        "node has stopped",
-        "comes back empty",
-        "bits flip",
-        "older copy refused",
-    ]);
-    often.map(|what| (what, 300)).chain(seldom.map(|what| (what, 1_000)))
 }
 
 impl World {

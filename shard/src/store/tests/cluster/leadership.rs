@@ -572,3 +572,29 @@ fn second_designated_candidate_does_not_disturb_the_first() {
     let reported: Vec<(usize, LeaderEpoch)> = reported.map(|(_, to, message)| (*to, message.epoch)).collect();
     assert_eq!(reported.first(), Some(&(2, epoch)), "it may have voted in a newer one");
 }
+
+#[test]
+fn a_fenced_node_leads_only_while_the_others_are_fenced_too() {
+    let mut cluster = Cluster::new(5, NODES);
+    cluster.heal();
+    // Returns the leader after that time, and the number of elections.
+    let mut fence = |fenced: [bool; NODES], milliseconds: u64| {
+        let before = cluster.leaders_elected;
+        for (member, is_fenced) in cluster.members.iter_mut().zip(fenced) {
+            member.replicas.availability.set_fenced(cluster.now.mono, is_fenced);
+        }
+        for _ in 0..milliseconds / 100 {
+            cluster.pass(100);
+            cluster.settle();
+        }
+        (
+            cluster.members.iter().position(|member| member.replicas.leads(ID)),
+            cluster.leaders_elected - before,
+        )
+    };
+    assert_eq!(fence([false; NODES], 2_000), (Some(0), 0));
+    assert_eq!(fence([true, false, false], 500), (Some(0), 0), "leases do not expire all at once");
+    assert_eq!(fence([true; NODES], 3_000), (Some(0), 0));
+    assert_eq!(fence([true, true, false], 15_000), (Some(2), 1));
+    assert_eq!(fence([false; NODES], 3_000), (Some(0), 1));
+}
