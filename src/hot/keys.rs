@@ -32,7 +32,7 @@ impl Key {
         let (mut head, kept) = ([0; PREFIX_BYTES], bytes.len().min(PREFIX_BYTES));
         head[..kept].copy_from_slice(&bytes[..kept]);
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        Self { fingerprint: Some((length, crc32c::crc32c(bytes))), head }
+        Self { fingerprint: Some((length, ringmain_wire::crc::checksum(bytes))), head }
     }
 }
 
