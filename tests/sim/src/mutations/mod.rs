@@ -1,16 +1,21 @@
-//! Mutation tests for the simulator. Each known bug is a patch that is applied to a copy of the workspace and must be detected.
+//! Mutation tests for the simulator. Each known bug is a patch that must be detected. A copy of the workspace is built once, with all of
+//! them (`schemata`).
 //!
-//! A cluster bug that no seed finds is tried with unit tests next, mainly the shard's three-replica tests, which deliver messages in any
-//! order. Messages between real nodes stay in order, so a whole cluster cannot hit some of these bugs. The scenarios must catch whatever
-//! the unit tests also miss. A patch that begins with `scenario: NAME` is tried with that scenario first.
+//! A cluster bug that the first seeds miss is tried with unit tests next, mainly the shard's three-replica tests, which deliver messages in
+//! any order. Messages between real nodes stay in order, so a whole cluster cannot hit some of these bugs. The remaining seeds and the
+//! scenarios must catch whatever the unit tests also miss. A patch that begins with `scenario: NAME` is tried with that scenario first.
+
+mod schemata;
 
 use core::fmt;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use super::cluster::scenarios::SCENARIOS;
+use schemata::{SELECTOR, Schema};
 
 /// The parts of the workspace that a mutant is built from.
 const SOURCES: &[&str] = &[
@@ -51,6 +56,8 @@ const SEEDS_MAX: u64 = 10_000;
 const CLUSTERS_MAX: u64 = 2_000;
 /// Default number of seeds for queues. It is small because many of their mutations are left to unit tests.
 const QUEUE_SEEDS_MAX: u64 = 100;
+/// Number of seeds before unit tests are tried.
+const FIRST_SEEDS: u64 = 60;
 /// Default number of seeds for each scenario.
 const SCENES_MAX: u64 = 300;
 
@@ -65,7 +72,7 @@ pub struct MutantSeeds {
     pub jobs: u64,
 }
 
-/// Builds all mutants, or those in `names`, and runs seeds on each until one fails. A folder name selects all mutants in it. Prints each
+/// Runs seeds on each mutant, or on those in `names`, until one fails. A folder name selects all mutants in it. Prints each
 /// failing seed, and finally the mutants that no seed caught. Returns whether all were caught.
 #[must_use]
 pub fn run_all(names: &[String], seeds: MutantSeeds) -> bool {
@@ -82,10 +89,16 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
     let workspace = workspace()?;
     let chosen = choose(patches(&workspace)?, names).map_err(io::Error::other)?;
     let copy = workspace.join("target/mutants");
+    copy_sources(&workspace, &copy, &mutated_sources(&workspace)?)?;
+    let built = cargo(&copy)
+        .args(["build", "--quiet", "--release", "--package", "ringmain-sim", "--bin", "sim"])
+        .output()?;
+    if !built.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&built.stderr)));
+    }
     let (mut by_tests, mut missed) = (Vec::new(), Vec::new());
     for patch in &chosen {
-        copy_sources(&workspace, &copy)?;
-        let outcome = make(&copy, patch, seeds)?;
+        let outcome = test_mutant(&copy, patch, seeds)?;
         println!("{:<48} {outcome}", name_of(patch));
         match outcome {
             Outcome::Seed { .. } => {}
@@ -95,7 +108,7 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
     }
     println!("{} of {} mutants were caught", chosen.len() - missed.len(), chosen.len());
     if !by_tests.is_empty() {
-        println!("by no seed, only by unit tests: {}", by_tests.join(", "));
+        println!("by unit tests, after the first seeds: {}", by_tests.join(", "));
     }
     if !missed.is_empty() {
         println!("NOT CAUGHT: {}", missed.join(", "));
@@ -194,11 +207,11 @@ fn words(
 enum Outcome {
     /// A seed violated an invariant. `seed` is followed by the scenario, if one is needed.
     Seed { seed: String, promise: String },
-    /// No seed failed, but a unit test did.
+    /// None of the first seeds failed, but a unit test did.
     Test { name: String },
     /// Nothing detected the mutant.
     Missed { words: String },
-    /// The mutant could not be built, or its run ended unexpectedly.
+    /// The mutant's run ended unexpectedly.
     Unusable { problem: String },
 }
 
@@ -218,7 +231,7 @@ impl fmt::Display for Outcome {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Seed { seed, promise } => write!(out, "caught by seed {seed}: {promise}"),
-            Self::Test { name } => write!(out, "caught by no seed, but by {name}"),
+            Self::Test { name } => write!(out, "caught by {name}"),
             Self::Missed { words } => write!(out, "NOT CAUGHT by `sim {words}`"),
             Self::Unusable { problem } => write!(out, "NOT CAUGHT: {problem}"),
         }
@@ -229,49 +242,84 @@ fn unusable(what: &str, output: &Output) -> Outcome {
     Outcome::Unusable { problem: format!("{what}: {}", String::from_utf8_lossy(&output.stderr).trim()) }
 }
 
-fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
-    let applied =
-        Command::new("git").args(["apply", "--whitespace=nowarn"]).arg(patch).current_dir(copy).output()?;
-    if !applied.status.success() {
-        return Ok(unusable("the patch does not apply", &applied));
+/// Returns the files that patches change, each with all its mutants.
+fn mutated_sources(workspace: &Path) -> io::Result<BTreeMap<PathBuf, String>> {
+    let (scratch, mut schemata) = (tempfile::tempdir()?, BTreeMap::new());
+    for patch in patches(workspace)? {
+        let (name, text) = (name_of(&patch), fs::read_to_string(&patch)?);
+        let failure = |problem: &str| io::Error::other(format!("{name}: {problem}"));
+        let files = || text.lines().filter_map(|line| line.strip_prefix("+++ b/"));
+        for file in files() {
+            let to = scratch.path().join(file);
+            to.parent().map(fs::create_dir_all).transpose()?;
+            fs::copy(workspace.join(file), to)?;
+        }
+        // Inside a repository, paths would be relative to its root.
+        let applied = Command::new("git")
+            .args(["--git-dir=none", "apply"])
+            .arg(&patch)
+            .current_dir(&scratch)
+            .output()?;
+        if !applied.status.success() {
+            return Err(failure(&String::from_utf8_lossy(&applied.stderr)));
+        }
+        for file in files() {
+            let original = Schema::new(fs::read_to_string(workspace.join(file))?);
+            let schema = schemata.entry(workspace.join(file)).or_insert(original);
+            schema.add(&name, &fs::read_to_string(scratch.path().join(file))?).map_err(failure)?;
+        }
     }
-    let built = cargo(copy, &["build", "--quiet", "--release", "--package", "ringmain-sim", "--bin", "sim"])?;
-    if !built.status.success() {
-        return Ok(unusable("it does not compile", &built));
+    Ok(schemata.into_iter().map(|(path, schema)| (path, schema.into_source())).collect())
+}
+
+fn test_mutant(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
+    let (mutant, text) = (name_of(patch), fs::read_to_string(patch)?);
+    let run = |seeds, scenario| -> io::Result<Outcome> {
+        let outcome = simulate(copy, &mutant, &words(patch, seeds, scenario))?;
+        if let Outcome::Seed { seed, .. } = &outcome {
+            let alone =
+                MutantSeeds { from: seed.parse().map_err(io::Error::other)?, count: Some(1), jobs: 1 };
+            if !matches!(simulate(copy, "", &words(patch, alone, scenario))?, Outcome::Missed { .. }) {
+                return Ok(Outcome::Unusable {
+                    problem: format!("seed {seed} fails without the mutant too"),
+                });
+            }
+        }
+        Ok(outcome.in_scenario(scenario))
+    };
+    // Neither the unit tests nor the scenarios use transactions, a tier or a mirror.
+    if ![CLUSTER, GROWTH, QUEUES].iter().any(|folder| is_in(patch, folder)) {
+        return run(seeds, scenario_of(&text));
     }
-    let message_of = |scenario| words(patch, seeds, scenario);
-    let text = fs::read_to_string(patch)?;
-    let outcome = simulate(copy, &message_of(scenario_of(&text)))?.in_scenario(scenario_of(&text));
-    // Neither those unit tests nor the scenarios use transactions, a tier or a mirror.
-    if !is_of_cluster(patch)
-        || is_in(patch, TIER)
-        || is_in(patch, LOSSES)
-        || is_in(patch, MIRROR)
-        || is_in(patch, TRANSACTIONS)
-        || !matches!(outcome, Outcome::Missed { .. })
-    {
-        return Ok(outcome);
+    let count = Some(seeds.count.map_or(FIRST_SEEDS, |count| count.min(FIRST_SEEDS)));
+    match run(MutantSeeds { count, ..seeds }, scenario_of(&text))? {
+        Outcome::Missed { .. } => {}
+        other => return Ok(other),
     }
     let [package, names] = tests_about(&text);
-    let tested = cargo(copy, &["test", "--package", package, "--lib", names])?;
+    let tested =
+        cargo(copy).env(SELECTOR, &mutant).args(["test", "--package", package, "--lib", names]).output()?;
     if let Some(name) = failed_test(&String::from_utf8_lossy(&tested.stdout)) {
         return Ok(Outcome::Test { name });
     }
     if !tested.status.success() {
-        return Ok(unusable("no seed has found it, and the unit tests cannot be run", &tested));
+        return Ok(unusable("the unit tests cannot be run", &tested));
     }
-    for scenario in SCENARIOS.iter().filter(|_| !is_in(patch, QUEUES)) {
-        match simulate(copy, &message_of(Some(scenario.name)))? {
-            Outcome::Missed { .. } => {}
-            other => return Ok(other.in_scenario(Some(scenario.name))),
+    let outcome = run(seeds, scenario_of(&text))?;
+    if matches!(outcome, Outcome::Missed { .. }) && !is_in(patch, QUEUES) {
+        for scenario in SCENARIOS {
+            match run(seeds, Some(scenario.name))? {
+                Outcome::Missed { .. } => {}
+                other => return Ok(other),
+            }
         }
     }
     Ok(outcome)
 }
 
-/// Runs the mutant's simulator with the arguments `words`.
-fn simulate(copy: &Path, words: &[String]) -> io::Result<Outcome> {
-    let run = Command::new(copy.join("target/release/sim")).args(words).output()?;
+/// Runs a mutant's simulator with the arguments `words`.
+fn simulate(copy: &Path, mutant: &str, words: &[String]) -> io::Result<Outcome> {
+    let run = Command::new(copy.join("target/release/sim")).env(SELECTOR, mutant).args(words).output()?;
     if let Some((seed, promise)) = first_reported_violation(&String::from_utf8_lossy(&run.stdout)) {
         return Ok(Outcome::Seed { seed, promise });
     }
@@ -281,13 +329,11 @@ fn simulate(copy: &Path, words: &[String]) -> io::Result<Outcome> {
     Ok(Outcome::Missed { words: words.join(" ") })
 }
 
-/// Runs cargo in the copy. Mutants differ in only a few lines, so the build is incremental.
-fn cargo(copy: &Path, words: &[&str]) -> io::Result<Output> {
+/// Returns a command that runs cargo in the copy.
+fn cargo(copy: &Path) -> Command {
     let mut command = Command::new("cargo");
-    command.args(words).current_dir(copy).env("CARGO_TARGET_DIR", copy.join("target"));
-    // Only the codegen units that a patch changes are compiled again.
-    command.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256");
-    command.env("CARGO_PROFILE_RELEASE_LTO", "off").output()
+    command.current_dir(copy).env("CARGO_TARGET_DIR", copy.join("target"));
+    command
 }
 
 /// Returns the first failing seed in a run's output, and the invariant that it violated.
@@ -303,28 +349,22 @@ fn failed_test(printed: &str) -> Option<String> {
     lines.find_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED")).map(str::to_owned)
 }
 
-/// Syncs the copy's sources with the workspace. Unchanged files keep their timestamps, to minimise rebuilding.
-fn copy_sources(workspace: &Path, copy: &Path) -> io::Result<()> {
+/// Syncs the copy's sources with the workspace's, or their `mutated` text. Unchanged files keep their timestamps, to minimise rebuilding.
+fn copy_sources(workspace: &Path, copy: &Path, mutated: &BTreeMap<PathBuf, String>) -> io::Result<()> {
     fs::create_dir_all(copy)?;
     for source in SOURCES {
         let from = workspace.join(source);
         if from.exists() {
-            copy_changed(&from, &copy.join(source))?;
-        }
-    }
-    if !copy.join(".git").exists() {
-        // Make patches apply to this folder rather than to an enclosing repository.
-        let made = Command::new("git").args(["init", "--quiet"]).current_dir(copy).output()?;
-        if !made.status.success() {
-            return Err(io::Error::other("git init failed"));
+            copy_changed(&from, &copy.join(source), mutated)?;
         }
     }
     Ok(())
 }
 
-fn copy_changed(from: &Path, to: &Path) -> io::Result<()> {
+fn copy_changed(from: &Path, to: &Path, mutated: &BTreeMap<PathBuf, String>) -> io::Result<()> {
     if !from.is_dir() {
-        let wanted = fs::read(from)?;
+        let wanted =
+            mutated.get(from).map_or_else(|| fs::read(from), |text| Ok(text.clone().into_bytes()))?;
         if fs::read(to).ok().as_ref() != Some(&wanted) {
             fs::write(to, wanted)?;
         }
@@ -339,7 +379,7 @@ fn copy_changed(from: &Path, to: &Path) -> io::Result<()> {
     }
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        copy_changed(&entry.path(), &to.join(entry.file_name()))?;
+        copy_changed(&entry.path(), &to.join(entry.file_name()), mutated)?;
     }
     Ok(())
 }
@@ -407,6 +447,12 @@ mod tests {
         let workspace = workspace().unwrap();
         let patches = patches(&workspace).unwrap();
         assert!(patches.len() > 30, "only {} mutations", patches.len());
+        let sources: String = mutated_sources(&workspace).unwrap().into_values().collect();
+        let mut names = std::collections::BTreeSet::new();
+        for name in patches.iter().map(|patch| name_of(patch)) {
+            assert!(sources.contains(&format!("{name:?}")), "{name} changes nothing");
+            assert_eq!(names.replace(name), None, "two patches have one name");
+        }
         let crash_patches = patches_in(&workspace.join("tests/crash/mutations")).unwrap();
         assert!(!crash_patches.is_empty(), "no mutations in tests/crash/mutations");
         for patch in patches.into_iter().chain(crash_patches) {
