@@ -25,6 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) const PORT_TEST_INTERVAL: Duration = Duration::from_secs(30);
 /// How long after a failed test the next one follows.
 pub(super) const PORT_RETEST_DELAY: Duration = Duration::from_secs(2);
+/// How often a port is tested again before it is reported. Packets get lost, and a busy node is slow to complete a TLS handshake.
+pub(super) const PORT_RETESTS: u32 = 5;
 
 impl Links {
     /// Begins the switches that are due.
@@ -87,24 +89,25 @@ impl Links {
         }
     }
 
-    /// Reports a port after two failures in a row, since one may be a lost packet.
+    /// Reports a port that has failed several tests in a row.
     pub(super) fn handle_port_tested(&mut self, now: Mono, to: Peer, outcome: &Outcome) {
         let Some(link) = self.links.get_mut(&to).filter(|link| link.port_test_at.is_some()) else { return };
+        let is_open = match outcome {
+            Outcome::Identified(identity) => peer_of(&identity.from) == to,
+            Outcome::Unresponsive => true,
+            Outcome::Vacant => false,
+        };
         // A node that is silent on its connection too has another problem.
         let incoming = link.connection().and_then(|connection| self.incoming.get(&connection));
-        let has_failed = incoming.is_some_and(|incoming| now < incoming.heard + SILENCE_MAX)
-            && !matches!(outcome, Outcome::Identified(identity) if peer_of(&identity.from) == to);
-        let has_failed_before = core::mem::replace(&mut link.has_failed_port_test, has_failed);
-        if !has_failed {
+        if is_open || incoming.is_none_or(|incoming| now >= incoming.heard + SILENCE_MAX) {
+            link.failed_port_tests = 0;
             return self.clear_problem(to.node);
         }
         link.port_test_at = Some(now + PORT_RETEST_DELAY);
-        if has_failed_before {
-            let message = format!(
-                "accepts no new connections at {}; open that port before either node restarts",
-                link.address
-            );
-            self.record_problem(now, to, &message, ReportWhen::Immediately);
+        link.failed_port_tests = link.failed_port_tests.saturating_add(1);
+        if link.failed_port_tests > PORT_RETESTS {
+            let message = "accepts no new connections; open that port before either node restarts";
+            self.record_problem(now, to, message, ReportWhen::Immediately);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the switch from two connections between two shards to one.
 
 use super::*;
-use crate::duplex::{PORT_RETEST_DELAY, PORT_TEST_INTERVAL};
+use crate::duplex::{PORT_RETEST_DELAY, PORT_RETESTS, PORT_TEST_INTERVAL};
 use crate::link::STABLE_AFTER;
 
 const LOW: usize = 0;
@@ -153,9 +153,9 @@ fn an_unused_port_is_reported_while_it_is_blocked_and_its_node_runs() {
     assert_eq!(net.problem(20, 1), None, "the node hangs");
     assert_eq!(problem_after(&mut net, PORT_TEST_INTERVAL), None, "one packet may have been lost");
     assert!(
-        problem_after(&mut net, PORT_RETEST_DELAY)
+        problem_after(&mut net, PORT_RETESTS * PORT_RETEST_DELAY)
             .unwrap()
-            .starts_with("accepts no new connections at host:10;")
+            .starts_with("accepts no new connections;")
     );
     net.shards[LOW].reach = Reach::Listening;
     assert_eq!(problem_after(&mut net, PORT_RETEST_DELAY), None);

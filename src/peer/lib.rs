@@ -533,14 +533,15 @@ impl Links {
             self.log_problem(now, Party::Node(to.node), message, report_when);
         } else if self.links.get(&first).is_some_and(Link::is_up) {
             // If the first shard's link is down too, the problem is the node's and has already been reported.
-            let message = format!("(shard {}) {message}", to.shard);
+            let address = self.links.get(&to).map_or("", |link| &link.address);
+            let message = format!("(shard {}, at {address}) {message}", to.shard);
             self.log_problem(now, Party::Node(to.node), &message, ReportWhen::IfPersistent);
         }
     }
 
     /// Clears a node's problem if all links to it work.
     fn clear_problem(&mut self, node: NodeId) {
-        let works = |link: &Link| link.is_up() && !link.has_failed_port_test;
+        let works = |link: &Link| link.is_up() && link.failed_port_tests == 0;
         let is_fully_connected = self.links.iter().all(|(to, link)| to.node != node || works(link));
         if is_fully_connected && self.problems.handle_resolved(node) && self.logs_problems() {
             tracing::info!("node {node} ({}) is connected", self.nodes[&node].addresses.reported());

@@ -57,7 +57,7 @@ pub(super) struct Link {
     switching: Option<(ConnectionId, Mono)>,
     /// After a switch: when to test that the peer still accepts connections.
     pub(super) port_test_at: Option<Mono>,
-    pub(super) has_failed_port_test: bool,
+    pub(super) failed_port_tests: u32,
 }
 
 #[derive(Debug)]
@@ -113,7 +113,7 @@ impl Link {
             switch_at: None,
             switching: None,
             port_test_at: None,
-            has_failed_port_test: false,
+            failed_port_tests: 0,
         }
     }
 
@@ -269,7 +269,7 @@ impl Link {
         self.state = State::BackingOff { until: now + pause };
         self.queue = SendQueue::default();
         (self.sending, self.switch_at, self.switching) = (None, None, None);
-        (self.port_test_at, self.has_failed_port_test) = (None, false);
+        (self.port_test_at, self.failed_port_tests) = (None, 0);
         if self.last_reported != Reported::Lost(loss) {
             self.last_reported = Reported::Lost(loss);
             events.push_back(LinkEvent::Lost { peer: self.to, loss });

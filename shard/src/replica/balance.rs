@@ -56,24 +56,21 @@ impl Replicas {
         }
     }
 
-    /// Transfers leadership to a replica if that is caught up: to the preferred one at once, or to the one on `node` when the election and
-    /// the last attempt are a while ago.
-    pub fn try_transfer(&mut self, now: Mono, id: PartitionId, node: Option<NodeId>, store: &mut Store) {
+    /// Transfers leadership to the preferred replica now, if it is caught up.
+    pub fn transfer_to_preferred(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return;
         };
-        let next = replica.wanted.0.iter().find(|wanted| node.is_none_or(|node| node == wanted.node));
-        let (Role::Leader(leading), Some(&next)) = (&replica.role, next) else { return };
+        let (Role::Leader(leading), Some(&first)) = (&replica.role, replica.wanted.0.first()) else { return };
         if leading.is_confirmed
-            && (node.is_none() || now >= leading.since + STABLE_TIME_MIN)
             && !self.transfers.contains(id)
-            && self.successors(id, store).contains(&next)
-            && leading.keeps_up(next, now, partition.end(), TRANSFER_LAG_MAX)
-            && !replica.knows_damaged(now, next)
-            && !self.has_full_disk(now, next.node)
-            && decline_of(self, next.node).is_none()
+            && self.successors(id, store).contains(&first)
+            && leading.keeps_up(first, now, partition.end(), TRANSFER_LAG_MAX)
+            && !replica.knows_damaged(now, first)
+            && !self.has_full_disk(now, first.node)
+            && decline_of(self, first.node).is_none()
         {
-            self.hand_over(now, id, next, store);
+            self.hand_over(now, id, first, store);
         }
     }
 

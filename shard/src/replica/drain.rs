@@ -22,14 +22,14 @@ use super::status::LagReason;
 
 /// How long a drained node leads a partition before it tries a transfer, also after one that has failed.
 const TRANSFER_BACKOFF: Duration = Duration::from_secs(1);
-/// How long a node is fenced before it hands anything over. If all leases expire, the other nodes have reported that by then.
-const FENCED_GRACE: Duration = Duration::from_secs(1);
+/// How long a node is degraded before it hands anything over. If all leases expire, the other nodes have reported that by then.
+const DEGRADED_GRACE: Duration = Duration::from_secs(1);
 
 /// Why a node leads only what no other replica can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Decline {
-    /// It has no metadata lease.
-    Fenced,
+    /// It has no metadata lease, or more broken links than another node.
+    Degraded,
     /// It is going to be stopped.
     Drained,
 }
@@ -41,24 +41,24 @@ pub struct Availability {
     pub is_drained: bool,
     /// It is about to stop and no longer leads anything.
     pub(super) is_leaving: bool,
-    fenced_since: Option<Mono>,
+    degraded_since: Option<Mono>,
 }
 
 impl Availability {
-    /// Records whether this node lacks a metadata lease.
-    pub fn set_fenced(&mut self, now: Mono, is_fenced: bool) {
-        self.fenced_since = is_fenced.then(|| self.fenced_since.unwrap_or(now));
+    /// Records whether this node is [degraded](Decline::Degraded).
+    pub fn set_degraded(&mut self, now: Mono, is_degraded: bool) {
+        self.degraded_since = is_degraded.then(|| self.degraded_since.unwrap_or(now));
     }
 
     /// Returns why this node declines leadership, if it does. It counts as drained while it shuts down.
     pub fn decline(&self) -> Option<Decline> {
         let drained = (self.is_drained || self.is_leaving).then_some(Decline::Drained);
-        drained.or(self.fenced_since.map(|_| Decline::Fenced))
+        drained.or(self.degraded_since.map(|_| Decline::Degraded))
     }
 
     fn hands_over(&self, now: Mono) -> bool {
         !self.is_leaving
-            && (self.is_drained || self.fenced_since.is_some_and(|since| now >= since + FENCED_GRACE))
+            && (self.is_drained || self.degraded_since.is_some_and(|since| now >= since + DEGRADED_GRACE))
     }
 }
 
@@ -103,7 +103,7 @@ pub fn voters(replicas: &Replicas, store: &Store, partition: &Partition) -> (Vec
     (voters.iter().map(|voter| voter.node).collect(), caught_up)
 }
 
-/// On a drained or fenced node: hands over the partitions that another replica is ready to lead.
+/// On a drained or degraded node: hands over the partitions that another replica is ready to lead.
 pub(super) fn transfer_leaderships(replicas: &mut Replicas, now: Mono, store: &mut Store) {
     if !replicas.availability.hands_over(now) {
         return;

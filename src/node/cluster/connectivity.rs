@@ -1,10 +1,11 @@
-//! Keeps the controller on a node that reaches as many members as any. One that it cannot reach gets no metadata and no producer ids, and
-//! after a restart no lease. The metadata's replicas hold no election over that, because a majority has a leader.
+//! Moves leaders away from a broken link between two running nodes. Replicas hold no election over it, because a majority has a leader.
+//! But a node that cannot reach a leader falls behind and cannot tell clients where to go, and without the controller it gets no metadata
+//! and no producer ids.
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_peer::{Kind, Links, PeerFrame, encode};
-use ringmain_shard::store::Store;
-use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame;
 
 use super::Cluster;
@@ -18,20 +19,18 @@ impl Cluster {
         }
     }
 
-    /// On shard 0, once a second: sends this node's list, and hands the metadata to a better connected voter if it is led here.
-    pub(super) fn check_connectivity(&mut self, catalog: &Catalog, links: &mut Links, store: &mut Store) {
+    /// On shard 0, once a second: sends this node's list, and decides whether the node should leave leadership to others.
+    pub(super) fn check_connectivity(&mut self, now: Mono, catalog: &Catalog, links: &mut Links) {
         let others = catalog.members().iter().map(|member| member.node).filter(|&node| node != self.me.node);
-        let (reachable, unreachable): (Vec<NodeId>, Vec<NodeId>) =
-            others.partition(|&node| links.is_first_shard_up(node) && self.replicas.is_heard(node));
-        for node in reachable {
+        let is_reachable = |node| links.is_first_shard_up(node) && self.replicas.is_heard(node);
+        let unreachable: Vec<NodeId> = others.clone().filter(|&node| !is_reachable(node)).collect();
+        for node in others {
             if links.version(node) >= Kind::Unreachable.since() {
                 // A lost report expires like any other.
                 let _ = links.send(first_shard(node), encode(Kind::Unreachable, &unreachable, []));
             }
         }
-        self.watch.connectivity.handle_report(self.now, self.me.node, unreachable);
-        for node in self.watch.connectivity.better_connected(self.me.node) {
-            self.replicas.try_transfer(self.now, PartitionId::METADATA, Some(node), store);
-        }
+        self.watch.connectivity.handle_report(now, self.me.node, unreachable);
+        self.lease.status.is_worse_connected = self.watch.connectivity.is_worse_connected(now, self.me.node);
     }
 }

@@ -91,10 +91,6 @@ impl Watch {
         self.checked_at.map(|checked_at| checked_at + POLL_INTERVAL)
     }
 
-    pub(super) fn is_due(&self, now: Mono) -> bool {
-        self.deadline().is_none_or(|due| due <= now)
-    }
-
     /// Forgets a node that has left the cluster.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.clocks.remove(&node);
@@ -151,10 +147,13 @@ impl ShardHost {
     /// Checks for problems once a second, and logs those that have persisted.
     pub(crate) fn check_cluster_health(&mut self, now: Now) {
         let Some(cluster) = &mut self.state.cluster else { return };
-        if !cluster.watch.is_due(now.mono) {
+        if cluster.watch.checked_at.is_some_and(|checked_at| now.mono < checked_at + POLL_INTERVAL) {
             return;
         }
         cluster.watch.checked_at = Some(now.mono);
+        if let Some(links) = self.state.links.as_mut().filter(|_| self.state.identity.shard == ShardId(0)) {
+            cluster.check_connectivity(now.mono, &self.state.catalog, links);
+        }
         self.state.send_clock(now);
 
         let mut wrong = self.conditions();

@@ -238,10 +238,10 @@ impl ShardState {
         self.catalog.cluster().is_none() && self.cluster.as_ref().is_some_and(is_led_elsewhere)
     }
 
-    /// Returns the number of other nodes that this shard is not connected to.
+    /// Returns the number of other nodes that this shard is not connected to, or does not hear from.
     pub(crate) fn unreachable_nodes(&self) -> u64 {
         let nodes = self.links.iter().flat_map(|links| links.status());
-        nodes.filter(|node| node.connected == 0).count() as u64
+        nodes.filter(|node| !self.is_reachable(node)).count() as u64
     }
 }
 

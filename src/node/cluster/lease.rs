@@ -41,13 +41,15 @@ pub struct LeaseStatus {
     is_alone: bool,
     /// The authentication mode that this node enforces.
     demand: Demand,
+    /// Another node has fewer [broken links](super::connectivity).
+    pub(super) is_worse_connected: bool,
 }
 
 /// The lease of this node, as one shard sees it.
 #[derive(Debug, Default)]
 pub(crate) struct Lease {
     now: Mono,
-    status: LeaseStatus,
+    pub(super) status: LeaseStatus,
     /// The node runs alone until its cluster is founded, and has all metadata up to that moment.
     pub(crate) starts_valid: bool,
     /// Used on shard 0 only.

@@ -271,7 +271,7 @@ impl ShardHost {
             Kind::ShareResponse => crate::queues::handle_peer_response(self, frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
             Kind::Drained => handle_decline(&mut cluster.replicas, now.mono, from, Decline::Drained),
-            Kind::Fenced => handle_decline(&mut cluster.replicas, now.mono, from, Decline::Fenced),
+            Kind::Degraded => handle_decline(&mut cluster.replicas, now.mono, from, Decline::Degraded),
             Kind::Unreachable => cluster.handle_unreachable(from.node, frame),
             Kind::GivenUp => cluster.replicas.handle_abandoned(now.mono, from),
             Kind::Reached => self.state.handle_disk_progress(from, frame),
@@ -351,17 +351,9 @@ impl ShardHost {
         self.init_replicas(now);
         self.state.poll_founding(wall);
         self.poll_loss();
-        let ShardState { cluster: Some(cluster), links, store, catalog, identity, .. } = &mut self.state
-        else {
-            return;
-        };
-        if let Some(links) =
-            links.as_mut().filter(|_| identity.shard == ShardId(0) && cluster.watch.is_due(now))
-        {
-            cluster.check_connectivity(catalog, links, store);
-        }
-        cluster.replicas.handle_store(now, store, &mut (), effects);
-        cluster.replicas.poll_timers(now, store);
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.replicas.handle_store(now, &mut self.state.store, &mut (), effects);
+        cluster.replicas.poll_timers(now, &mut self.state.store);
         while let Some(peer) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent())
         {
             self.abandon_peer_requests(now, peer, effects);
@@ -423,16 +415,19 @@ impl ShardState {
 
     /// Sends a heartbeat, along with any condition that holds this node's replicas back.
     pub(crate) fn send_heartbeat(&mut self, now: Mono) {
-        let is_fenced = !self.has_lease();
+        let has_lease = self.has_lease();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         if cluster.last_heartbeat.is_some_and(|last_heartbeat| now < last_heartbeat + HEARTBEAT_EVERY) {
             return;
         }
         cluster.last_heartbeat = Some(now);
         let is_full = self.store.lacks_disk_space();
-        cluster.replicas.availability.set_fenced(now, is_fenced);
+        cluster
+            .replicas
+            .availability
+            .set_degraded(now, !has_lease || cluster.lease.status.is_worse_connected);
         let decline = cluster.replicas.availability.decline().map(|decline| match decline {
-            Decline::Fenced => Kind::Fenced,
+            Decline::Degraded => Kind::Degraded,
             Decline::Drained => Kind::Drained,
         });
         for peer in links.connected() {

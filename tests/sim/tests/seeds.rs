@@ -100,7 +100,7 @@ macro_rules! checks {
 }
 
 checks! {
-    the_controller_moves_once_to_the_node_that_reaches_all,
+    leaders_move_once_to_the_node_that_reaches_all,
     a_node_with_an_empty_disk_permits_nothing_that_the_cluster_forbids,
     a_node_that_was_away_serves_no_deleted_user,
     a_node_without_auth_enforces_the_permissions_of_its_cluster,

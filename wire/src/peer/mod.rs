@@ -120,7 +120,7 @@ pub const RESTORES_VERSION: u16 = 19;
 pub const TRAFFIC_VERSION: u16 = 19;
 /// The first version in which two shards use one connection for both directions.
 pub const DUPLEX_VERSION: u16 = 20;
-/// The first version that reports which nodes it cannot reach, and that it has no lease.
+/// The first version that reports which nodes it cannot reach, and that it is degraded.
 pub const CONNECTIVITY_VERSION: u16 = 20;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
@@ -273,8 +273,8 @@ pub enum Kind {
     Switch = KINDS_FROM + 62,
     /// The members that the sender cannot reach; its body is a `Vec<NodeId>`. First shards exchange it once a second.
     Unreachable = KINDS_FROM + 63,
-    /// The sender has no metadata lease and should not be made a leader. It has no body, and is repeated with every heartbeat.
-    Fenced = KINDS_FROM + 64,
+    /// The sender lacks a lease or links to other nodes, and should not be made a leader. It has no body, and is repeated with every heartbeat.
+    Degraded = KINDS_FROM + 64,
 }
 
 impl Kind {
@@ -344,7 +344,7 @@ impl Kind {
         Self::SnapshotRequest,
         Self::Switch,
         Self::Unreachable,
-        Self::Fenced,
+        Self::Degraded,
     ];
 
     /// Returns the wire encoding.
@@ -411,7 +411,7 @@ impl Kind {
             Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
             Self::Host | Self::Append | Self::Durable | Self::SnapshotRequest => RESTORES_VERSION,
             Self::Switch => DUPLEX_VERSION,
-            Self::Unreachable | Self::Fenced => CONNECTIVITY_VERSION,
+            Self::Unreachable | Self::Degraded => CONNECTIVITY_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

@@ -277,6 +277,6 @@ impl ShardState {
         let Some(cluster) = &mut self.cluster else { return };
         partitions
             .into_iter()
-            .for_each(|id| cluster.replicas.try_transfer(cluster.now, id, None, &mut self.store));
+            .for_each(|id| cluster.replicas.transfer_to_preferred(cluster.now, id, &mut self.store));
     }
 }

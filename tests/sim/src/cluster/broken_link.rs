@@ -3,6 +3,7 @@
 use ringmain_node::host::components::ShardState;
 use ringmain_wire::ids::PartitionId;
 
+use super::growth::id_of;
 use super::plan::Fault;
 use super::{NODES, QUIET, World, evaluation};
 use crate::{MILLISECOND, SECOND};
@@ -24,7 +25,7 @@ impl World {
     }
 }
 
-pub fn the_controller_moves_once_to_the_node_that_reaches_all() {
+pub fn leaders_move_once_to_the_node_that_reaches_all() {
     for seed in 0..6 {
         let mut world = World::new(seed, None);
         let plan = &mut world.plan;
@@ -47,6 +48,12 @@ pub fn the_controller_moves_once_to_the_node_that_reaches_all() {
         assert_eq!(moved.0, between, "seed {seed}");
         world.run_for(LASTS / 3);
         assert_eq!(world.metadata_leader(), moved, "seed {seed}");
+        for id in evaluation::partitions(&world.nodes).expect("there is a topic") {
+            for node in &world.nodes {
+                let (leader, _) = node.shards[0].host.inner().state.known_leader(id);
+                assert_eq!(leader, Some(id_of(between)), "seed {seed}, {id}");
+            }
+        }
         let shards = world.nodes.iter().flat_map(|node| &node.shards);
         assert!(
             !shards.map(|shard| &shard.host.inner().state).any(ShardState::may_lack_topics),

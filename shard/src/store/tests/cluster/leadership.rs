@@ -574,14 +574,14 @@ fn second_designated_candidate_does_not_disturb_the_first() {
 }
 
 #[test]
-fn a_fenced_node_leads_only_while_the_others_are_fenced_too() {
+fn a_degraded_node_leads_only_while_the_others_are_degraded_too() {
     let mut cluster = Cluster::new(5, NODES);
     cluster.heal();
     // Returns the leader after that time, and the number of elections.
-    let mut fence = |fenced: [bool; NODES], milliseconds: u64| {
+    let mut degrade = |degraded: [bool; NODES], milliseconds: u64| {
         let before = cluster.leaders_elected;
-        for (member, is_fenced) in cluster.members.iter_mut().zip(fenced) {
-            member.replicas.availability.set_fenced(cluster.now.mono, is_fenced);
+        for (member, is_degraded) in cluster.members.iter_mut().zip(degraded) {
+            member.replicas.availability.set_degraded(cluster.now.mono, is_degraded);
         }
         for _ in 0..milliseconds / 100 {
             cluster.pass(100);
@@ -592,9 +592,9 @@ fn a_fenced_node_leads_only_while_the_others_are_fenced_too() {
             cluster.leaders_elected - before,
         )
     };
-    assert_eq!(fence([false; NODES], 2_000), (Some(0), 0));
-    assert_eq!(fence([true, false, false], 500), (Some(0), 0), "leases do not expire all at once");
-    assert_eq!(fence([true; NODES], 3_000), (Some(0), 0));
-    assert_eq!(fence([true, true, false], 15_000), (Some(2), 1));
-    assert_eq!(fence([false; NODES], 3_000), (Some(0), 1));
+    assert_eq!(degrade([false; NODES], 2_000), (Some(0), 0));
+    assert_eq!(degrade([true, false, false], 500), (Some(0), 0), "leases do not expire all at once");
+    assert_eq!(degrade([true; NODES], 3_000), (Some(0), 0));
+    assert_eq!(degrade([true, true, false], 15_000), (Some(2), 1));
+    assert_eq!(degrade([false; NODES], 3_000), (Some(0), 1));
 }
