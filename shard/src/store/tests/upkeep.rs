@@ -104,7 +104,12 @@ fn an_index_file_for_which_there_is_no_descriptor_is_written_later() {
     let index = node.disk.under_way().iter().position(|(_, operation)| is_index(operation)).unwrap();
     node.complete(index);
     let is_segment = |operation: &FileOperation| matches!(operation, FileOperation::Open { path, .. } if path.ends_with(".log") && path.starts_with("partitions/"));
-    let index = node.disk.under_way().iter().position(|(_, operation)| is_segment(operation)).unwrap();
+    let index = node
+        .disk
+        .under_way()
+        .iter()
+        .position(|(token, operation)| tokens::kind_of(*token).is_some() && is_segment(operation))
+        .unwrap();
     node.fail(index, FileError::Exhausted);
     node.holds_inspections = false;
     node.rest(1);
