@@ -12,7 +12,7 @@ use super::dials::{ExpiredDial, Target};
 use super::engine::Engine;
 use super::event_loop::EventLoop;
 use super::operations::Operation;
-use super::sockets::tune_for_low_latency;
+use super::sockets::{PEER_USER_TIMEOUT, tune_for_low_latency};
 use crate::effect::DialToken;
 use crate::event::{DialError, Event};
 use crate::host::Host;
@@ -111,6 +111,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
 fn socket_for(address: SocketAddr) -> io::Result<OwnedFd> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     tune_for_low_latency(&socket)?;
+    socket.set_tcp_user_timeout(Some(PEER_USER_TIMEOUT))?;
     Ok(socket.into())
 }
 

@@ -27,6 +27,10 @@ const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const TCP_KEEPALIVE_PROBES: u32 = 6;
 
+/// How long data for another node may stay unacknowledged before the connection fails and is dialled again. TCP doubles the pause between
+/// retransmissions up to two minutes, so the connection would otherwise stay silent for that long after a network partition has ended.
+pub(super) const PEER_USER_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How often binding a port that is in use is retried, and the pause between attempts.
 const IN_USE_RETRIES: u32 = 60;
 const IN_USE_PAUSE: Duration = Duration::from_millis(25);
@@ -180,7 +184,9 @@ impl Listeners {
         ];
         for (bound, protocol) in sockets {
             let Some(bound) = bound else { continue };
-            bound.socket.listen(BACKLOG).map_err(|error| RingError::Listen {
+            let timeout = (protocol == Listener::Peer).then_some(PEER_USER_TIMEOUT);
+            let configured = bound.socket.set_tcp_user_timeout(timeout);
+            configured.and_then(|()| bound.socket.listen(BACKLOG)).map_err(|error| RingError::Listen {
                 address: bound.address,
                 errno: error.raw_os_error().unwrap_or(0),
             })?;
