@@ -25,7 +25,7 @@ const TRANSFER_BACKOFF: Duration = Duration::from_secs(1);
 /// How long a node is degraded before it hands anything over. If all leases expire, the other nodes have reported that by then.
 const DEGRADED_GRACE: Duration = Duration::from_secs(1);
 
-/// Why a node leads only what no other replica can.
+/// Why a node leads only what no other replica can. It hands over only to nodes with a lesser reason, or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Decline {
     /// It has no metadata lease, or more broken links than another node.
@@ -128,6 +128,6 @@ fn successor(replicas: &Replicas, now: Mono, id: PartitionId, store: &Store) -> 
         leading.keeps_up(*next, now, end, TRANSFER_LAG_MAX)
             && !replica.knows_damaged(now, *next)
             && !replicas.has_full_disk(now, next.node)
-            && decline_of(replicas, next.node).is_none()
+            && decline_of(replicas, next.node) < replicas.availability.decline()
     })
 }

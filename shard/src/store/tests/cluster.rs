@@ -1,6 +1,7 @@
 //! Tests of three replicas of a partition, each on a store with its own disk. Messages are delayed or lost, and nodes crash and lose power.
 
 mod commits;
+mod declines;
 mod deletions;
 mod full_disks;
 mod health;

@@ -572,29 +572,3 @@ fn second_designated_candidate_does_not_disturb_the_first() {
     let reported: Vec<(usize, LeaderEpoch)> = reported.map(|(_, to, message)| (*to, message.epoch)).collect();
     assert_eq!(reported.first(), Some(&(2, epoch)), "it may have voted in a newer one");
 }
-
-#[test]
-fn a_degraded_node_leads_only_while_the_others_are_degraded_too() {
-    let mut cluster = Cluster::new(5, NODES);
-    cluster.heal();
-    // Returns the leader after that time, and the number of elections.
-    let mut degrade = |degraded: [bool; NODES], milliseconds: u64| {
-        let before = cluster.leaders_elected;
-        for (member, is_degraded) in cluster.members.iter_mut().zip(degraded) {
-            member.replicas.availability.set_degraded(cluster.now.mono, is_degraded);
-        }
-        for _ in 0..milliseconds / 100 {
-            cluster.pass(100);
-            cluster.settle();
-        }
-        (
-            cluster.members.iter().position(|member| member.replicas.leads(ID)),
-            cluster.leaders_elected - before,
-        )
-    };
-    assert_eq!(degrade([false; NODES], 2_000), (Some(0), 0));
-    assert_eq!(degrade([true, false, false], 500), (Some(0), 0), "leases do not expire all at once");
-    assert_eq!(degrade([true; NODES], 3_000), (Some(0), 0));
-    assert_eq!(degrade([true, true, false], 15_000), (Some(2), 1));
-    assert_eq!(degrade([false; NODES], 3_000), (Some(0), 1));
-}
