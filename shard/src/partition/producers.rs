@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 
 use crate::reason::Reason;
 use ringmain_wal::state::{ProducerSnapshot, RecentBatch};
-use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::batch::{BatchHeader, TimestampType};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId, ProducerSequence};
+use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
 /// The number of batches tracked per producer: as many as a producer may have in flight (KIP-98).
 pub const TRACKED_BATCHES_MAX: usize = 5;
@@ -27,6 +27,8 @@ const EVICTION_BATCH_SIZE: usize = PRODUCERS_MAX / 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
     producers: SortedMap<ProducerId, ProducerState>,
+    /// The timestamps that the broker gave to tracked batches, by base offset. They are not part of a snapshot.
+    append_times: SortedMap<Offset, TimestampMs>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,7 @@ impl ProducerTable {
     pub fn bytes(&self) -> usize {
         let batches = TRACKED_BATCHES_MAX * size_of::<RecentBatch>();
         self.producers.len() * (size_of::<(ProducerId, ProducerState)>() + batches)
+            + self.append_times.len() * size_of::<(Offset, TimestampMs)>()
     }
 
     /// Checks a batch's sequence before it is appended. Batches without a producer are always in order.
@@ -116,6 +119,25 @@ impl ProducerTable {
             next_offset: base_offset.plus(header.offsets()),
         };
         self.remember(header.producer, header.producer_epoch, batch);
+        if header.timestamp_type() == TimestampType::LogAppendTime {
+            self.record_append_time(base_offset, header.max_timestamp);
+        }
+    }
+
+    fn record_append_time(&mut self, base_offset: Offset, time: TimestampMs) {
+        self.append_times.insert(base_offset, time);
+        if self.append_times.len() > 2 * TRACKED_BATCHES_MAX * self.producers.len() {
+            let with_time = |offset| Some((offset, *self.append_times.get(&offset)?));
+            self.append_times = self.remembered().filter_map(with_time).collect();
+        }
+    }
+
+    /// Returns the append time of the batch that `header` repeats, if it is known.
+    pub fn append_time_of(&self, header: &BatchHeader) -> Option<TimestampMs> {
+        let SequenceCheck::Duplicate(batch) = self.check(header, NewProducerPolicy::AtZero) else {
+            return None;
+        };
+        self.append_times.get(&batch.base_offset).copied()
     }
 
     #[inline(always)]
@@ -165,7 +187,7 @@ impl ProducerTable {
         let state = |producer: ProducerSnapshot| {
             (producer.producer, ProducerState { epoch: producer.epoch, batches: producer.batches.into() })
         };
-        Self { producers: snapshot.into_iter().map(state).collect() }
+        Self { producers: snapshot.into_iter().map(state).collect(), ..Self::default() }
     }
 
     /// Merges in the batches that `other` tracks within `offsets`. These must be above all batches in this table.
@@ -173,12 +195,16 @@ impl ProducerTable {
         for (&producer, state) in &other.producers {
             for batch in state.batches.iter().filter(|batch| offsets.contains(&batch.base_offset)) {
                 self.remember(producer, state.epoch, *batch);
+                if let Some(&time) = other.append_times.get(&batch.base_offset) {
+                    self.record_append_time(batch.base_offset, time);
+                }
             }
         }
     }
 
     /// Drops the batches that extend beyond `end`, because they were truncated.
     pub fn truncate(&mut self, end: Offset) {
+        self.append_times.retain(|&offset, _| offset < end);
         self.producers.retain(|_, state| {
             state.batches.retain(|batch| batch.next_offset <= end);
             !state.batches.is_empty()

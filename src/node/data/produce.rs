@@ -472,7 +472,10 @@ impl ShardHost {
         }
         let append_time = match topic.settings().timestamp_type {
             TimestampType::CreateTime => None,
-            TimestampType::LogAppendTime => Some(now.wall),
+            TimestampType::LogAppendTime => {
+                let producers = self.state.store.partition(partition).map(Partition::producers);
+                producers.and_then(|it| it.append_time_of(&header)).or(Some(now.wall))
+            }
         };
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
         let produced_bytes = batch.len();

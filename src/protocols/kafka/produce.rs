@@ -348,6 +348,23 @@ mod tests {
     }
 
     #[test]
+    fn a_retry_is_acknowledged_with_the_stored_append_time() {
+        let mut client = Client::new(1);
+        client.create("orders", 1);
+        client.configure("orders", "message.timestamp.type", "LogAppendTime");
+        let mut append_time = |sequence| {
+            client.node.now.wall = TimestampMs(client.node.now.wall.get() + 1_000);
+            let mut batch = batch(5, &["a"]);
+            stamp_producer(&mut batch, ProducerId(7), ProducerEpoch(0), ProducerSequence(sequence));
+            let reply = client.send_request(&request(-1, "orders", &[(0, &batch)]));
+            reply.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].log_append_time_ms
+        };
+        let stored: Vec<i64> = (0..12).map(&mut append_time).collect();
+        assert!(stored.is_sorted_by(|earlier, later| earlier < later), "{stored:?}");
+        assert_eq!((7..12).map(append_time).collect::<Vec<_>>(), stored[7..]);
+    }
+
+    #[test]
     fn acks_0_producer_learns_of_errors_by_losing_its_connection() {
         let mut client = Client::new(2);
         client.create("orders", 2);
