@@ -72,6 +72,10 @@ impl Links {
         let process = greeting.process();
         if let Some(link) = self.links.get_mut(&to) {
             link.handle_welcome(now, process, &mut self.events);
+            if let Some(known) = self.nodes.get_mut(&to.node).filter(|_| to.shard == ShardId(0)) {
+                // Another address may have been selected during the handshake, and only a failure of this link would move on from it.
+                known.addresses.select(link.source);
+            }
             let switches = self.this.node > to.node && greeting.version >= Kind::Switch.since();
             // Waiting keeps two shards from closing each other's new connections for ever.
             link.switch_at = switches.then_some(now + STABLE_AFTER);

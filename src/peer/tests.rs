@@ -523,3 +523,19 @@ fn a_port_for_clients_is_recognised() {
     let problems: Vec<String> = links.status().filter_map(|status| status.problem).collect();
     assert!(problems.iter().any(|problem| problem.contains("is it a port for clients?")), "{problems:?}");
 }
+
+#[test]
+fn all_shards_are_dialled_at_the_address_where_the_first_has_responded() {
+    let mut net = Net::default();
+    net.start(2, 1, &[20, 21]);
+    let index = net.add_shard(introduction(1, 0, 1, &[10]), 10);
+    let mut dials = Vec::new();
+    net.shards[index].links.poll(net.now, &mut dials);
+    dials.into_iter().for_each(|dial| net.carry_out(index, dial));
+    let links = &mut net.shards[index].links;
+    let observed = PeerAddress { node: NodeId(2), host: "elsewhere".to_owned(), port: 20 };
+    links.record_address(net.now, Source::Observed, observed);
+    links.prefer_address(net.now, NodeId(2), Source::Observed);
+    net.run();
+    assert!(net.shards[index].links.room(peer(2, 1)) > 0);
+}
