@@ -112,7 +112,12 @@ pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
     let used = || service.node.catalog().storage().claim.clone().map(|(_, used)| used);
     let check = async {
         check(service, &service.node.role().await).await?;
-        probe(service, tier).await
+        // If somebody has deleted the probe's objects, the store is not at fault. A missing feature fails twice.
+        match probe(service, tier).await {
+            Err(Error::Damaged(_)) => probe(service, tier).await,
+            Err(Error::Store(error)) if error.kind == ErrorKind::Missing => probe(service, tier).await,
+            result => result,
+        }
     };
     let checked = match used() {
         Some(_) => service.node.within(START_TIMEOUT, check).await.unwrap_or_else(|| {
