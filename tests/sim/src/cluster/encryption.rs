@@ -76,5 +76,7 @@ fn config(trusted: &Arc<RootCertStore>, certificate: &CertificateDer<'static>, k
 
 #[expect(deprecated, reason = "only the provider that is quick to build is there")]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    // The default, P-384, takes a third of the time of a batch of seeds.
+    let kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+    Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
 }
