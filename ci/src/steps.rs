@@ -154,6 +154,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },
     Step { when: When::Full, ..proof("failover-cut", 600, FAILOVER_CUT) },
+    Step { when: When::Full, ..proof("failover-links", 300, &["failover", "--links"]) },
     // Every run has these, but beside other steps, where their goals cannot be enforced.
     Step { when: When::Full, ..proof("workers-strict", 300, &["failover", "--workers", "--strict"]) },
     Step { when: When::Full, ..proof("restart-strict", 120, RESTART_STRICT) },
@@ -331,7 +332,7 @@ const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "60..10000", "--job
 const SIM_RECOVERIES: &[&str] =
     &["sim", "cluster", "--scenario", "lost-disks-come-back", "--seeds", "0..300", "--jobs", "2"];
 
-/// Every bug that the simulator has to find; each is a build of its own.
+/// Every bug that the simulator has to find.
 const SIM_MUTATIONS: &[&str] = &["sim", "--mutations", "--jobs", "2"];
 
 /// `cargo rot` flips 1,000 bits.

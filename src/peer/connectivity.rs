@@ -47,6 +47,13 @@ impl Connectivity {
             .collect()
     }
 
+    /// Returns whether another node reaches one that `this` cannot.
+    pub fn has_broken_link(&self, this: NodeId) -> bool {
+        let own = self.unreachable_from(this).unwrap_or_default();
+        let mut reports = self.reports.keys().filter_map(|&node| self.unreachable_from(node));
+        reports.any(|theirs| own.iter().any(|node| !theirs.contains(node)))
+    }
+
     /// Returns whether another node has fewer broken links than `this`, or had until recently.
     pub fn is_worse_connected(&mut self, now: Mono, this: NodeId) -> bool {
         let fewest = self.reports.keys().filter_map(|&node| self.missing_links(node)).min();

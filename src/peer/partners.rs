@@ -20,6 +20,11 @@ impl Links {
         if self.is_partner(peer) { peer } else { Peer { shard: ShardId(0), ..peer } }
     }
 
+    /// Whether this shard is connected to some shards of a node, but not to all that it needs.
+    pub fn is_partly_connected(&self) -> bool {
+        self.links.iter().any(|(peer, link)| !link.is_up() && self.reaches(peer.node))
+    }
+
     /// Whether this shard keeps a connection to `peer`, based on what is known about its node.
     pub(super) fn is_partner(&self, peer: Peer) -> bool {
         let Some(shards) = self.shards(peer.node).filter(|_| self.version(peer.node) >= FEW_LINKS_VERSION)

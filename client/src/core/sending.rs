@@ -174,13 +174,19 @@ impl ClientCore {
                             continue;
                         }
                     };
-                    let Some(shard) = self.cluster.owner(partition) else { continue };
+                    // The client may reach a leader that its home node cannot.
+                    let route = if self.requests.last_error_is_no_leader(id) {
+                        route(now, &mut self.cluster, &mut self.links, partition, Lane::Requests)
+                    } else {
+                        route_home(&self.cluster, partition)
+                    };
+                    let Some(Route { shard, .. }) = route else { continue };
                     let part = ListOffsetsPart {
                         topic: partition.topic,
                         partition: partition.index,
                         timestamp: *timestamp,
                     };
-                    (Lane::Requests(NodeShard::home(shard)), Some(part))
+                    (Lane::Requests(shard), Some(part))
                 }
                 _ => (Lane::Control, None),
             };

@@ -17,7 +17,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
 /// Maximum number of partitions per frame.
-const LEADERSHIPS_PER_FRAME_MAX: usize = 16_384;
+pub(super) const LEADERSHIPS_PER_FRAME_MAX: usize = 16_384;
 
 /// What other nodes have announced for use by clients.
 #[derive(Debug, Default)]
@@ -141,9 +141,10 @@ impl ShardState {
         endpoints.collect()
     }
 
-    /// Returns another node's Kafka address; `None` while the node is unreachable, or if it serves no Kafka clients.
+    /// Returns another node's Kafka address; `None` while the node seems to be down, or if it serves no Kafka clients.
     pub fn kafka_address(&self, node: NodeId, listener: Listener) -> Option<(&str, u16)> {
-        let is_reached = self.links.as_ref()?.reaches(node);
+        let is_reached =
+            self.links.as_ref()?.reaches(node) || self.cluster.as_ref()?.leader_hints.contains_leader(node);
         self.last_kafka_address(node, listener).filter(|_| is_reached)
     }
 
@@ -156,7 +157,9 @@ impl ShardState {
     /// Returns a partition's leader and epoch for clients that connect to leaders; no leader if it is not known for certain.
     pub fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
         match self.leader(id) {
-            (leader, epoch) if epoch >= LeaderEpoch(0) => (leader, epoch),
+            (leader, epoch) if leader == Some(self.identity.node) && epoch >= LeaderEpoch(0) => {
+                (leader, epoch)
+            }
             _ => self.known_leader_among(id, &self.catalog.replicas(id)),
         }
     }
@@ -165,7 +168,9 @@ impl ShardState {
     pub fn known_leader_among(&self, id: PartitionId, replicas: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
         let (leader, epoch) = self.leader_among(id, replicas);
         let is_certain = epoch >= LeaderEpoch(0) || replicas.len() == 1 && self.catalog.placed(id).is_none();
-        (leader.filter(|_| is_certain), epoch)
+        let known = (leader.filter(|_| is_certain), epoch);
+        let cluster = self.cluster.as_ref().filter(|_| known.0 != Some(self.identity.node));
+        cluster.map_or(known, |cluster| cluster.leader_hints.or_newer(id, known))
     }
 
     /// Handles leader changes of this shard's partitions: announces those that are now led here to the nodes without a replica.

@@ -1,6 +1,5 @@
 //! Moves leaders away from a broken link between two running nodes. Replicas hold no election over it, because a majority has a leader.
-//! But a node that cannot reach a leader falls behind and cannot tell clients where to go, and without the controller it gets no metadata
-//! and no producer ids.
+//! But a node that cannot reach a leader falls behind and cannot forward requests, and without the controller it gets no metadata.
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_peer::{Kind, Links, PeerFrame, encode};

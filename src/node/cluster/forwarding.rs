@@ -24,13 +24,14 @@ use ringmain_shard::partition::Isolation;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, Ticket};
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
     Decide, DecideAcls, DecideLayout, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, LAYOUT_VERSION,
     Outcome, ProduceOn, ProducedOn, Sought,
 };
 
+use super::lease::first_shard;
 use super::metadata::Decided as DecidedThere;
 use super::reasons;
 use super::remote::RemoteRequest;
@@ -175,11 +176,10 @@ impl ShardHost {
         }
         self.abandon_expired_requests(now, latest, effects);
         self.state.evict_expired_remote_reads(now);
-        let controller = self.state.remote_controller();
         for (due, origin, command) in waiting {
             if is_controller {
                 self.state.handle_command(origin, command);
-            } else if let Some(peer) = controller {
+            } else if let Some(peer) = self.state.route_to_controller(&command) {
                 self.forward_command(peer, origin, command, effects);
             } else if due <= latest {
                 let refusal = no_controller();
@@ -237,7 +237,7 @@ impl ShardHost {
     pub(super) fn handle_decide(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok((request, command)) = decode_command(frame) else { return };
         let refusal = match command {
-            Ok(command) if self.state.is_controller() => {
+            Ok(command) if self.state.is_controller() || is_relayed(&command) => {
                 let number = self.requests.insert(Waiting::PeerDecision { peer: from, request });
                 return self
                     .state
@@ -410,23 +410,31 @@ impl ShardState {
         leads && (self.cluster.is_none() || self.catalog.cluster().is_some() && self.catalog.loader.is_none())
     }
 
-    /// Returns the controller if it is another node and reachable. An unreachable one is soon replaced.
-    fn remote_controller(&self) -> Option<Peer> {
-        let leader = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA)?;
-        let peer = Peer { node: leader, shard: ShardId(0) };
-        let is_there = self.links.as_ref().is_some_and(|links| links.room(peer) > 0);
-        (leader != self.identity.node && is_there).then_some(peer)
+    /// Returns the controller if it is another node and reachable, or else a node that relays the command.
+    fn route_to_controller(&self, command: &Command) -> Option<Peer> {
+        let (cluster, links) = self.cluster.as_ref().zip(self.links.as_ref())?;
+        let relay =
+            || cluster.lease.grantor().filter(|&it| is_relayed(command) && cluster.replicas.is_heard(it));
+        let peer = first_shard(cluster.leaders.of(PartitionId::METADATA).or_else(relay)?);
+        (peer.node != self.identity.node && links.room(peer) > 0).then_some(peer)
     }
 
     /// Sends the controller's decision to the node that forwarded the command.
     pub(crate) fn send_decision_to_peer(&mut self, to: Peer, request: u64, decision: Decision) {
-        let metadata = self.cluster.as_ref().map_or(Offset::ZERO, |cluster| cluster.applied);
+        let needs_metadata =
+            !matches!(decision, Ok(Decided::ProducerIds(_)) | Err(Refusal { reason: Reason::NotLeader, .. }));
+        let metadata = self.cluster.as_ref().filter(|_| needs_metadata).map_or(Offset::ZERO, |it| it.applied);
         let body = DecidedOn { request, metadata, outcome: outcome_of(decision) };
         if let Some(links) = &mut self.links {
             // If the link is down, the other node has abandoned the request.
             let _ = links.send(to, encode(Kind::Decided, &body, []));
         }
     }
+}
+
+/// Whether other nodes relay a command. The results of all others are in the metadata log, which only the controller replicates.
+const fn is_relayed(command: &Command) -> bool {
+    matches!(command, Command::ProducerIds { .. })
 }
 
 /// Returns the error for a command that got no response from a controller. It is retriable if the command is safe to repeat.

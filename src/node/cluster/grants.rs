@@ -193,7 +193,7 @@ impl ShardState {
         let valid_ms = u32::try_from(valid.min(LEASE_DURATION).as_millis()).expect("a lease lasts seconds");
         let grant = LeaseGrant { request, valid_ms, is_from_controller };
         if node == self.identity.node {
-            self.accept_grant(grant);
+            self.accept_grant(node, grant);
         } else if let Some(links) = &mut self.links {
             // The node sends another request soon.
             let _ = links.send(first_shard(node), encode(Kind::LeaseGrant, &grant, []));

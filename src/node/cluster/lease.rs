@@ -66,6 +66,8 @@ struct Renewal {
     is_pending: bool,
     /// See [`LeaseRequest::confirmed`].
     confirmed: Option<Offset>,
+    /// The node whose grant has last extended the lease.
+    grantor: Option<NodeId>,
     /// Nodes whose hosts refuse connections: no broker runs there.
     stopped: SortedSet<NodeId>,
     majority_down_since: Option<Mono>,
@@ -99,6 +101,11 @@ impl Lease {
     /// Returns the remaining time of the lease, if it is valid.
     pub(super) fn remaining(&self) -> Option<Duration> {
         self.status.until.filter(|&until| self.now < until).map(|until| until.since(self.now))
+    }
+
+    /// On shard 0: returns the node that has granted the valid lease. Its own lasts longer, so grantors form a path to the controller.
+    pub(super) fn grantor(&self) -> Option<NodeId> {
+        self.remaining().and(self.renewal.grantor)
     }
 
     /// Whether this process has ever had a lease.
@@ -247,18 +254,25 @@ impl ShardState {
     }
 
     /// Handles another node's grant of a lease request.
-    pub(super) fn handle_lease_grant(&mut self, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_lease_grant(&mut self, from: NodeId, frame: &PeerFrame<'_>) {
         if let Ok(grant) = frame::decode(frame.body) {
-            self.accept_grant(grant);
+            self.accept_grant(from, grant);
         }
     }
 
-    pub(super) fn accept_grant(&mut self, LeaseGrant { request, valid_ms, is_from_controller }: LeaseGrant) {
+    pub(super) fn accept_grant(
+        &mut self,
+        from: NodeId,
+        LeaseGrant { request, valid_ms, is_from_controller }: LeaseGrant,
+    ) {
         let Some(cluster) = self.cluster.as_mut().filter(|_| request.start == self.identity.seed) else {
             return;
         };
         let lease = &mut cluster.lease;
-        lease.extend(Mono(request.sent_ns) + Duration::from_millis(valid_ms.into()));
+        let until = Some(Mono(request.sent_ns) + Duration::from_millis(valid_ms.into()));
+        if until > lease.status.until {
+            (lease.status.until, lease.renewal.grantor) = (until, Some(from));
+        }
         if is_from_controller {
             lease.renewal.is_pending = false;
             lease.renewal.confirmed = lease.renewal.confirmed.max(Some(request.applied));

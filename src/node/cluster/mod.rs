@@ -7,7 +7,7 @@
 //! Reading order: this file (per-iteration work), `stream` and `replication` (replica messages), `founding`, `metadata` (applying decisions on
 //! every node), `snapshot_transfer`, `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
 //! partitions that another node leads), `echoes` (whether that node receives them), `remote_reads` (records without a local replica),
-//! `watermarks` (readers at the end of a replica), `clients` (clients that connect to leaders), `listing` (requests for all topics),
+//! `watermarks` (readers at the end of a replica), `clients` and `leader_hints` (clients that connect to leaders), `listing` (requests for all topics),
 //! `lease` and `grants` (whether the local metadata is current), `metadata_freshness` and `fence` (what is served while it is not), `auth` (the
 //! cluster's authentication mode), `tombstone_horizon` (what may be discarded), `replica_status`, `health`, `behind` and `drivers` (reports for operators),
 //! `full_disks` (full-disk errors for producers), `loss` (loss of most disks), `stale_directory` (a disk that its cluster has continued without),
@@ -31,6 +31,7 @@ pub(crate) mod growth;
 pub(crate) mod health;
 mod heat;
 pub(crate) mod leader_confirmation;
+pub(crate) mod leader_hints;
 mod leaders;
 pub(crate) mod lease;
 mod listing;
@@ -99,6 +100,7 @@ pub struct Cluster {
     backlog: Backlog,
     /// The known leader of each partition.
     pub leaders: Leaders,
+    leader_hints: leader_hints::LeaderHints,
     /// Outstanding requests to other nodes.
     pub(crate) remote: RemoteRequests,
     forwarded: QueuedCommands,
@@ -159,6 +161,7 @@ impl Cluster {
             replicas: Replicas::new(this.node, seed ^ u64::from(this.shard.get()) << 48),
             backlog: Backlog::default(),
             leaders: Leaders::default(),
+            leader_hints: leader_hints::LeaderHints::default(),
             remote: RemoteRequests::new(seed, this.shard),
             forwarded: QueuedCommands::default(),
             echoes: Echoes::default(),
@@ -261,6 +264,8 @@ impl ShardHost {
             Kind::Listens => self.state.handle_kafka_address(from, Listener::Kafka, frame),
             Kind::ListensTls => self.state.handle_kafka_address(from, Listener::KafkaTls, frame),
             Kind::Leads => self.state.handle_leaderships(from, frame),
+            Kind::LeaderHintsRequest => leader_hints::handle_request(&mut self.state, from, frame),
+            Kind::LeaderHints => leader_hints::handle_response(self, now.mono, frame),
             Kind::Held => self.state.handle_replicated_offsets(from, frame),
             Kind::ShardPorts => self.state.handle_shard_ports(from, frame),
             Kind::PeerGroupRequest => self.handle_forwarded_group_request(now, from, frame, effects),
@@ -283,7 +288,7 @@ impl ShardHost {
             Kind::Moves => self.state.handle_moves(now.mono, frame),
             Kind::GiveWay => self.state.handle_elect_preferred(frame),
             Kind::LeaseRequest => self.state.handle_lease_request(from, frame),
-            Kind::LeaseGrant => self.state.handle_lease_grant(frame),
+            Kind::LeaseGrant => self.state.handle_lease_grant(from.node, frame),
             Kind::AuthMode => self.handle_auth_mode(from, frame, effects),
             Kind::AcceptLoss => self.state.handle_loss_accepted(),
             Kind::Tier => {
@@ -422,10 +427,10 @@ impl ShardState {
         }
         cluster.last_heartbeat = Some(now);
         let is_full = self.store.lacks_disk_space();
-        cluster
-            .replicas
-            .availability
-            .set_degraded(now, !has_lease || cluster.lease.status.is_worse_connected);
+        // An older node would hand the partitions back. That is worth it only if this one cannot serve them at all.
+        let is_worse_connected =
+            cluster.lease.status.is_worse_connected && !links.has_older_than(Kind::Degraded.since());
+        cluster.replicas.availability.set_degraded(now, !has_lease || is_worse_connected);
         let decline = cluster.replicas.availability.decline().map(|decline| match decline {
             Decline::Degraded => Kind::Degraded,
             Decline::Drained => Kind::Drained,

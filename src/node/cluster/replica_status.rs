@@ -104,11 +104,16 @@ impl ShardState {
             }
         }
         let partitions = topic.partition_ids().map(|id| {
-            known.remove(&id.index).unwrap_or_else(|| PartitionReplicas {
-                index: id.index,
-                leader: NO_NODE,
-                leader_epoch: LeaderEpoch(-1),
-                replicas: self.assigned_replicas(id),
+            known.remove(&id.index).unwrap_or_else(|| {
+                let hint = self.cluster.as_ref().and_then(|cluster| cluster.leader_hints.get(id));
+                let (leader, leader_epoch) =
+                    hint.map_or((NO_NODE, LeaderEpoch(-1)), |it| (it.leader, it.epoch));
+                PartitionReplicas {
+                    index: id.index,
+                    leader,
+                    leader_epoch,
+                    replicas: self.assigned_replicas(id),
+                }
             })
         });
         TopicReplicas { id: topic.id, partitions: partitions.collect() }

@@ -209,7 +209,14 @@ impl ShardHost {
             match self.state.remote_leader(partition) {
                 Ok(None) => {}
                 // Without a leader, the local replica's result is better than none.
-                Err(_) if is_of_time && !self.state.is_read_remotely(partition) => {}
+                Err(_)
+                    if is_of_time
+                        && !self.state.is_read_remotely(partition)
+                        && self
+                            .state
+                            .known_leader(partition)
+                            .0
+                            .is_none_or(|it| it == self.state.identity.node) => {}
                 Ok(Some(_)) if self.state.has_replica(requester, partition) => {
                     return Some(Err(Reason::NotLeader));
                 }

@@ -8,8 +8,10 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::replica::LeaderChange;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{ShardId, TimestampMs};
+use ringmain_wire::peer::LeaderHint;
 
 use crate::cluster::growth::GrowthMail;
+use crate::cluster::leader_hints;
 use crate::cluster::lease::LeaseStatus;
 use crate::cluster::relay::RelayMail;
 use crate::host::ShardHost;
@@ -62,6 +64,8 @@ pub enum MetadataMessage {
         /// The changes.
         changes: Vec<LeaderChange>,
     },
+    /// Leaders that another node has reported.
+    LeaderHints(Vec<LeaderHint>),
 }
 
 impl ShardHost {
@@ -111,6 +115,7 @@ impl ShardHost {
                 MetadataMessage::Relay(message) => self.handle_relay_mail(now, message),
                 MetadataMessage::ReserveReleased => self.state.store.note_reserve_released(now),
                 MetadataMessage::Leaders { changes } => self.note_leaders(&changes),
+                MetadataMessage::LeaderHints(hints) => leader_hints::apply(&mut self.state, now, &hints),
             }
         }
     }

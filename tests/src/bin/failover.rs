@@ -36,6 +36,9 @@ struct Arguments {
     /// Instead, increments a key and schedules records while leaders are killed, paused and, as root, cut off.
     #[arg(long, group = "instead")]
     keys: bool,
+    /// Instead, breaks the link between two nodes, and writes and reads through each. Needs root.
+    #[arg(long, group = "instead")]
+    links: bool,
     /// Instead, pauses a follower for 10 s, then gives it an empty disk, and compares latencies.
     #[arg(long, group = "instead")]
     follower: bool,
@@ -88,7 +91,8 @@ fn main() -> ExitCode {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
-    let wants_network = arguments.chaos.is_some() || arguments.keys || arguments.loss == Loss::Cut;
+    let wants_network =
+        arguments.chaos.is_some() || arguments.keys || arguments.links || arguments.loss == Loss::Cut;
     if arguments.network.is_none() && wants_network {
         match obstacle() {
             None => return within_network(),
@@ -164,6 +168,9 @@ fn run(arguments: Arguments) -> Result<bool, FailoverError> {
         return Ok(true);
     }
     let network = network.map(Network::named);
+    if let Some(network) = network.as_ref().filter(|_| arguments.links) {
+        return failover::run_links(network).map(|()| true);
+    }
     if arguments.keys {
         return failover::run_keys(times, network.as_ref()).map(|()| true);
     }

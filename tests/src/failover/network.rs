@@ -171,6 +171,13 @@ impl Network {
         self.rule(Host::Node(node), &["add", "rule", "inet", "cut", "heard", "ip", "saddr", &from, "drop"])
     }
 
+    /// Returns whether node `from` has an established connection on which it has sent something that `to` has not acknowledged.
+    pub(super) fn is_retransmitting(&self, from: usize, to: usize) -> io::Result<bool> {
+        let filter = ["-Hnto", "state", "established", "dst", &Host::Node(to).address()];
+        let output = self.command(Host::Node(from), "ss").args(filter).output()?;
+        Ok(String::from_utf8_lossy(&output.stdout).contains("timer:(on"))
+    }
+
     /// Isolates `node` in both directions.
     pub(crate) fn isolate(&self, node: usize) -> io::Result<()> {
         self.cut(Host::Clients, node)?;

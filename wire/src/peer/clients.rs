@@ -2,7 +2,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::ids::{LeaderEpoch, PartitionId};
+use crate::ids::{LeaderEpoch, NodeId, PartitionId};
 
 /// Body of [`Kind::Listens`](super::Kind::Listens) and [`Kind::ListensTls`](super::Kind::ListensTls): where Kafka clients reach the
 /// sender, without TLS or with it.
@@ -28,6 +28,19 @@ pub struct ShardPorts {
 pub struct Leads {
     /// The partitions, each with the sender's leader epoch.
     pub partitions: Vec<(PartitionId, LeaderEpoch)>,
+}
+
+/// A partition's leader, as a third node reports it in [`Kind::LeaderHints`](super::Kind::LeaderHints).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct LeaderHint {
+    /// The partition.
+    pub partition: PartitionId,
+    /// Its leader.
+    pub leader: NodeId,
+    /// The leader epoch, or -1 if the partition has one replica.
+    pub epoch: LeaderEpoch,
+    /// How often the hint was passed on by nodes that do not hear from the leader.
+    pub hops: u8,
 }
 
 /// Body of [`Kind::RunsOn`](super::Kind::RunsOn): the sender's IO driver.

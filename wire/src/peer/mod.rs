@@ -42,7 +42,7 @@ use bytes::Bytes;
 use rkyv::rancor::{Failure, Strategy};
 use rkyv::ser::writer::Buffer;
 
-pub use self::clients::{Leads, Listens, RunsOn, ShardPorts};
+pub use self::clients::{LeaderHint, Leads, Listens, RunsOn, ShardPorts};
 pub use self::founding::MembershipStatus;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
@@ -275,6 +275,10 @@ pub enum Kind {
     Unreachable = KINDS_FROM + 63,
     /// The sender lacks a lease or links to other nodes, and should not be made a leader. It has no body, and is repeated with every heartbeat.
     Degraded = KINDS_FROM + 64,
+    /// Asks for the leaders of partitions; its body is a `Vec<PartitionId>`.
+    LeaderHintsRequest = KINDS_FROM + 65,
+    /// Those of the requested leaders that the sender knows: a `Vec` of [`LeaderHint`].
+    LeaderHints = KINDS_FROM + 66,
 }
 
 impl Kind {
@@ -345,6 +349,8 @@ impl Kind {
         Self::Switch,
         Self::Unreachable,
         Self::Degraded,
+        Self::LeaderHintsRequest,
+        Self::LeaderHints,
     ];
 
     /// Returns the wire encoding.
@@ -411,7 +417,9 @@ impl Kind {
             Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
             Self::Host | Self::Append | Self::Durable | Self::SnapshotRequest => RESTORES_VERSION,
             Self::Switch => DUPLEX_VERSION,
-            Self::Unreachable | Self::Degraded => CONNECTIVITY_VERSION,
+            Self::Unreachable | Self::Degraded | Self::LeaderHintsRequest | Self::LeaderHints => {
+                CONNECTIVITY_VERSION
+            }
             Self::Apply
             | Self::Admitted
             | Self::Site

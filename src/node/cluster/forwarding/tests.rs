@@ -46,7 +46,7 @@ fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
 /// Returns the error that a client gets when the controller is lost after receiving its request.
 fn reported<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
     let (mut node, connection) = send_request(Duration::ZERO, api, request);
-    let to = Peer { node: NodeId(2), shard: ShardId(0) };
+    let to = first_shard(NodeId(2));
     let (now, host) = (node.now.mono, node.shard_mut(0));
     let cluster = host.state.cluster.as_mut().unwrap();
     let (due, origin, command) = cluster.forwarded.waiting.pop_front().expect("it waits for a controller");

@@ -1,0 +1,172 @@
+//! Asks other nodes for the leaders that this node cannot reach, because its clients may be able to. Hints only direct clients: no
+//! replica acts on them.
+
+use core::time::Duration;
+
+use ringmain_metadata::catalog::Topic;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
+use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::LeaderHint;
+
+use super::clients::LEADERSHIPS_PER_FRAME_MAX;
+use super::lease::first_shard;
+use super::relay::RelayMail;
+use crate::host::ShardHost;
+use crate::host::components::ShardState;
+use crate::metadata::messages::MetadataMessage;
+
+/// How long a hint is valid. It is requested again every second while it is needed.
+const VALID_FOR: Duration = Duration::from_millis(1_500);
+/// Enough for five nodes that are connected in a line. Without a limit, nodes would keep each other's hints valid.
+const HOPS_MAX: u8 = 2;
+
+/// The hints that a node has received, with the times at which they expire. Every shard has all of them.
+#[derive(Debug, Default)]
+pub(super) struct LeaderHints {
+    partitions: SortedMap<PartitionId, (LeaderHint, Mono)>,
+    leaders: SortedMap<NodeId, Mono>,
+}
+
+impl LeaderHints {
+    pub(super) fn get(&self, id: PartitionId) -> Option<LeaderHint> {
+        self.partitions.get(&id).map(|&(hint, _)| hint)
+    }
+
+    /// Returns the leader and epoch that this node `knows`, unless a hint is more recent.
+    pub(super) fn or_newer(
+        &self,
+        id: PartitionId,
+        knows: (Option<NodeId>, LeaderEpoch),
+    ) -> (Option<NodeId>, LeaderEpoch) {
+        match self.get(id) {
+            Some(hint) if (hint.epoch, true) > (knows.1, knows.0.is_some()) => {
+                (Some(hint.leader), hint.epoch)
+            }
+            _ => knows,
+        }
+    }
+
+    /// Whether a hint names the node.
+    pub(super) fn contains_leader(&self, node: NodeId) -> bool {
+        self.leaders.contains_key(&node)
+    }
+
+    fn insert(&mut self, now: Mono, hint: LeaderHint) {
+        if self.get(hint.partition).is_none_or(|known| (known.epoch, hint.hops) <= (hint.epoch, known.hops)) {
+            self.partitions.insert(hint.partition, (hint, now + VALID_FOR));
+            self.leaders.insert(hint.leader, now + VALID_FOR);
+        }
+    }
+
+    fn expire(&mut self, now: Mono) {
+        self.partitions.retain(|_, (_, until)| now < *until);
+        self.leaders.retain(|_, until| now < *until);
+    }
+}
+
+/// Once a second: requests hints for this shard's replicas without a leader and, while a link is broken, for the partitions without a
+/// replica on this node, whose leaders cannot announce themselves.
+pub(super) fn request(host: &mut ShardHost, now: Mono) {
+    let ShardState { cluster: Some(cluster), links: Some(links), catalog, identity, .. } = &mut host.state
+    else {
+        return;
+    };
+    cluster.leader_hints.expire(now);
+    let is_leaderless = |&id: &PartitionId| id != PartitionId::METADATA && cluster.leaders.of(id).is_none();
+    let mut wanted: Vec<_> = cluster.replicas.active_partitions().filter(is_leaderless).collect();
+    if cluster.watch.connectivity.has_broken_link(identity.node) || links.is_partly_connected() {
+        let all = catalog.topics().flat_map(Topic::partition_ids);
+        wanted.extend(all.filter(|&id| !catalog.has_replica(identity.node, id)));
+    }
+    for partitions in wanted.chunks(LEADERSHIPS_PER_FRAME_MAX).filter(|_| host.life.is_serving()) {
+        let frame = encode(Kind::LeaderHintsRequest, &partitions.to_vec(), []);
+        let nodes = links.others().filter(|&node| links.version(node) >= Kind::LeaderHintsRequest.since());
+        for to in nodes.map(first_shard).collect::<Vec<_>>() {
+            if identity.shard == ShardId(0) {
+                // A lost request is repeated.
+                let _ = links.send(to, frame.clone());
+            } else {
+                // Only this shard's links may be broken.
+                let relayed = RelayMail::Carry { to, request: None, frame: frame.clone() };
+                host.peers.metadata_outbox.push(ShardId(0), MetadataMessage::Relay(relayed));
+            }
+        }
+    }
+}
+
+/// Responds with the leaders that this node hears from, or has hints for.
+pub(super) fn handle_request(state: &mut ShardState, from: Peer, frame: &PeerFrame<'_>) {
+    let (Ok(wanted), Some(cluster)) = (frame::decode::<Vec<PartitionId>>(frame.body), &state.cluster) else {
+        return;
+    };
+    let heard = |partition| {
+        state.catalog.topic_of(partition)?;
+        let (leader, epoch) = if state.catalog.is_replicated(partition) {
+            cluster.leaders.of(partition).zip(cluster.leaders.last_epoch(partition))?
+        } else {
+            (state.leader(partition).0?, LeaderEpoch(-1))
+        };
+        let is_running = leader == state.identity.node || cluster.replicas.is_heard(leader);
+        is_running.then_some(LeaderHint { partition, leader, epoch, hops: 0 })
+    };
+    let hint = |partition| {
+        let received = cluster.leader_hints.get(partition).filter(|hint| hint.hops < HOPS_MAX);
+        let passed_on = received.map(|hint| LeaderHint { hops: hint.hops + 1, ..hint });
+        let newest = passed_on.into_iter().chain(heard(partition)).max_by_key(|hint| hint.epoch);
+        newest.filter(|hint| hint.leader != from.node)
+    };
+    let hints: Vec<_> = wanted.into_iter().filter_map(hint).collect();
+    if let Some(links) = state.links.as_mut().filter(|_| !hints.is_empty()) {
+        // The other node asks again.
+        let _ = links.send(from, encode(Kind::LeaderHints, &hints, []));
+    }
+}
+
+/// On shard 0: distributes another node's hints to all shards.
+pub(super) fn handle_response(host: &mut ShardHost, now: Mono, frame: &PeerFrame<'_>) {
+    let Ok(hints) = frame::decode::<Vec<LeaderHint>>(frame.body) else { return };
+    for shard in (1..host.state.identity.shards).filter(|_| host.life.is_serving()) {
+        host.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::LeaderHints(hints.clone()));
+    }
+    apply(&mut host.state, now, &hints);
+}
+
+/// Records hints on one shard.
+pub(crate) fn apply(state: &mut ShardState, now: Mono, hints: &[LeaderHint]) {
+    if let Some(cluster) = &mut state.cluster {
+        hints.iter().for_each(|&hint| cluster.leader_hints.insert(now, hint));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_hint_counts_until_it_expires_or_a_leader_of_its_epoch_is_known() {
+        let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        let led = |node: Option<u32>, epoch| (node.map(NodeId), LeaderEpoch(epoch));
+        let mut hints = LeaderHints::default();
+        for (node, epoch) in [(2, 5), (3, 4)] {
+            hints.insert(
+                Mono(0),
+                LeaderHint { partition, leader: NodeId(node), epoch: LeaderEpoch(epoch), hops: 0 },
+            );
+        }
+        for older in [led(None, -1), led(Some(3), 4), led(None, 5)] {
+            assert_eq!(hints.or_newer(partition, older), led(Some(2), 5));
+        }
+        for newer in [led(None, 6), led(Some(1), 6)] {
+            assert_eq!(hints.or_newer(partition, newer), newer);
+        }
+        assert_eq!([2, 3].map(|node| hints.contains_leader(NodeId(node))), [true, false]);
+        hints.expire(Mono(0) + VALID_FOR);
+        assert_eq!(hints.or_newer(partition, led(None, 5)), led(None, 5));
+        assert!(!hints.contains_leader(NodeId(2)));
+    }
+}
