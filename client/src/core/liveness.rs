@@ -60,6 +60,8 @@ pub(super) enum LeaderNeed {
     Topics,
     /// Reporting leaders to readers.
     LeaderLookup,
+    /// Serving fetches.
+    Fetches,
 }
 
 /// Tracks whether the home node can find partition leaders.

@@ -180,6 +180,11 @@ impl ClientCore {
                     part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
                 }
                 let moved = consumer.handle_response(now, shard, &parts, &response, payload)?;
+                match lane.way() {
+                    NodeTarget::Home if moved.is_empty() => self.leaders.handle_found(LeaderNeed::Fetches),
+                    NodeTarget::Home => _ = self.leaders.handle_missing(now, LeaderNeed::Fetches),
+                    NodeTarget::Direct(_) => {}
+                }
                 self.handle_moved(now, lane, &moved);
                 Ok(())
             }

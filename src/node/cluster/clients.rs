@@ -156,10 +156,9 @@ impl ShardState {
 
     /// Returns a partition's leader and epoch for clients that connect to leaders; no leader if it is not known for certain.
     pub fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
+        let has_hints = self.cluster.as_ref().is_some_and(|cluster| !cluster.leader_hints.is_empty());
         match self.leader(id) {
-            (leader, epoch) if leader == Some(self.identity.node) && epoch >= LeaderEpoch(0) => {
-                (leader, epoch)
-            }
+            (leader, epoch) if epoch >= LeaderEpoch(0) && !has_hints => (leader, epoch),
             _ => self.known_leader_among(id, &self.catalog.replicas(id)),
         }
     }

@@ -414,7 +414,7 @@ impl ShardState {
     fn route_to_controller(&self, command: &Command) -> Option<Peer> {
         let (cluster, links) = self.cluster.as_ref().zip(self.links.as_ref())?;
         let relay =
-            || cluster.lease.grantor().filter(|&it| is_relayed(command) && cluster.replicas.is_heard(it));
+            || cluster.lease.relay().filter(|&it| is_relayed(command) && cluster.replicas.is_heard(it));
         let peer = first_shard(cluster.leaders.of(PartitionId::METADATA).or_else(relay)?);
         (peer.node != self.identity.node && links.room(peer) > 0).then_some(peer)
     }

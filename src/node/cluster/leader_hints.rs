@@ -4,9 +4,10 @@
 use core::time::Duration;
 
 use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::placement;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::time::Mono;
-use ringmain_wire::collections::SortedMap;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::LeaderHint;
@@ -14,6 +15,7 @@ use ringmain_wire::peer::LeaderHint;
 use super::clients::LEADERSHIPS_PER_FRAME_MAX;
 use super::lease::first_shard;
 use super::relay::RelayMail;
+use super::{Cluster, Leaders};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::metadata::messages::MetadataMessage;
@@ -27,10 +29,17 @@ const HOPS_MAX: u8 = 2;
 #[derive(Debug, Default)]
 pub(super) struct LeaderHints {
     partitions: SortedMap<PartitionId, (LeaderHint, Mono)>,
-    leaders: SortedMap<NodeId, Mono>,
+    leaders: SortedSet<NodeId>,
+    /// Whether some links of this shard were down at the last check. They are also while a node connects.
+    was_partly_connected: bool,
 }
 
 impl LeaderHints {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
     pub(super) fn get(&self, id: PartitionId) -> Option<LeaderHint> {
         self.partitions.get(&id).map(|&(hint, _)| hint)
     }
@@ -51,19 +60,27 @@ impl LeaderHints {
 
     /// Whether a hint names the node.
     pub(super) fn contains_leader(&self, node: NodeId) -> bool {
-        self.leaders.contains_key(&node)
+        self.leaders.contains(&node)
     }
 
     fn insert(&mut self, now: Mono, hint: LeaderHint) {
         if self.get(hint.partition).is_none_or(|known| (known.epoch, hint.hops) <= (hint.epoch, known.hops)) {
             self.partitions.insert(hint.partition, (hint, now + VALID_FOR));
-            self.leaders.insert(hint.leader, now + VALID_FOR);
+            self.leaders.insert(hint.leader);
         }
     }
 
-    fn expire(&mut self, now: Mono) {
-        self.partitions.retain(|_, (_, until)| now < *until);
-        self.leaders.retain(|_, until| now < *until);
+    fn expire(&mut self, now: Mono, known: &Leaders) {
+        self.partitions.retain(|&id, (hint, until)| now < *until && known.last_epoch(id) <= Some(hint.epoch));
+        self.leaders = self.partitions.values().map(|(hint, _)| hint.leader).collect();
+    }
+}
+
+impl Cluster {
+    /// Whether a partition has a leader that its replica on this node does not hear from.
+    #[inline]
+    pub fn is_cut_off(&self, id: PartitionId) -> bool {
+        !self.leader_hints.is_empty() && self.leader_hints.get(id).is_some() && self.leaders.of(id).is_none()
     }
 }
 
@@ -74,12 +91,17 @@ pub(super) fn request(host: &mut ShardHost, now: Mono) {
     else {
         return;
     };
-    cluster.leader_hints.expire(now);
+    cluster.leader_hints.expire(now, &cluster.leaders);
     let is_leaderless = |&id: &PartitionId| id != PartitionId::METADATA && cluster.leaders.of(id).is_none();
     let mut wanted: Vec<_> = cluster.replicas.active_partitions().filter(is_leaderless).collect();
-    if cluster.watch.connectivity.has_broken_link(identity.node) || links.is_partly_connected() {
+    let is_partly_connected = links.is_partly_connected();
+    let lacks_links = core::mem::replace(&mut cluster.leader_hints.was_partly_connected, is_partly_connected)
+        && is_partly_connected;
+    let lacks_node = cluster.watch.connectivity.has_broken_link(identity.node);
+    if lacks_node || lacks_links {
+        let is_affected = |id| lacks_node || placement::owner(id, identity.shards) == identity.shard;
         let all = catalog.topics().flat_map(Topic::partition_ids);
-        wanted.extend(all.filter(|&id| !catalog.has_replica(identity.node, id)));
+        wanted.extend(all.filter(|&id| is_affected(id) && !catalog.has_replica(identity.node, id)));
     }
     for partitions in wanted.chunks(LEADERSHIPS_PER_FRAME_MAX).filter(|_| host.life.is_serving()) {
         let frame = encode(Kind::LeaderHintsRequest, &partitions.to_vec(), []);
@@ -136,16 +158,57 @@ pub(super) fn handle_response(host: &mut ShardHost, now: Mono, frame: &PeerFrame
 
 /// Records hints on one shard.
 pub(crate) fn apply(state: &mut ShardState, now: Mono, hints: &[LeaderHint]) {
-    if let Some(cluster) = &mut state.cluster {
-        hints.iter().for_each(|&hint| cluster.leader_hints.insert(now, hint));
+    let Some(cluster) = &mut state.cluster else { return };
+    for &hint in hints {
+        let id = hint.partition;
+        if cluster.leaders.last_epoch(id) <= Some(hint.epoch) {
+            cluster.leader_hints.insert(now, hint);
+        }
+        if cluster.is_cut_off(id) && state.store.partition(id).is_some_and(|it| !it.is_led_here()) {
+            // On a follower, this only wakes the fetches that wait for it.
+            state.store.step_down(id);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::ids::{PartitionIndex, TopicId};
+    use ringmain_metadata::catalog::Record;
+    use ringmain_shard::partition::Isolation;
+    use ringmain_shard::reason::Reason;
+    use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 
     use super::*;
+    use crate::cluster::testing::follower;
+    use crate::data::FetchPart;
+
+    #[test]
+    fn a_replica_that_is_cut_off_from_its_leader_lets_no_fetch_wait() {
+        let (mut node, _) = follower();
+        let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        node.apply(&Record::CreateTopic {
+            id: partition.topic,
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 2,
+            configs: Vec::new(),
+            assignment: None,
+        });
+        let (now, owner) = (node.now.mono, node.shard(0).state.owner(partition));
+        let state = &mut node.shard_mut(owner.get().into()).state;
+        let part = FetchPart {
+            isolation: Isolation::Committed,
+            partition,
+            offset: Offset::ZERO,
+            bytes_max: 1_000,
+            leader_epoch: LeaderEpoch(-1),
+            from_leader: false,
+        };
+        assert_eq!(state.readable(&part).err(), None);
+        apply(state, now, &[LeaderHint { partition, leader: NodeId(2), epoch: LeaderEpoch(3), hops: 0 }]);
+        assert_eq!(state.readable(&part).err(), Some(Reason::NotLeader));
+        assert_eq!(state.known_leader(partition), (Some(NodeId(2)), LeaderEpoch(3)));
+    }
 
     #[test]
     fn a_hint_counts_until_it_expires_or_a_leader_of_its_epoch_is_known() {
@@ -165,7 +228,7 @@ mod tests {
             assert_eq!(hints.or_newer(partition, newer), newer);
         }
         assert_eq!([2, 3].map(|node| hints.contains_leader(NodeId(node))), [true, false]);
-        hints.expire(Mono(0) + VALID_FOR);
+        hints.expire(Mono(0) + VALID_FOR, &Leaders::default());
         assert_eq!(hints.or_newer(partition, led(None, 5)), led(None, 5));
         assert!(!hints.contains_leader(NodeId(2)));
     }

@@ -66,8 +66,8 @@ struct Renewal {
     is_pending: bool,
     /// See [`LeaseRequest::confirmed`].
     confirmed: Option<Offset>,
-    /// The node whose grant has last extended the lease.
-    grantor: Option<NodeId>,
+    /// The node whose grant has last extended the lease, unless that is the controller.
+    relay: Option<NodeId>,
     /// Nodes whose hosts refuse connections: no broker runs there.
     stopped: SortedSet<NodeId>,
     majority_down_since: Option<Mono>,
@@ -103,9 +103,9 @@ impl Lease {
         self.status.until.filter(|&until| self.now < until).map(|until| until.since(self.now))
     }
 
-    /// On shard 0: returns the node that has granted the valid lease. Its own lasts longer, so grantors form a path to the controller.
-    pub(super) fn grantor(&self) -> Option<NodeId> {
-        self.remaining().and(self.renewal.grantor)
+    /// On shard 0: returns the node that has relayed the valid lease. Its own lasts longer, so relays form a path to the controller.
+    pub(super) fn relay(&self) -> Option<NodeId> {
+        self.remaining().and(self.renewal.relay)
     }
 
     /// Whether this process has ever had a lease.
@@ -271,7 +271,7 @@ impl ShardState {
         let lease = &mut cluster.lease;
         let until = Some(Mono(request.sent_ns) + Duration::from_millis(valid_ms.into()));
         if until > lease.status.until {
-            (lease.status.until, lease.renewal.grantor) = (until, Some(from));
+            (lease.status.until, lease.renewal.relay) = (until, (!is_from_controller).then_some(from));
         }
         if is_from_controller {
             lease.renewal.is_pending = false;

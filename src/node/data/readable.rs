@@ -64,7 +64,12 @@ impl ShardState {
         let partition = self.store.partition(id).ok_or_else(|| self.missing_partition_error(id))?;
         // A client that specifies an epoch wants to read from its leader.
         let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
-        if is_for_leader && !partition.is_led_here()
+        // A client would wait here for records that only other nodes get.
+        let is_cut_off = || {
+            self.cluster.as_ref().is_some_and(|it| it.is_cut_off(id))
+                && part.offset >= partition.end_for(part.isolation)
+        };
+        if !partition.is_led_here() && (is_for_leader || is_cut_off())
             || ringmain_tier::shard::awaits_resume(
                 self.services.as_deref().map(crate::services::Services::tier_port),
                 &self.catalog,

@@ -220,6 +220,7 @@ pub(super) fn refuse_led_elsewhere_unless(
         return;
     }
     let remote_leader_lookup = remote_leader_lookup(state);
+    let is_served = |id| is_served(id) && !state.cluster.as_ref().is_some_and(|it| it.is_cut_off(id));
     let refused = |id| remote_leader_lookup(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
     let (mut elsewhere, mut position) = (Vec::new(), 0);
     for topic in topics.iter() {
