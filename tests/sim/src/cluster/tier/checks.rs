@@ -227,7 +227,8 @@ impl Checks {
         for (&id, log) in partitions {
             let name = catalog.name_of(id);
             let is_deleted = id != PartitionId::METADATA && catalog.topic_of(id).is_none();
-            if is_deleted || is_stale(cut, Some(&name)) {
+            // A warning has the name that the topic had at the cut.
+            if is_deleted || is_stale(cut, Some(name.trim_end_matches(" (deleted)"))) {
                 continue;
             }
             let end = cut.entry(id).map_or(Offset::ZERO, |entry| entry.end);
