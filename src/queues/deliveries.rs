@@ -433,6 +433,14 @@ impl Deliveries {
         }
     }
 
+    /// Returns whether one of the records has a lock that neither this fetch nor an earlier leader has taken.
+    pub(crate) fn is_locked_by_another_fetch(&self, id: u64, ranges: &[Acknowledgement]) -> bool {
+        let mut records =
+            ranges.iter().flat_map(|it| self.unfinished.range(it.first..=it.last.max(it.first)));
+        let own = [Some(id), Some(RESTORED)];
+        records.any(|(_, it)| matches!(it.state, State::Locked { fetch, .. } if !own.contains(&fetch)))
+    }
+
     /// Ends the locks and delays that have expired.
     pub(crate) fn handle_time(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;

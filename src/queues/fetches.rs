@@ -140,7 +140,7 @@ impl Fetch {
 
     fn attempt_return(&self, partition: PartitionId, attempt: u32) -> FetchEffect {
         let (member, ranges) = (self.acquire.member.clone(), self.returning[&partition].clone());
-        let operation = LeaderOperation::Acknowledge { member, ranges, is_last: false };
+        let operation = LeaderOperation::Return(Box::new((self.acquire.id, member, ranges)));
         self.request(partition, operation, Some(StepKind::Return(attempt)))
     }
 

@@ -93,19 +93,27 @@ impl Leader {
                 slot.iter_mut().for_each(|partition| partition.cancel(cx.effects, id));
                 Some(ShareReply::Done)
             }
-            LeaderOperation::Acknowledge { .. } | LeaderOperation::Fail(_)
+            LeaderOperation::Acknowledge { .. } | LeaderOperation::Fail(_) | LeaderOperation::Return(_)
                 if slot.is_none() && (!cx.log.keeps_timers || loaded.bytes >= BYTES_MAX) =>
             {
                 Some(QueueError::LockNotHeld.into())
             }
             LeaderOperation::Acknowledge { member, ranges, is_last } => {
-                let request = Acknowledge { ticket, member, ranges, is_last, failure: None };
+                let request = Acknowledge { ticket, member, ranges, is_last, ..Acknowledge::default() };
                 slot.get_or_insert_with(|| loaded.create(cx, key)).acknowledge(cx, request);
                 None
             }
             LeaderOperation::Fail(failed) => {
                 let (member, ranges, failure) = *failed;
-                let request = Acknowledge { ticket, member, ranges, is_last: false, failure: Some(failure) };
+                let request =
+                    Acknowledge { ticket, member, ranges, failure: Some(failure), ..Acknowledge::default() };
+                slot.get_or_insert_with(|| loaded.create(cx, key)).acknowledge(cx, request);
+                None
+            }
+            LeaderOperation::Return(returned) => {
+                let (fetch, member, ranges) = *returned;
+                let request =
+                    Acknowledge { ticket, member, ranges, fetch: Some(fetch), ..Acknowledge::default() };
                 slot.get_or_insert_with(|| loaded.create(cx, key)).acknowledge(cx, request);
                 None
             }

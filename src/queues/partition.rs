@@ -41,13 +41,15 @@ struct Waiter {
 }
 
 /// A member's acknowledgements.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Acknowledge {
     pub(crate) ticket: u64,
     pub(crate) member: String,
     pub(crate) ranges: Vec<Acknowledgement>,
     pub(crate) is_last: bool,
     pub(crate) failure: Option<JobFailure>,
+    /// The fetch that returns the records. The member may have acquired them again since.
+    pub(crate) fetch: Option<u64>,
 }
 
 /// Where the group begins if the coordinator has no state.
@@ -185,7 +187,10 @@ impl SharePartition {
     }
 
     fn apply_acknowledgement(&mut self, cx: &mut Context<'_>, request: Acknowledge) {
-        let Acknowledge { ticket, member, ranges, is_last, failure } = request;
+        let Acknowledge { ticket, member, ranges, is_last, failure, fetch } = request;
+        if fetch.is_some_and(|id| self.deliveries.is_locked_by_another_fetch(id, &ranges)) {
+            return cx.effects.push_back(Effect::Respond(ticket, QueueError::LockNotHeld.into()));
+        }
         let result = self.deliveries.acknowledge(cx, &member, &ranges);
         if let Some(failure) = failure.filter(|_| result.is_ok()) {
             self.deliveries.apply_failure(cx, &ranges, failure);

@@ -365,8 +365,8 @@ impl Member {
     }
 }
 
-#[test]
-fn records_that_no_worker_gets_are_returned_to_the_next_leader() {
+/// Returns a native member whose connection has closed while a record was on its way. The lock is stored.
+fn with_undelivered_record() -> Member {
     let mut member = Member { world: with_records(1), fetches: Fetches::default() };
     member.world.log.keeps_timers = true;
     let partitions = vec![(PartitionId::default(), Vec::new())];
@@ -391,9 +391,30 @@ fn records_that_no_worker_gets_are_returned_to_the_next_leader() {
     member.world.pass(Duration::from_millis(100));
     assert_eq!(member.world.timers.len(), 1);
 
-    member.world.log.is_follower = true;
     member.fetches.handle_disconnect(client(1));
     member.fetches.handle_reply(Mono(0), step, member.world.replies[&ticket].clone(), Vec::new());
+    member
+}
+
+#[test]
+fn a_repeated_return_does_not_unlock_a_later_delivery() {
+    let mut member = with_undelivered_record();
+    while let Some(FetchEffect::Send { step, operation, .. }) = member.fetches.poll_effect(Mono(0)) {
+        member.world.send(operation);
+        if let Some(step) = step {
+            // The response is lost.
+            member.fetches.handle_reply(Mono(0), step, QueueError::NotLeader.into(), Vec::new());
+        }
+    }
+    assert_eq!(member.world.fetch("a", 1), [(0, 1)]);
+    member.run();
+    assert_eq!(member.world.fetch("b", 1), []);
+}
+
+#[test]
+fn records_that_no_worker_gets_are_returned_to_the_next_leader() {
+    let mut member = with_undelivered_record();
+    member.world.log.is_follower = true;
     member.run();
     member.world.log.is_follower = false;
     member.world.pass(Duration::from_millis(100));

@@ -151,6 +151,8 @@ pub enum LeaderOperation {
     Resume,
     /// Like `Acknowledge`, for a member and its acknowledgements. From metadata level 11 on.
     Fail(Box<(String, Vec<Acknowledgement>, JobFailure)>),
+    /// Like `GiveBack`, with the fetch's member and records, by which a later leader finds the locks. From that level on.
+    Return(Box<(u64, String, Vec<Acknowledgement>)>),
 }
 
 /// A request for records of one partition.
