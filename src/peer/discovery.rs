@@ -186,7 +186,7 @@ impl Links {
     }
 
     /// Whether the link to a node's first shard is up.
-    pub fn is_first_shard_up(&self, node: NodeId) -> bool {
+    fn is_first_shard_up(&self, node: NodeId) -> bool {
         self.links.get(&Peer { node, shard: ShardId(0) }).is_some_and(super::Link::is_up)
     }
 }

@@ -4,7 +4,7 @@
 //! the greatest common divisor of the nodes' shard counts. A node's first shard has the metadata and represents the node, so it is
 //! connected to all.
 
-use ringmain_wire::ids::ShardId;
+use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::peer::{FEW_LINKS_VERSION, Peer};
 
 use super::Links;
@@ -23,6 +23,11 @@ impl Links {
     /// Whether this shard is connected to some shards of a node, but not to all that it needs.
     pub fn is_partly_connected(&self) -> bool {
         self.links.iter().any(|(peer, link)| !link.is_up() && self.reaches(peer.node))
+    }
+
+    /// Whether this shard is connected to all shards of a node that it needs.
+    pub fn is_fully_connected(&self, node: NodeId) -> bool {
+        self.reaches(node) && self.links.iter().all(|(peer, link)| peer.node != node || link.is_up())
     }
 
     /// Whether this shard keeps a connection to `peer`, based on what is known about its node.

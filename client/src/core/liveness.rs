@@ -9,7 +9,7 @@ use core::ops::Bound;
 use core::time::Duration;
 
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{LeaderEpoch, NodeId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::leaders::{PartitionLeader, TopicLeaders};
@@ -60,8 +60,8 @@ pub(super) enum LeaderNeed {
     Topics,
     /// Reporting leaders to readers.
     LeaderLookup,
-    /// Serving fetches.
-    Fetches,
+    /// Serving fetches of a partition.
+    Fetches(PartitionId),
 }
 
 /// Tracks whether the home node can find partition leaders.

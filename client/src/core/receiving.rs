@@ -81,7 +81,7 @@ impl ClientCore {
                     self.leaders.handle_found(LeaderNeed::ControlRequests);
                 }
                 let creates_or_deletes = self.requests.request(id).is_some_and(Request::creates_or_deletes);
-                match self.requests.handle_response(now, id, body, &mut self.jitter)? {
+                match self.requests.handle_response(now, id, lane.way(), body, &mut self.jitter)? {
                     Some(topic) if creates_or_deletes => self.cluster.handle_created_or_deleted(&topic),
                     Some(topic) => self.cluster.mark_stale(&topic),
                     None => {}
@@ -180,10 +180,11 @@ impl ClientCore {
                     part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
                 }
                 let moved = consumer.handle_response(now, shard, &parts, &response, payload)?;
-                match lane.way() {
-                    NodeTarget::Home if moved.is_empty() => self.leaders.handle_found(LeaderNeed::Fetches),
-                    NodeTarget::Home => _ = self.leaders.handle_missing(now, LeaderNeed::Fetches),
-                    NodeTarget::Direct(_) => {}
+                for (sent, _) in parts.iter().zip(&response.parts).filter(|(_, part)| part.error == 0) {
+                    self.leaders.handle_found(LeaderNeed::Fetches(sent.partition));
+                }
+                if let (NodeTarget::Home, Some(&partition)) = (lane.way(), moved.iter().min()) {
+                    self.leaders.handle_missing(now, LeaderNeed::Fetches(partition));
                 }
                 self.handle_moved(now, lane, &moved);
                 Ok(())

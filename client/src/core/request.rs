@@ -18,6 +18,7 @@ use ringmain_wire::native::messages::{
 use super::attempts::AttemptTracker;
 use super::backoff::Jitter;
 use super::connection::Connection;
+use super::routes::NodeTarget;
 use super::{ClientCore, Purpose, RequestId};
 use crate::error::{ClientError, Fault, message_of};
 use crate::progress::Failure;
@@ -235,6 +236,7 @@ impl Requests {
         &mut self,
         now: Duration,
         id: RequestId,
+        way: NodeTarget,
         body: Result<Bytes, ClientError>,
         jitter: &mut Jitter,
     ) -> Result<Option<String>, ClientError> {
@@ -259,6 +261,10 @@ impl Requests {
         };
         match outcome {
             Err(error) if self.may_retry(id, &error) => Ok(self.repeat(now, id, error, jitter)),
+            // The leader may not know the topic yet. The home node gets the next attempt.
+            Err(error) if way != NodeTarget::Home && error.code() == ErrorCode::UnknownTopicOrPartition => {
+                Ok(self.repeat(now, id, error, jitter))
+            }
             outcome => {
                 let changed = match (&outcome, &pending.request) {
                     (Ok(_), request) => request.changes().map(str::to_owned),

@@ -174,9 +174,8 @@ impl ClientCore {
                             continue;
                         }
                     };
-                    // The client may reach a leader that its home node cannot. One that was not elected may not know the topic yet.
-                    let is_assumed = self.cluster.leader(now, partition).is_some_and(|it| it.epoch.get() < 0);
-                    let route = if self.requests.last_error_is_no_leader(id) && !is_assumed {
+                    // The client may reach a leader that its home node cannot.
+                    let route = if self.requests.last_error_is_no_leader(id) {
                         route(now, &mut self.cluster, &mut self.links, partition, Lane::Requests)
                     } else {
                         route_home(&self.cluster, partition)

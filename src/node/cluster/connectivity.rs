@@ -21,7 +21,7 @@ impl Cluster {
     /// On shard 0, once a second: sends this node's list, and decides whether the node should leave leadership to others.
     pub(super) fn check_connectivity(&mut self, now: Mono, catalog: &Catalog, links: &mut Links) {
         let others = catalog.members().iter().map(|member| member.node).filter(|&node| node != self.me.node);
-        let is_reachable = |node| links.is_first_shard_up(node) && self.replicas.is_heard(node);
+        let is_reachable = |node| links.is_fully_connected(node) && self.replicas.is_heard(node);
         let unreachable: Vec<NodeId> = others.clone().filter(|&node| !is_reachable(node)).collect();
         for node in others {
             if links.version(node) >= Kind::Unreachable.since() {

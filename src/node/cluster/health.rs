@@ -281,14 +281,16 @@ impl ShardState {
         self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.isr_shrinks())
     }
 
-    /// Returns the number of local followers that lack records, including the metadata log.
+    /// Returns the number of local followers that lack records or cannot reach their leader, including the metadata log.
     pub(crate) fn catching_up(&self) -> u64 {
         let Some(cluster) = &self.cluster else { return 0 };
         let behind = cluster.replicas.catching_up(&self.store, |id| cluster.leaders.of(id).is_some());
+        let cut_off =
+            cluster.replicas.active_partitions().filter(|&id| cluster.is_cut_off(id)).count() as u64;
         // Metadata that this shard has not applied yet may assign it more replicas.
         let controller = cluster.leaders.of(PartitionId::METADATA);
         let is_elsewhere = controller.is_some_and(|controller| controller != self.identity.node);
-        behind.max(u64::from(is_elsewhere && !cluster.leaders.are_current()))
+        (behind + cut_off).max(u64::from(is_elsewhere && !cluster.leaders.are_current()))
     }
 
     /// Whether this shard hears from too few nodes for a quorum.

@@ -181,7 +181,7 @@ impl ShardState {
         let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.has_started) else {
             return replicated.count() as u64;
         };
-        let is_leaderless = |id: &PartitionId| cluster.leaders.of(*id).is_none();
+        let is_leaderless = |id: &PartitionId| cluster.leaders.of(*id).is_none() && !cluster.is_cut_off(*id);
         let count = cluster.replicas.active_partitions().filter(is_leaderless).count();
         debug_assert_eq!(
             count,

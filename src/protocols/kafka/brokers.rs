@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use ringmain_metadata::catalog::Topic;
+use ringmain_node::cluster::metadata_freshness::MetadataFreshness;
 use ringmain_node::host::components::ShardState;
 use ringmain_node::host::kafka_settings::KafkaSettings;
 use ringmain_node::host::requester::Requester;
@@ -117,8 +118,8 @@ pub(super) fn brokers(state: &ShardState, kafka: &KafkaSettings, from: &Requeste
     Brokers(other_members(state).filter_map(other).chain([this]).collect())
 }
 
-/// Returns all other brokers, reachable from here or not, while this node has no quorum to know the leaders or has not joined them. Returns
-/// `None` otherwise, or if it has never heard of any.
+/// Returns all other brokers, reachable from here or not, while this node has no quorum to know the leaders, has lost its lease and its
+/// controller, or has not joined them. Returns `None` otherwise, or if it has never heard of any.
 ///
 /// The Java client keeps querying the broker that it is connected to as long as that is listed, so it would stay until the others are back.
 pub(super) fn fallback_brokers(
@@ -136,7 +137,8 @@ pub(super) fn fallback_brokers(
         let nodes = other_members(state).chain(peers.map(|peer| peer.node));
         nodes.filter_map(other).collect::<SortedMap<_, _>>()
     };
-    let is_of_no_use = is_left_out || state.is_without_quorum();
+    let is_of_no_use =
+        is_left_out || state.is_without_quorum() || state.knowledge() == MetadataFreshness::Isolated;
     is_of_no_use.then(others).filter(|others| !others.is_empty()).map(Brokers)
 }
 

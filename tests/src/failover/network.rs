@@ -171,6 +171,12 @@ impl Network {
         self.rule(Host::Node(node), &["add", "rule", "inet", "cut", "heard", "ip", "saddr", &from, "drop"])
     }
 
+    /// Drops all traffic to one port of `node`.
+    pub(super) fn block_port(&self, node: usize, port: u16) -> io::Result<()> {
+        let port = port.to_string();
+        self.rule(Host::Node(node), &["add", "rule", "inet", "cut", "heard", "tcp", "dport", &port, "drop"])
+    }
+
     /// Returns whether node `from` has an established connection on which it has sent something that `to` has not acknowledged.
     pub(super) fn is_retransmitting(&self, from: usize, to: usize) -> io::Result<bool> {
         let filter = ["-Hnto", "state", "established", "dst", &Host::Node(to).address()];

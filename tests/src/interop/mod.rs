@@ -26,7 +26,7 @@ mod process;
 mod program;
 mod queues;
 mod quotas;
-mod raw;
+pub(crate) mod raw;
 mod records;
 mod recreation;
 mod restart;

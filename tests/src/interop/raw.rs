@@ -7,6 +7,7 @@ use std::time::Duration;
 use ringmain_wire::batch::{BatchHeader, Batches, Codec};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ringmain_wire::kafka::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ringmain_wire::kafka::{Records, Request, Response};
 
 use super::error::InteropError;
@@ -15,6 +16,7 @@ use super::error::InteropError;
 const FETCH_VERSION: i16 = 12;
 /// The last version that looks up a single group.
 const COORDINATOR_VERSION: i16 = 3;
+const METADATA_VERSION: i16 = 12;
 const BYTES_MAX: i32 = 8 << 20;
 
 /// Returns the codecs of a partition's batches, from its beginning.
@@ -59,6 +61,15 @@ fn batches(
     };
     // The last batch may be truncated.
     Ok(Batches::new(records).map_while(Result::ok).map(|(header, _)| header).collect())
+}
+
+/// Returns the brokers that one lists in the metadata of a topic, if it responds.
+pub(crate) fn listed_brokers(broker: SocketAddr, topic: &str) -> Option<Vec<i32>> {
+    let topics = Some(vec![MetadataRequestTopic { name: Some(topic), ..MetadataRequestTopic::default() }]);
+    let request = MetadataRequest { topics, ..MetadataRequest::default() };
+    let reply = exchange(broker, &request.encode(1, "raw", METADATA_VERSION).into_bytes()).ok()?;
+    let (_, response) = MetadataResponse::decode(&reply, METADATA_VERSION).ok()?;
+    Some(response.brokers.iter().map(|broker| broker.node_id).collect())
 }
 
 /// Asks the first of `brokers` for a group's coordinator. Returns `None` if there is none.

@@ -35,7 +35,7 @@ use crate::error::ClientError;
 /// Identifies one partition's part of a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SentFetch {
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
     offset: Offset,
     leader_epoch: LeaderEpoch,
     /// The assignment's generation. A response to a fetch sent before a seek is discarded.
