@@ -44,9 +44,12 @@ pub(super) struct State {
     rival: Option<String>,
     /// The directories that each node has last listed after the rival's claim. The node must notice that before it deletes there.
     disputed: BTreeSet<(usize, String)>,
-    /// The nodes that have renewed their claim since they last listed a directory, unaware of a rival. They may finish deleting what that
-    /// listing has shown, although their scrub or their backups list it meanwhile.
-    confirmed: BTreeSet<(usize, String)>,
+    /// The nodes that have renewed their claim since they last listed the objects, unaware of a rival. They may finish deleting what that
+    /// listing has shown, although their scrub lists objects meanwhile.
+    confirmed: BTreeSet<usize>,
+    /// When each node has last renewed its claim, unaware of a rival. It may delete expired cuts until another cleanup can have begun,
+    /// although its other tasks list the cuts meanwhile.
+    claimed_at: BTreeMap<usize, u64>,
     /// A key that a node has asked to delete nevertheless.
     pub(super) wrongly_deleted: Option<String>,
     /// The changes since the run last looked.
@@ -117,6 +120,7 @@ impl SimBucket {
             rival: None,
             disputed,
             confirmed,
+            claimed_at: BTreeMap::new(),
             wrongly_deleted: None,
             changes,
             met,
@@ -167,7 +171,9 @@ impl Bucket for SimBucket {
 
     fn put(&self, key: &str, parts: Vec<Bytes>) -> Pending<()> {
         if key.starts_with(OWNERS) && !self.state().disputed.contains(&(self.1, OWNERS.to_owned())) {
-            self.state().confirmed.extend([CUTS, TOPICS].map(|directory| (self.1, directory.to_owned())));
+            let state = &mut *self.state();
+            state.confirmed.insert(self.1);
+            state.claimed_at.insert(self.1, state.now);
         }
         let (key, bytes) = (key.to_owned(), Bytes::from(parts.concat()));
         self.request(move |state| {
@@ -196,8 +202,8 @@ impl Bucket for SimBucket {
         let (prefix, after) = (prefix.to_owned(), after.unwrap_or_default().to_owned());
         if self.state().rival.is_some() {
             self.state().disputed.insert((self.1, prefix.clone()));
-        } else {
-            self.state().confirmed.remove(&(self.1, prefix.clone()));
+        } else if prefix == TOPICS {
+            self.state().confirmed.remove(&self.1);
         }
         self.request(move |state| {
             let keys = state.objects.range(prefix.clone().max(after.clone())..).map(|(key, _)| key);
@@ -209,10 +215,16 @@ impl Bucket for SimBucket {
 
     fn delete(&self, key: &str) -> Pending<()> {
         let directory = [CUTS, TOPICS].into_iter().find(|directory| key.starts_with(directory));
-        if directory.map(|directory| (self.1, directory.to_owned())).is_some_and(|listing| {
+        let is_confirmed = if directory == Some(TOPICS) {
+            self.state().confirmed.contains(&self.1)
+        } else {
             let state = self.state();
-            state.disputed.contains(&listing) && !state.confirmed.contains(&listing)
-        }) {
+            state.claimed_at.get(&self.1).is_some_and(|at| state.now < at + SECOND)
+        };
+        if !is_confirmed
+            && directory
+                .is_some_and(|directory| self.state().disputed.contains(&(self.1, directory.to_owned())))
+        {
             self.state().wrongly_deleted = Some(key.to_owned());
         }
         let key = key.to_owned();
