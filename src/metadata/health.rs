@@ -93,7 +93,8 @@ pub fn under_replicated_message(count: u64, behind: &[NodeBehind]) -> String {
 pub fn catching_up_message(count: u64) -> String {
     let (partitions, have, ..) = format_partition_count(count);
     format!(
-        "{partitions} {have} fewer records here than on other nodes: this node is catching up; stop no other node before it has them"
+        "{partitions} {have} fewer records here than on other nodes: this node is catching up, or cannot reach the leader; stop no \
+         other node before it has them"
     )
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, PartitionIndex, ShardId, TopicId};
+use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::errors::{ErrorCode, NOT_PERMITTED};
 use ringmain_wire::native::leaders::{LeadersResponse, PartitionLeader};
 use ringmain_wire::native::messages::{HelloResponse, TopicMetadata};
@@ -159,6 +160,13 @@ impl Cluster {
         let way = if node == self.home { NodeTarget::Home } else { NodeTarget::Direct(node) };
         let is_found = way == NodeTarget::Home || self.addresses.shard_of(node, shard).is_some();
         (is_found && !is_avoided).then_some(Leader { shard: NodeShard { way, shard }, epoch })
+    }
+
+    /// Returns whether the home node knows of an elected leader of the partition.
+    pub(crate) fn has_elected_leader(&self, partition: PartitionId) -> bool {
+        let leader =
+            self.topic_by_id(partition.topic).and_then(|it| it.leaders.get(partition.index.get() as usize));
+        leader.is_some_and(|leader| leader.node != NO_NODE && leader.epoch >= LeaderEpoch(0))
     }
 
     /// Returns the epoch in which `shard` leads a partition, or -1 if it is not known to lead it.

@@ -183,7 +183,10 @@ impl ClientCore {
                 for (sent, _) in parts.iter().zip(&response.parts).filter(|(_, part)| part.error == 0) {
                     self.leaders.handle_found(LeaderNeed::Fetches(sent.partition));
                 }
-                if let (NodeTarget::Home, Some(&partition)) = (lane.way(), moved.iter().min()) {
+                // No other node could serve a partition that is offline.
+                let unserved =
+                    moved.iter().filter(|&&partition| self.cluster.has_elected_leader(partition)).min();
+                if let (NodeTarget::Home, Some(&partition)) = (lane.way(), unserved) {
                     self.leaders.handle_missing(now, LeaderNeed::Fetches(partition));
                 }
                 self.handle_moved(now, lane, &moved);

@@ -153,7 +153,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has been catching up for 30 minutes, currently in {{ $value }} of its partitions"
-          description: "The other nodes serve clients. Do not stop any of them until this node is in sync: `ringmain cluster health --wait 600` on its host waits for that. If the number does not fall, raise `--catch-up-rate` on the other nodes. See docs/configuration.md#broker."
+          description: "The other nodes serve clients. Do not stop any of them until this node is in sync: `ringmain cluster health --wait 600` on its host waits for that. If the number does not fall, check that this node reaches the leaders, and raise `--catch-up-rate` on the other nodes. See docs/configuration.md#broker."
       - alert: RingmainConsumersLag
         expr: sum by (consumergroup, topic) (max by (consumergroup, topic, partition) (kafka_consumergroup_lag)) > 10000
         for: 5m

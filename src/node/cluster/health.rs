@@ -172,7 +172,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         let (due, over) = cluster.watch.handle(now.mono, wrong);
         due.iter().for_each(|text| warn!("{text}"));
-        if over > 0 && cluster.watch.status.is_empty() {
+        if over > 0 && cluster.watch.status.is_empty() && cluster.leader_hints.is_empty() {
             info!("shard {shard}: all partitions have their leaders and replicas again");
         }
     }

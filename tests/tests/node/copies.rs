@@ -1,4 +1,4 @@
-//! Tests the table in `docs/security.md` of all that copies records or changes rights.
+//! Tests the list in `docs/security.md` of all that copies records or changes rights.
 
 use ringmain_access::tokens::testing::Signer;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic};
