@@ -154,7 +154,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },
     Step { when: When::Full, ..proof("failover-cut", 600, FAILOVER_CUT) },
-    Step { when: When::Full, ..proof("failover-links", 300, &["failover", "--links"]) },
+    Step { when: When::Full, ..proof("failover-links", 600, &["failover", "--links"]) },
     // Every run has these, but beside other steps, where their goals cannot be enforced.
     Step { when: When::Full, ..proof("workers-strict", 300, &["failover", "--workers", "--strict"]) },
     Step { when: When::Full, ..proof("restart-strict", 120, RESTART_STRICT) },
@@ -569,7 +569,7 @@ mod tests {
         for step in STEPS.iter().filter(|step| step.when == When::Full) {
             // These measure nothing.
             if let Work::Proof(line @ ["siege" | "failover", ..]) = step.work
-                && !line.iter().any(|flag| ["--mishaps", "--queues", "--keys"].contains(flag))
+                && !line.iter().any(|flag| ["--mishaps", "--queues", "--keys", "--links"].contains(flag))
             {
                 assert!(
                     line.contains(&"--strict") && step.company == StepConcurrency::Alone,

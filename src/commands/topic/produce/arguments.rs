@@ -70,7 +70,7 @@ pub struct ProduceArguments {
     /// fenced.
     #[arg(long, value_name = "ID", conflicts_with = "report")]
     pub(super) transactional_id: Option<String>,
-    /// The broker aborts the transaction if it stays open for longer than this; 15m at most [default: 1m].
+    /// The broker aborts the transaction if it stays open for longer than this; by default it allows 15m [default: 1m].
     #[arg(long, value_name = "SECONDS", value_parser = parse_timeout, requires = "transactional_id")]
     pub(super) transaction_timeout: Option<Duration>,
     /// Store all input or none, and only if its partition ends at this offset.
