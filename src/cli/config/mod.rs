@@ -187,7 +187,7 @@ fn origins(values: &Values) -> String {
     table.render()
 }
 
-/// Renders all settings as a configuration file, with the empty ones commented out.
+/// Renders all settings as a configuration file, with the empty ones commented out. `ci/site` parses this format.
 fn toml_text(values: &Values) -> String {
     let mut text = String::new();
     let mut section = "";
@@ -205,7 +205,7 @@ fn toml_text(values: &Values) -> String {
         // An explicit `off` would override the `OTEL_*` variables.
         let is_unset_url = key.name == keys::traces::URL.name && !values.is_set(key.name);
         let comment = if value == "\"\"" || is_unset_url { "# " } else { "" };
-        let _ = writeln!(text, "# {} ({})\n{comment}{name} = {value}", key.what, key.unit);
+        let _ = writeln!(text, "# {}: {} ({})\n{comment}{name} = {value}", key.flag, key.what, key.unit);
     }
     text
 }

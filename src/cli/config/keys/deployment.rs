@@ -17,7 +17,7 @@ pub(in crate::cli) const NODE_ID: Key = Key {
     flag: "--node-id",
     unit: "number",
     default: "1",
-    what: "id of this node in its cluster; if unset, the id stored in the data directory or assigned by --join",
+    what: "id of this node, or hostname to derive it; if unset, the id stored in the data directory or assigned by --join",
     check: |text| if text == FROM_HOST_NAME { Ok(()) } else { parse_node(text).map(drop) },
 };
 

@@ -13,7 +13,7 @@ pub(in crate::cli) const RACK: Key = Key {
     flag: "--rack",
     unit: "name",
     default: "",
-    what: "failure domain of this node: replicas of a partition are placed in different racks",
+    what: "failure domain of this node: replicas of a partition are placed in different racks (broker.rack)",
     check: |text| if text.is_empty() { Ok(()) } else { check_rack(text) },
 };
 
@@ -31,7 +31,7 @@ pub(in crate::cli) const CORES: Key = Key {
     flag: "--cores",
     unit: "list such as 0-3,8",
     default: "",
-    what: "the only cores that this node runs on",
+    what: "the only cores that this node runs on; the start fails if one is outside the process's CPU set",
     check: |text| if text.is_empty() { Ok(()) } else { parse_cores(text).map(drop) },
 };
 
@@ -40,7 +40,7 @@ pub(in crate::cli) const RPC_SHARDS: Key = Key {
     flag: "--rpc-shards",
     unit: "port or auto",
     default: "auto",
-    what: "each shard i but the first listens for other nodes on this port plus i",
+    what: "each shard i but the first listens for nodes on this port plus i; auto is 33100 if listen.rpc has port 33092, else any",
     check: |text| parse_rpc_shards(text).map(drop),
 };
 

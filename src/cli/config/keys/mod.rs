@@ -49,7 +49,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--data-dir",
         unit: "path",
         default: "./ringmain-data",
-        what: "where the data lives",
+        what: "the data directory (log.dirs)",
         check: |text| parse_path(text).map(drop),
     },
     Key {
@@ -57,7 +57,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--shards",
         unit: "threads or auto",
         default: "auto",
-        what: "shards; auto is one for each core",
+        what: "number of shards; auto is one for each core within the CPU set and quota, or fewer if memory is short",
         check: |text| parse_auto(text, parse_shards).map(drop),
     },
     Key {
@@ -65,7 +65,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--no-pin",
         unit: "true or false",
         default: "true",
-        what: "whether each shard is pinned to a core",
+        what: "whether each shard is pinned to a core; the flag sets it to false",
         check: |text| parse_bool(text).map(drop),
     },
     Key {
@@ -73,7 +73,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--spin",
         unit: "microseconds or off",
         default: "off",
-        what: "how long a shard polls for work before it sleeps",
+        what: "how long a shard polls for work before it sleeps, which lowers latency but keeps the core busy",
         check: |text| parse_spin(text).map(drop),
     },
     Key {
@@ -81,7 +81,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--driver",
         unit: "uring, epoll or auto",
         default: "auto",
-        what: "IO driver; auto is io_uring if available, else epoll",
+        what: "IO driver; auto is io_uring if available, else epoll; with uring, the start fails if it is unavailable",
         check: |text| parse_auto(text, parse_driver).map(drop),
     },
     Key {
@@ -97,7 +97,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--join",
         unit: "ADDR,…",
         default: "",
-        what: "RPC addresses of an existing cluster, which a node with an empty data directory joins",
+        what: "RPC addresses of an existing cluster, which a node with an empty data directory joins; members look up nodes there",
         check: |text| parse_join(text).map(drop),
     },
     location::RACK,
@@ -108,7 +108,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--native",
         unit: "address",
         default: "127.0.0.1:7092",
-        what: "where native clients connect",
+        what: "where the command line and the Rust client connect",
         check: check_address,
     },
     Key {
@@ -116,7 +116,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--native-shards",
         unit: "port, 0 or auto",
         default: "auto",
-        what: "shard i also listens on this port plus i; 0 takes any",
+        what: "shard i also listens on this port plus i; 0 takes any free ports; auto is 7100 if listen.native has port 7092, else 0",
         check: |text| parse_auto(text, parse_number::<u16>).map(drop),
     },
     Key {
@@ -124,7 +124,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--kafka",
         unit: "address or off",
         default: "127.0.0.1:9092",
-        what: "where Kafka clients connect",
+        what: "where Kafka clients connect without TLS (listeners)",
         check: check_address_or_off,
     },
     Key {
@@ -132,7 +132,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--advertise",
         unit: "host or host:port",
         default: "",
-        what: "address advertised to Kafka clients, instead of the one that they connected to",
+        what: "address advertised to Kafka clients, instead of the one that they connected to (advertised.listeners)",
         check: |text| parse_advertised(text).map(drop),
     },
     deployment::ADVERTISE_TLS,
@@ -215,7 +215,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls-cert",
         unit: "path",
         default: "",
-        what: "certificate chain of this node, as PEM, or PKCS12 with the key",
+        what: "this node's certificate followed by its chain, as PEM, or PKCS12 with the key",
         check: check_path,
     },
     Key {
@@ -231,7 +231,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls-password-file",
         unit: "path",
         default: "",
-        what: "file with the password of the key",
+        what: "file whose first line is the password of the key",
         check: check_path,
     },
     Key {
@@ -256,7 +256,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--auth",
         unit: "off, optional or required",
         default: "off",
-        what: "whether clients can log in, or have to before they are served",
+        what: "whether clients may or must authenticate; a cluster enforces the strictest mode of its nodes",
         check: |text| parse_demand(text).map(drop),
     },
     deployment::SUPER_USER,
@@ -266,7 +266,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--login-lifetime",
         unit: "time or off",
         default: "off",
-        what: "after what time Kafka clients have to log in again (connections.max.reauth.ms)",
+        what: "time after which Kafka clients must reauthenticate; at least 1m (connections.max.reauth.ms)",
         check: |text| parse_lifetime(text).map(drop),
     },
     Key {
@@ -282,7 +282,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--catch-up-rate",
         unit: "bytes a second",
         default: "32MiB",
-        what: "how fast each shard reads old records for replicas that are catching up",
+        what: "how fast each shard reads old records for replicas that are catching up; adapts to producers and to a slow disk",
         check: |text| parse_byte_rate(text).map(drop),
     },
     Key {
@@ -331,7 +331,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--group-consumer-heartbeat-interval",
         unit: "time",
         default: "5s",
-        what: "how often consumers with group.protocol=consumer send heartbeats (group.consumer.heartbeat.interval.ms)",
+        what: "heartbeat interval of consumers with group.protocol=consumer; at least 100ms (group.consumer.heartbeat.interval.ms)",
         check: |text| parse_heartbeat_interval(text).map(drop),
     },
     Key {
@@ -364,7 +364,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--memory",
         unit: "bytes or auto",
         default: "auto",
-        what: "memory of each shard for records; auto is a fraction of free memory",
+        what: "memory of each shard for records; auto divides a quarter of the free memory, or of a lower cgroup limit, among them",
         check: |text| parse_auto(text, parse_size).map(drop),
     },
     Key {
@@ -372,7 +372,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--log-size",
         unit: "bytes",
         default: "1GiB",
-        what: "size of each shard's log",
+        what: "size of each shard's write-ahead log; producers wait while it is full",
         check: |text| parse_size(text).map(drop),
     },
     Key {
@@ -380,7 +380,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--groups-in-flight",
         unit: "groups or auto",
         default: "auto",
-        what: "concurrent writes to each shard's log; auto is what `tune disk` found, else 4",
+        what: "concurrent writes to each shard's log, from 1 to 64; auto is what `tune disk` found, else 4",
         check: |text| parse_auto(text, parse_groups_in_flight).map(drop),
     },
     Key {
@@ -388,7 +388,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--group-size",
         unit: "bytes or auto",
         default: "auto",
-        what: "maximum size of a log write; auto is what `tune disk` found, else 1MiB",
+        what: "maximum size of a log write, from 64KiB to 1MiB; auto is what `tune disk` found, else 1MiB",
         check: |text| parse_auto(text, parse_group_size).map(drop),
     },
     security::MASTER_KEY_FILE,
@@ -423,7 +423,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--scrub-every",
         unit: "time or off",
         default: "1d",
-        what: "how often each shard reads all of its segments",
+        what: "how often each shard reads all of its segments; at least 1m",
         check: |text| parse_period(text).map(drop),
     },
     tier::URL,

@@ -30,7 +30,7 @@ pub(in crate::cli) const CREDENTIALS: Key = Key {
     flag: "--tier-credentials",
     unit: "source",
     default: "keys",
-    what: "where the store's credentials come from: keys (environment variables), instance, container or web-identity",
+    what: "source of credentials for the tier and --restore: keys (environment variables), instance, container or web-identity",
     check: |text| parse_credentials(text).map(drop),
 };
 
@@ -39,7 +39,7 @@ pub(in crate::cli) const CLEANUP_INTERVAL: Key = Key {
     flag: "--tier-cleanup-interval",
     unit: "time",
     default: "1h",
-    what: "how often the bucket is checked, and objects that are no longer needed are deleted",
+    what: "how often the bucket is checked, and objects that are no longer needed are deleted; at least 1s",
     check: |text| parse_interval(text).map(drop),
 };
 
@@ -48,7 +48,7 @@ pub(in crate::cli) const BACKUP_INTERVAL: Key = Key {
     flag: "--backup-interval",
     unit: "time or off",
     default: "off",
-    what: "how often a backup is completed in the tier; with off, only on request",
+    what: "how often a backup is completed, at least 1s apart; needs tier.url; with off, only `backup now` makes backups",
     check: |text| parse_interval_or_off(text).map(drop),
 };
 
@@ -57,7 +57,7 @@ pub(in crate::cli) const BACKUP_KEEP: Key = Key {
     flag: "--backup-keep",
     unit: "time",
     default: "7d",
-    what: "how long backups are kept; the latest is always kept",
+    what: "how long backups are kept, at least 1s; the latest is always kept",
     check: |text| parse_interval(text).map(drop),
 };
 

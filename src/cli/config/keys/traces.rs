@@ -37,7 +37,7 @@ pub(in crate::cli) const RATE: Key = Key {
     flag: "--traces-rate",
     unit: "spans a second",
     default: "1000",
-    what: "maximum rate at which each shard creates spans",
+    what: "maximum rate at which each shard creates spans, from 2 to 10000",
     check: |text| parse_rate(text).map(drop),
 };
 
