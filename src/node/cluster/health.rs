@@ -154,7 +154,7 @@ impl ShardHost {
         if let Some(links) = self.state.links.as_mut().filter(|_| self.state.identity.shard == ShardId(0)) {
             cluster.check_connectivity(now.mono, &self.state.catalog, links);
         }
-        super::leader_hints::request(self, now.mono);
+        super::leader_hints::request(&mut self.state, &mut self.peers.metadata_outbox, self.life, now.mono);
         self.state.send_clock(now);
 
         let mut wrong = self.conditions();

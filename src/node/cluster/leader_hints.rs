@@ -6,6 +6,7 @@ use core::time::Duration;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::placement;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
+use ringmain_scheduling::outbox::Outbox;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
@@ -16,8 +17,8 @@ use super::clients::LEADERSHIPS_PER_FRAME_MAX;
 use super::lease::first_shard;
 use super::relay::RelayMail;
 use super::{Cluster, Leaders};
-use crate::host::ShardHost;
 use crate::host::components::ShardState;
+use crate::host::lifecycle::Lifecycle;
 use crate::metadata::messages::MetadataMessage;
 
 /// How long a hint is valid. It is requested again every second while it is needed.
@@ -86,9 +87,13 @@ impl Cluster {
 
 /// Once a second: requests hints for this shard's replicas without a leader and, while a link is broken, for the partitions without a
 /// replica on this node, whose leaders cannot announce themselves.
-pub(super) fn request(host: &mut ShardHost, now: Mono) {
-    let ShardState { cluster: Some(cluster), links: Some(links), catalog, identity, .. } = &mut host.state
-    else {
+pub(super) fn request(
+    state: &mut ShardState,
+    outbox: &mut Outbox<MetadataMessage>,
+    life: Lifecycle,
+    now: Mono,
+) {
+    let ShardState { cluster: Some(cluster), links: Some(links), catalog, identity, .. } = state else {
         return;
     };
     cluster.leader_hints.expire(now, &cluster.leaders);
@@ -103,7 +108,7 @@ pub(super) fn request(host: &mut ShardHost, now: Mono) {
         let all = catalog.topics().flat_map(Topic::partition_ids);
         wanted.extend(all.filter(|&id| is_affected(id) && !catalog.has_replica(identity.node, id)));
     }
-    for partitions in wanted.chunks(LEADERSHIPS_PER_FRAME_MAX).filter(|_| host.life.is_serving()) {
+    for partitions in wanted.chunks(LEADERSHIPS_PER_FRAME_MAX).filter(|_| life.is_serving()) {
         let frame = encode(Kind::LeaderHintsRequest, &partitions.to_vec(), []);
         let nodes = links.others().filter(|&node| links.version(node) >= Kind::LeaderHintsRequest.since());
         for to in nodes.map(first_shard).collect::<Vec<_>>() {
@@ -113,7 +118,7 @@ pub(super) fn request(host: &mut ShardHost, now: Mono) {
             } else {
                 // Only this shard's links may be broken.
                 let relayed = RelayMail::Carry { to, request: None, frame: frame.clone() };
-                host.peers.metadata_outbox.push(ShardId(0), MetadataMessage::Relay(relayed));
+                outbox.push(ShardId(0), MetadataMessage::Relay(relayed));
             }
         }
     }
@@ -148,12 +153,18 @@ pub(super) fn handle_request(state: &mut ShardState, from: Peer, frame: &PeerFra
 }
 
 /// On shard 0: distributes another node's hints to all shards.
-pub(super) fn handle_response(host: &mut ShardHost, now: Mono, frame: &PeerFrame<'_>) {
+pub(super) fn handle_response(
+    state: &mut ShardState,
+    outbox: &mut Outbox<MetadataMessage>,
+    life: Lifecycle,
+    now: Mono,
+    frame: &PeerFrame<'_>,
+) {
     let Ok(hints) = frame::decode::<Vec<LeaderHint>>(frame.body) else { return };
-    for shard in (1..host.state.identity.shards).filter(|_| host.life.is_serving()) {
-        host.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::LeaderHints(hints.clone()));
+    for shard in (1..state.identity.shards).filter(|_| life.is_serving()) {
+        outbox.push(ShardId(shard), MetadataMessage::LeaderHints(hints.clone()));
     }
-    apply(&mut host.state, now, &hints);
+    apply(state, now, &hints);
 }
 
 /// Records hints on one shard.
