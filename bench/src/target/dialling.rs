@@ -76,7 +76,7 @@ impl Dialler {
         self.connect_within(address, TIMEOUT)
     }
 
-    /// The same with another end to every wait.
+    /// Connects with another timeout.
     pub(super) fn connect_within(
         &self,
         address: SocketAddr,

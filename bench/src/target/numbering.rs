@@ -1,4 +1,4 @@
-//! How an idempotent producer numbers its records (KIP-98), and begins anew behind a refusal (KIP-360).
+//! How an idempotent producer numbers its records (KIP-98), and starts again after a refusal (KIP-360).
 
 use std::collections::HashMap;
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Folders that contain no project sources.
+/// Folders that contain no project sources, unless they are modules.
 const FOLDERS_IGNORED: &[&str] = &["target", "ringmain-data"];
 
 /// All workspace files that a rule may need, by path from the root.
@@ -64,7 +64,8 @@ fn read_folder(folder: &Path, prefix: &str, files: &mut BTreeMap<String, String>
         let Ok(name) = entry.file_name().into_string() else { continue };
         let path = format!("{prefix}{name}");
         let kind = entry.file_type()?;
-        if kind.is_dir() && !name.starts_with('.') && !FOLDERS_IGNORED.contains(&name.as_str()) {
+        let is_ignored = FOLDERS_IGNORED.contains(&name.as_str()) && !entry.path().join("mod.rs").exists();
+        if kind.is_dir() && !name.starts_with('.') && !is_ignored {
             read_folder(&entry.path(), &format!("{path}/"), files)?;
         } else if kind.is_file() && [".rs", ".toml", ".md"].iter().any(|ending| name.ends_with(ending)) {
             files.insert(path, fs::read_to_string(entry.path())?);
