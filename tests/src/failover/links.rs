@@ -5,8 +5,6 @@ use std::io;
 use std::process::Command;
 use std::time::Duration;
 
-use ringmain_wire::native::messages::StatsResponse;
-
 use super::network::{Host, Network};
 use super::nodes::Nodes;
 use super::{FailoverError, NODES, PROGRAM, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
@@ -44,8 +42,8 @@ pub fn run(network: &Network) -> Result<(), FailoverError> {
 
 /// Breaks the link between the controller and another node while the third is drained, so that no leader can move away from it.
 fn break_link(nodes: &Nodes, network: &Network) -> io::Result<()> {
-    command(nodes, 0, "cluster drain 3 --wait 30", "")?;
-    command(nodes, 0, &format!("topic create {UNREPLICATED} --replica-assignment 1,2,1,2,1,2"), "")?;
+    command(nodes, &[0], "cluster drain 3 --wait 30", "")?;
+    command(nodes, &[0], &format!("topic create {UNREPLICATED} --replica-assignment 1,2,1,2,1,2"), "")?;
     let unreplicated = write_through_all(nodes, UNREPLICATED)?;
     for (from, to) in [(0, 1), (1, 0)] {
         network.cut(Host::Node(from), to)?;
@@ -54,30 +52,31 @@ fn break_link(nodes: &Nodes, network: &Network) -> io::Result<()> {
     expect("the link breaks", WHOLE_WITHIN, || is_retransmitting() == [Some(true); 2])?;
     let written = write_through_all(nodes, TOPIC)?;
     for node in 0..NODES {
-        read(nodes, node, &format!("{TOPIC} -e"), &written)?;
-        read(nodes, node, &format!("{UNREPLICATED} -e"), &unreplicated)?;
+        read(nodes, &[node], &format!("{TOPIC} -e"), &written)?;
+        read(nodes, &[node], &format!("{UNREPLICATED} -e"), &unreplicated)?;
     }
-    for node in 0..2 {
-        expect("only the metadata log may count as offline", WHOLE_WITHIN, || {
-            nodes.connect(&nodes.broker(node)).and_then(|client| client.stats()).is_ok_and(|stats| {
-                sum(&stats, "partitions_without_leader") <= 1 && sum(&stats, "partitions_catching_up") > 1
-            })
-        })?;
-    }
+    expect(
+        "each partition has a replica that is behind, and only the metadata log is offline",
+        WHOLE_WITHIN,
+        || {
+            ["partitions_catching_up", "partitions_without_leader"].map(|name| total(nodes, name))
+                == [Some(PARTITIONS.into()), Some(1)]
+        },
+    )?;
     expect("silent connections are closed", CLOSED_WITHIN, || is_retransmitting() == [Some(false); 2])?;
-    // Now only node 3 has a way to all leaders.
+    // Now only node 3 has a way to all leaders, so a client of node 2 must move there.
     network.cut(Host::Clients, 0)?;
-    (1..NODES).try_for_each(|node| read(nodes, node, &format!("{TOPIC} -n {}", written.len()), &written))
+    read(nodes, &[1, 2], &format!("{TOPIC} -n {}", written.len()), &written)
 }
 
 /// Blocks the port of a node's second shard. The coordinators there must move, because other nodes forward requests to them.
 fn block_second_port(nodes: &Nodes, network: &Network) -> io::Result<()> {
     let written = write_through_all(nodes, TOPIC)?;
-    let read_in_group = |node, group| read(nodes, node, &format!("{TOPIC} -e --group {group}"), &written);
+    let read_in_group = |node, group| read(nodes, &[node], &format!("{TOPIC} -e --group {group}"), &written);
     read_in_group(0, "first".to_owned())?;
     network.block_port(1, RPC_PORTS[1])?;
     for node in 0..NODES {
-        expect("groups can be listed", CLOSED_WITHIN, || command(nodes, node, "group list", "").is_ok())?;
+        expect("groups can be listed", CLOSED_WITHIN, || command(nodes, &[node], "group list", "").is_ok())?;
         (0..4).try_for_each(|group| read_in_group(node, format!("{node}-{group}")))?;
     }
     Ok(())
@@ -101,9 +100,14 @@ fn expect(what: &str, limit: Duration, is_true: impl FnMut() -> bool) -> io::Res
     }
 }
 
-fn sum(stats: &StatsResponse, name: &str) -> u64 {
-    let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
-    counters.filter(|counter| counter.name == name).map(|counter| counter.value).sum()
+/// Sums a counter over all shards of all nodes.
+fn total(nodes: &Nodes, name: &str) -> Option<u64> {
+    let of_node = |node| {
+        let stats = nodes.connect(&nodes.broker(node)).ok()?.stats().ok()?;
+        let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+        Some(counters.filter(|counter| counter.name == name).map(|counter| counter.value).sum::<u64>())
+    };
+    (0..NODES).map(of_node).sum()
 }
 
 /// Writes a record to each partition through each node. Returns their values in ascending order.
@@ -114,7 +118,7 @@ fn write_through_all(nodes: &Nodes, topic: &str) -> io::Result<Vec<String>> {
             let value = format!("{node}-{partition}");
             command(
                 nodes,
-                node,
+                &[node],
                 &format!("topic produce {topic} --partition {partition} --timeout 30"),
                 &value,
             )?;
@@ -125,34 +129,31 @@ fn write_through_all(nodes: &Nodes, topic: &str) -> io::Result<Vec<String>> {
 }
 
 /// Checks that `topic consume` prints the written values.
-fn read(nodes: &Nodes, node: usize, arguments: &str, written: &[String]) -> io::Result<()> {
-    let output = command(nodes, node, &format!("topic consume {arguments}"), "")?;
+fn read(nodes: &Nodes, bootstrap: &[usize], arguments: &str, written: &[String]) -> io::Result<()> {
+    let output = command(nodes, bootstrap, &format!("topic consume {arguments}"), "")?;
     let mut read: Vec<_> = output.lines().collect();
     read.sort_unstable();
     if read != written {
-        return Err(io::Error::other(format!("`{arguments}` through node {} has read {read:?}", node + 1)));
+        return Err(io::Error::other(format!("`{arguments}` through {bootstrap:?} has read {read:?}")));
     }
     Ok(())
 }
 
-/// Runs the command line with one node as its only bootstrap address, and returns its output.
-fn command(nodes: &Nodes, node: usize, arguments: &str, input: &str) -> io::Result<String> {
+/// Runs the command line with these nodes as its bootstrap addresses, and returns its output.
+fn command(nodes: &Nodes, bootstrap: &[usize], arguments: &str, input: &str) -> io::Result<String> {
+    let brokers = bootstrap.iter().map(|&node| nodes.broker(node)).collect::<Vec<_>>().join(",");
     let path = nodes.scratch().join("input");
     std::fs::write(&path, input)?;
     let output = Command::new("timeout")
         .arg("60")
         .arg(nodes.scratch().join(PROGRAM))
         .args(arguments.split(' '))
-        .args(["--broker", &nodes.broker(node)])
+        .args(["--broker", &brokers])
         .stdin(File::open(path)?)
         .output()?;
     if !output.status.success() {
         let error = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(format!(
-            "`{arguments}` through node {}, {}: {error}",
-            node + 1,
-            output.status
-        )));
+        return Err(io::Error::other(format!("`{arguments}` through {brokers}, {}: {error}", output.status)));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
