@@ -22,7 +22,7 @@ Examples:
   ringmain backup now
   ringmain backup now --full
 
-There is no timeout unless --timeout is given. Exit code 1 means that the backup failed, or lacks records.")]
+The default of --timeout does not apply: this waits until it is done. Exit code 1 means that the backup failed, or lacks records.")]
     Now(NowArguments),
     /// List the times of all backups, oldest first.
     #[command(after_help = "\
@@ -37,7 +37,7 @@ Examples:
   ringmain backup verify --at 2026-01-31T12:00Z --read
   ringmain backup verify --from s3://bucket/orders-cluster
 
-There is no timeout unless --timeout is given. Exit code 1 means that records are missing or corrupt, or that the check failed.")]
+The default of --timeout does not apply: this waits until it is done. Exit code 1 means that records are missing or corrupt, or that the check failed.")]
     Verify(VerifyArguments),
     /// Restore one topic from a backup of this cluster, as a new topic.
     #[command(after_help = "\
@@ -45,7 +45,7 @@ Examples:
   ringmain backup restore orders --as orders-restored
   ringmain backup restore orders --as orders-restored --at -2h
 
-There is no timeout unless --timeout is given. To restore a whole cluster, use `ringmain serve --restore URL`.")]
+The default of --timeout does not apply: this waits until it is done. To restore a whole cluster, use `ringmain serve --restore URL`.")]
     Restore(RestoreArguments),
     /// List the offsets that restores have left out.
     #[command(after_help = "\

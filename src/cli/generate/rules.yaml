@@ -216,7 +216,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
-          description: "Clients are not affected yet, but a full disk rejects writes. Free space or reduce retention: `ringmain topic alter NAME --set retention.ms=86400000` keeps the last day. See docs/operations.md#memory-and-disk."
+          description: "Clients are not affected yet, but a full disk rejects writes. Free space or reduce retention: `ringmain topic alter NAME --set retention.ms=86400000` keeps the last day. See docs/operations.md#full-disk."
       - alert: RingmainTierUnavailable
         expr: max by (instance) (ringmain_tier_unavailable) > 0
         for: 5m
