@@ -1,4 +1,4 @@
-# Publishes a release for a tag such as v0.3.0. `cargo packages` builds the files; see docs/install.md.
+# Publishes a release for a tag such as v0.4.0. `cargo packages` builds the files; see docs/install.md.
 name: Release
 
 on:

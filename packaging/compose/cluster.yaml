@@ -3,7 +3,7 @@
 name: ringmain-cluster
 
 x-node: &node
-  image: ${RINGMAIN_IMAGE:-ringmain:0.3.0}
+  image: ${RINGMAIN_IMAGE:-ringmain:0.4.0}
   command:
     - serve
     - --node-id=hostname

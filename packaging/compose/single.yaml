@@ -3,7 +3,7 @@ name: ringmain
 
 services:
   ringmain:
-    image: ${RINGMAIN_IMAGE:-ringmain:0.3.0}
+    image: ${RINGMAIN_IMAGE:-ringmain:0.4.0}
     command: [serve, --shards=1, --no-pin]
     # There is no authentication, so the ports are published only on the host's loopback interface.
     ports:
