@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use ringmain_access::permissions::Kind;
 use ringmain_metadata::controller::{AddPartitions, Command, Decision, PARTITIONS_MAX};
-use ringmain_metadata::placement::SHRINK_ADVICE;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::ShardState;
 use ringmain_node::host::mail::Mail;
@@ -84,7 +83,7 @@ fn requested_partitions(
     }
     if wanted < known.partitions {
         let message = format!(
-            "The topic {} currently has {} partition(s); {} would not be an increase{SHRINK_ADVICE}",
+            "The topic {} currently has {} partition(s); {} would not be an increase.",
             topic.name, known.partitions, topic.count
         );
         return Err(Refused::new(KafkaError::InvalidPartitions, message));
@@ -152,10 +151,7 @@ mod tests {
         let reply = client.send_request(&CreatePartitionsRequest { topics, ..Default::default() });
         let response: CreatePartitionsResponse<'_> = reply.read();
         let message = response.results[0].error_message.as_deref().unwrap();
-        assert!(
-            message.contains("4 would not be an increase. To get fewer, create another topic"),
-            "{message}"
-        );
+        assert_eq!(message, "The topic a currently has 5 partition(s); 4 would not be an increase.");
     }
 
     #[test]
