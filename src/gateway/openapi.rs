@@ -10,9 +10,9 @@ use super::response::json as json_response;
 use super::routes::{self, JSON, Route};
 
 /// The statuses that any request may get.
-const COMMON_STATUSES: &[u16] = &[401, 403, 429, 500, 503];
-/// Further statuses for a request with a body, which may be malformed, too slow or too large.
-const BODY_STATUSES: &[u16] = &[400, 408, 413, 415];
+const COMMON_STATUSES: &[u16] = &[400, 401, 403, 429, 500, 503];
+/// Further statuses for a request with a body, which may be too slow, too large or of the wrong type.
+const BODY_STATUSES: &[u16] = &[408, 413, 415];
 
 /// Responds with the OpenAPI document.
 pub(super) async fn document() -> Response {

@@ -31,6 +31,9 @@ pub(super) const JSON: &str = "application/json";
 /// A media type and the schema of such a body.
 type Content = (&'static str, fn() -> Value);
 
+/// A body that is stored as it is.
+const RAW_BODY: Content = ("*/*", || serde_json::json!({ "type": "string", "format": "binary" }));
+
 /// One method of one path.
 pub(super) struct Route {
     pub(super) method: &'static str,
@@ -61,7 +64,7 @@ const PUT_KEY: Route = Route {
         },
         Parameter { name: "If-None-Match", what: "`*` if the key must be absent.", schema: String::schema },
     ],
-    takes: &[("*/*", String::schema)],
+    takes: &[RAW_BODY],
     success: (&[200], produce::RecordPositionDocument::schema),
     error_statuses: &[404, 412],
     by: || put(keys::write),
@@ -121,7 +124,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], PermissionsDocument::schema),
-        error_statuses: &[400],
+        error_statuses: &[],
         by: || get(permissions::describe),
     },
     Route {
@@ -165,7 +168,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], TopicsDocument::schema),
-        error_statuses: &[400],
+        error_statuses: &[],
         by: || get(topics::list),
     },
     Route {
@@ -188,7 +191,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], TopicDocument::schema),
-        error_statuses: &[400, 404],
+        error_statuses: &[404],
         by: || get(topics::describe),
     },
     Route {
@@ -210,7 +213,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], DeletedDocument::schema),
-        error_statuses: &[400, 404],
+        error_statuses: &[404],
         by: || delete(topics::delete),
     },
     Route {
@@ -232,7 +235,7 @@ const ROUTES: &[Route] = &[
                carried out once.",
         query: PRODUCE,
         headers: produce::HEADERS,
-        takes: &[(JSON, Records::schema), ("application/x-ndjson", String::schema), ("*/*", String::schema)],
+        takes: &[(JSON, Records::schema), ("application/x-ndjson", String::schema), RAW_BODY],
         success: (&[201], produce::positions_schema),
         error_statuses: &[404, 409, 412, 422],
         by: || post(produce::produce),
@@ -246,7 +249,7 @@ const ROUTES: &[Route] = &[
         headers: read::HEADERS,
         takes: &[],
         success: (&[200], MessagesDocument::schema),
-        error_statuses: &[400, 404, 416],
+        error_statuses: &[404, 416],
         by: || get(read::read),
     },
     Route {
@@ -258,7 +261,7 @@ const ROUTES: &[Route] = &[
         headers: read::HEADERS,
         takes: &[],
         success: (&[200], MessagesDocument::schema),
-        error_statuses: &[400, 404, 416],
+        error_statuses: &[404, 416],
         by: || get(read::read_on),
     },
     Route {
@@ -269,7 +272,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], CommittedDocument::schema),
-        error_statuses: &[400, 404],
+        error_statuses: &[404],
         by: || get(groups::committed),
     },
     Route {
@@ -292,7 +295,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], JobsDocument::schema),
-        error_statuses: &[400, 404, 408, 409],
+        error_statuses: &[404, 408, 409],
         by: || post(queues::receive),
     },
     Route {
@@ -314,7 +317,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], GroupsDocument::schema),
-        error_statuses: &[400],
+        error_statuses: &[],
         by: || get(groups::list),
     },
     Route {
@@ -325,7 +328,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], GroupDocument::schema),
-        error_statuses: &[400, 404],
+        error_statuses: &[404],
         by: || get(groups::describe),
     },
     Route {
@@ -336,7 +339,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], DeletedGroupsDocument::schema),
-        error_statuses: &[400, 404, 409],
+        error_statuses: &[404, 409],
         by: || delete(groups::delete),
     },
     Route {
@@ -347,7 +350,7 @@ const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], ExplanationDocument::schema),
-        error_statuses: &[400, 404],
+        error_statuses: &[404],
         by: || get(groups::explain),
     },
     Route {

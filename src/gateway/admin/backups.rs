@@ -25,7 +25,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], BackupsDocument::schema),
-        error_statuses: &[400, 409],
+        error_statuses: &[409],
         by: || routing::get(list),
     },
     Route {
@@ -36,7 +36,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[201], BackupReportDocument::schema),
-        error_statuses: &[400, 409],
+        error_statuses: &[409],
         by: || routing::post(back_up),
     },
 ];

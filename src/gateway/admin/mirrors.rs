@@ -30,7 +30,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], MirrorsDocument::schema),
-        error_statuses: &[400, 409],
+        error_statuses: &[409],
         by: || routing::get(list),
     },
     Route {
@@ -52,7 +52,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], MirrorDocument::schema),
-        error_statuses: &[400, 404, 409],
+        error_statuses: &[404, 409],
         by: || routing::delete(delete),
     },
 ];

@@ -27,7 +27,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], TransactionsDocument::schema),
-        error_statuses: &[400, 409],
+        error_statuses: &[409],
         by: || routing::get(list),
     },
     Route {
@@ -38,7 +38,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], AbortedDocument::schema),
-        error_statuses: &[400, 404, 409],
+        error_statuses: &[404, 409],
         by: || routing::post(abort),
     },
 ];

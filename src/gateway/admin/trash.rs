@@ -50,7 +50,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], DeletedDocument::schema),
-        error_statuses: &[400, 404, 409],
+        error_statuses: &[404, 409],
         by: || routing::delete(purge),
     },
 ];

@@ -64,7 +64,7 @@ pub(super) const ROUTES: &[Route] = &[
         headers: &[],
         takes: &[],
         success: (&[200], DeletedUsersDocument::schema),
-        error_statuses: &[400, 404, 409],
+        error_statuses: &[404, 409],
         by: || routing::delete(delete),
     },
 ];
