@@ -1,4 +1,4 @@
-# Runs the same commands as a developer does. The steps are defined in ci/src/steps.rs.
+# Runs the same commands as a developer does. The steps are defined in ci/src/steps/table.rs.
 name: CI
 
 on:

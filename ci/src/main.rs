@@ -46,7 +46,8 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let (plan, results) = (steps::plan(&arguments), Results::of_commit(&workspace));
+    let plan = steps::plan(&arguments, &workspace.commit().unwrap_or_default());
+    let results = Results::of_commit(&workspace);
     let (plan, passed) = match &results {
         _ if !arguments.resume => (plan, Vec::new()),
         Some(results) => results.split(&plan),

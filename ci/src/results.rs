@@ -3,7 +3,6 @@
 use std::fs;
 use std::io;
 use std::path::PathBuf;
-use std::process::Command;
 
 use crate::steps::Step;
 use crate::workspace::Workspace;
@@ -15,12 +14,8 @@ pub(crate) struct Results(PathBuf);
 impl Results {
     /// Returns the results of the current commit, or `None` if the tree is not exactly a commit.
     pub(crate) fn of_commit(workspace: &Workspace) -> Option<Self> {
-        let git = |arguments: [&str; 2]| {
-            let output = Command::new("git").args(arguments).current_dir(&workspace.root).output().ok()?;
-            String::from_utf8(output.stdout).ok().filter(|_| output.status.success())
-        };
-        git(["status", "--porcelain"]).filter(String::is_empty)?;
-        Some(Self(workspace.scratch.join("passed").join(git(["rev-parse", "HEAD"])?.trim())))
+        workspace.git(["status", "--porcelain"]).filter(String::is_empty)?;
+        Some(Self(workspace.scratch.join("passed").join(workspace.commit()?)))
     }
 
     pub(crate) fn record(&self, step: &str, has_passed: bool) -> io::Result<()> {

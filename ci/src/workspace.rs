@@ -46,6 +46,17 @@ impl Workspace {
         Ok(Self { root, target, scratch })
     }
 
+    /// Returns the output of a git command, or `None` if it fails, as it does outside a clone.
+    pub(crate) fn git(&self, arguments: [&str; 2]) -> Option<String> {
+        let output = Command::new("git").args(arguments).current_dir(&self.root).output().ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    /// Returns the hash of the commit that is checked out.
+    pub(crate) fn commit(&self) -> Option<String> {
+        self.git(["rev-parse", "HEAD"])
+    }
+
     /// Returns the folder with the binaries of the test build.
     pub(crate) fn built(&self) -> PathBuf {
         self.target.join("debug")
