@@ -415,7 +415,7 @@ impl Coordinator {
         let name = Name::from(delete.group);
         let in_flight = self.out.journal.unapplied_of(&name).filter_map(Record::group_offset_key);
         let in_flight: SortedSet<GroupOffsetKey> = in_flight.chain(self.pending.of(&name).cloned()).collect();
-        let mut records = Vec::new();
+        let mut records = Vec::with_capacity(delete.partitions.len());
         let results = delete.partitions.into_iter().map(|(topic, partition)| {
             if is_read(&topic) {
                 return Err(GroupError::Subscribed);
@@ -463,7 +463,7 @@ impl Coordinator {
 
     /// Appends records, if there are any. `then` runs in either case.
     pub(super) fn write(&mut self, now: Now, records: Vec<Record>, then: AppendAction) {
-        self.write_entry(now, records.into_iter().collect(), then);
+        self.write_entry(now, records.into(), then);
     }
 
     /// Like `write`, for records that are already encoded.

@@ -124,11 +124,11 @@ impl Entry {
     }
 }
 
-impl FromIterator<Record> for Entry {
-    fn from_iter<I: IntoIterator<Item = Record>>(records: I) -> Self {
-        let mut entry = Self::default();
-        records.into_iter().for_each(|record| entry.push(record));
-        entry
+impl From<Vec<Record>> for Entry {
+    fn from(records: Vec<Record>) -> Self {
+        let encoded = Vec::from_iter(records.iter().map(Record::encode));
+        let bytes = encoded.iter().map(|(key, value)| record_bytes(key, value.as_deref())).sum();
+        Self { records, encoded, bytes, transaction: None }
     }
 }
 
@@ -167,7 +167,7 @@ pub(super) struct Journal {
 impl Journal {
     /// Queues records to be appended atomically. Fails like an append if they do not fit into one batch.
     pub(super) fn push(&mut self, at: TimestampMs, records: Vec<Record>, then: AppendAction) {
-        self.push_entry(at, records.into_iter().collect(), then);
+        self.push_entry(at, records.into(), then);
     }
 
     /// Like `push`, for records that are already encoded.
@@ -203,7 +203,12 @@ impl Journal {
         for of_one_group in records.chunk_by(|one, next| one.group() == next.group()) {
             *self.pending_by_group.entry(of_one_group[0].group().clone()).or_default() += of_one_group.len();
         }
-        last.records.extend(records);
+        // A large entry has a batch to itself, and copying it would fault in megabytes.
+        if last.records.is_empty() {
+            last.records = records;
+        } else {
+            last.records.extend(records);
+        }
         last.then.push(then);
     }
 

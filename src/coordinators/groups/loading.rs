@@ -1,7 +1,7 @@
 //! Rebuilds a coordinator's groups from its partition of `__consumer_offsets`.
 
 use ringmain_shard::time::Now;
-use ringmain_wire::batch::{BatchError, Codec, Marker, RecordReader};
+use ringmain_wire::batch::{BatchError, Codec, Marker, RecordPosition, RecordReader};
 use ringmain_wire::collections::SortedMap;
 
 use super::consumer::ConsumerRecords;
@@ -44,20 +44,20 @@ impl Loading {
     /// # Errors
     /// Returns an error if the batch is invalid. Later batches cannot be trusted either.
     pub fn handle_batch(&mut self, batch: &[u8]) -> Result<(), BatchError> {
-        self.handle_records(batch, 0, usize::MAX).map(drop)
+        self.handle_records(batch, RecordPosition::default(), usize::MAX).map(drop)
     }
 
-    /// Applies at most `records_max` records of a batch, starting at index `from`. Returns the index to continue from if there may be more.
+    /// Applies at most `records_max` records of a batch, starting at `from`. Returns the position to continue from if there may be more.
     ///
     /// # Errors
     /// Returns an error if the batch is invalid. Later batches cannot be trusted either.
     pub fn handle_records(
         &mut self,
         batch: &[u8],
-        from: usize,
+        from: RecordPosition,
         records_max: usize,
-    ) -> Result<Option<usize>, BatchError> {
-        let reader = RecordReader::new(batch, BATCH_BYTES_MAX)?;
+    ) -> Result<Option<RecordPosition>, BatchError> {
+        let mut reader = RecordReader::new(batch, BATCH_BYTES_MAX)?;
         if reader.header().is_control() {
             let ended = Marker::decode(batch).map(|marker| self.pending.end(marker.producer, marker.commits));
             ended.into_iter().flatten().for_each(|record| self.apply(record));
@@ -67,10 +67,9 @@ impl Loading {
         // Apply a compressed batch in one call, or it would be decompressed repeatedly.
         let is_compressed = reader.header().codec()? != Codec::None;
         let records_max = if is_compressed { usize::MAX } else { records_max };
-        let mut taken = 0;
-        for record in reader.records().skip(from).take(records_max) {
-            taken += 1;
-            let record = record?;
+        reader.seek(from);
+        for _ in 0..records_max {
+            let Some(record) = reader.next().transpose()? else { return Ok(None) };
             match record.key.map(|key| Record::decode(key, record.value)) {
                 Some(Ok(Some(found))) => {
                     let found = found.with_headers(record.headers);
@@ -83,7 +82,7 @@ impl Loading {
                 Some(Err(_)) | None => self.passed.unreadable += 1,
             }
         }
-        Ok((taken == records_max).then_some(from + taken))
+        Ok(Some(reader.position()))
     }
 
     /// Returns the counts of skipped records.

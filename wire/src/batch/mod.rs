@@ -48,7 +48,7 @@ pub use header::{
 };
 pub use marker::{CoordinatorPosition, Marker};
 pub use record_check::{RecordCheck, RecordFacts};
-pub use records::{Headers, Record, RecordReader, Records};
+pub use records::{Headers, Record, RecordPosition, RecordReader, Records};
 pub use retain::{blank, blanks, decompressed, edit_values, emptied, retain};
 pub use stamp::{
     rewrite_header, stamp, stamp_append_time, stamp_max_timestamp, stamp_producer, strip_producer,

@@ -15,9 +15,22 @@ use crate::ids::{Offset, TimestampMs};
 pub struct RecordReader<'a> {
     header: BatchHeader,
     body: Cow<'a, [u8]>,
-    taken_bytes: usize,
-    found: u32,
+    position: RecordPosition,
     ended: bool,
+}
+
+/// A position between the records of a batch. The default is before the first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecordPosition {
+    bytes: usize,
+    records: u32,
+}
+
+impl RecordPosition {
+    /// Returns the number of records before this position.
+    pub const fn records(self) -> u32 {
+        self.records
+    }
 }
 
 /// An iterator over the records of a batch, in order.
@@ -69,7 +82,7 @@ impl<'a> RecordReader<'a> {
         let mut decompressed = Vec::new();
         let (header, body) = open(batch, decompressed_bytes_max, &mut decompressed)?;
         let body = body.map_or(Cow::Owned(decompressed), Cow::Borrowed);
-        Ok(Self { header, body, taken_bytes: 0, found: 0, ended: false })
+        Ok(Self { header, body, position: RecordPosition::default(), ended: false })
     }
 
     /// Like `new`, but decompresses into `buffer`, discarding its contents.
@@ -85,7 +98,7 @@ impl<'a> RecordReader<'a> {
         buffer.clear();
         let (header, body) = open(batch, decompressed_bytes_max, buffer)?;
         let body = Cow::Borrowed(body.unwrap_or(&*buffer));
-        Ok(Self { header, body, taken_bytes: 0, found: 0, ended: false })
+        Ok(Self { header, body, position: RecordPosition::default(), ended: false })
     }
 
     /// The header of the batch.
@@ -98,17 +111,30 @@ impl<'a> RecordReader<'a> {
         &self.body
     }
 
+    /// Returns the position of the next record.
+    pub const fn position(&self) -> RecordPosition {
+        self.position
+    }
+
+    /// Continues at a [`position`](Self::position) of a reader of the same batch. That of another batch yields arbitrary records or errors.
+    pub fn seek(&mut self, position: RecordPosition) {
+        let records = position.records.min(self.header.records);
+        self.position = RecordPosition { bytes: position.bytes.min(self.body.len()), records };
+        self.ended = false;
+    }
+
     /// Returns the next record, as [`Records`] would.
     #[expect(
         clippy::should_implement_trait,
         reason = "the record borrows from the reader, an Iterator cannot lend"
     )]
     pub fn next(&mut self) -> Option<Result<Record<'_>, BatchError>> {
-        let rest = &self.body[self.taken_bytes..];
-        let mut records = Records { header: self.header, rest, found: self.found, ended: self.ended };
+        let rest = &self.body[self.position.bytes..];
+        let mut records =
+            Records { header: self.header, rest, found: self.position.records, ended: self.ended };
         let record = records.next();
-        self.taken_bytes = self.body.len() - records.rest.len();
-        self.found = records.found;
+        self.position =
+            RecordPosition { bytes: self.body.len() - records.rest.len(), records: records.found };
         self.ended = records.ended;
         record
     }
@@ -116,8 +142,8 @@ impl<'a> RecordReader<'a> {
     /// Returns an iterator over the records that [`next`](Self::next) has not consumed.
     #[inline(always)]
     pub fn records(&self) -> Records<'_> {
-        let rest = &self.body[self.taken_bytes..];
-        Records { header: self.header, rest, found: self.found, ended: self.ended }
+        let rest = &self.body[self.position.bytes..];
+        Records { header: self.header, rest, found: self.position.records, ended: self.ended }
     }
 }
 
