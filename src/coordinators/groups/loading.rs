@@ -1,7 +1,7 @@
 //! Rebuilds a coordinator's groups from its partition of `__consumer_offsets`.
 
 use ringmain_shard::time::Now;
-use ringmain_wire::batch::{BatchError, Codec, Marker, RecordPosition, RecordReader};
+use ringmain_wire::batch::{BatchError, BatchHeader, Codec, Marker, RecordPosition, RecordReader};
 use ringmain_wire::collections::SortedMap;
 
 use super::consumer::ConsumerRecords;
@@ -29,6 +29,8 @@ pub struct Loading {
     pending: Pending,
     shares: ShareGroups,
     passed: Passed,
+    /// Where the last call stopped within a batch, so that the next one need not decode the earlier records again.
+    stopped_at: Option<(BatchHeader, RecordPosition)>,
 }
 
 #[derive(Debug, Default)]
@@ -44,19 +46,19 @@ impl Loading {
     /// # Errors
     /// Returns an error if the batch is invalid. Later batches cannot be trusted either.
     pub fn handle_batch(&mut self, batch: &[u8]) -> Result<(), BatchError> {
-        self.handle_records(batch, RecordPosition::default(), usize::MAX).map(drop)
+        self.handle_records(batch, 0, usize::MAX).map(drop)
     }
 
-    /// Applies at most `records_max` records of a batch, starting at `from`. Returns the position to continue from if there may be more.
+    /// Applies at most `records_max` records of a batch, starting at index `from`. Returns the index to continue from if there may be more.
     ///
     /// # Errors
     /// Returns an error if the batch is invalid. Later batches cannot be trusted either.
     pub fn handle_records(
         &mut self,
         batch: &[u8],
-        from: RecordPosition,
+        from: usize,
         records_max: usize,
-    ) -> Result<Option<RecordPosition>, BatchError> {
+    ) -> Result<Option<usize>, BatchError> {
         let mut reader = RecordReader::new(batch, BATCH_BYTES_MAX)?;
         if reader.header().is_control() {
             let ended = Marker::decode(batch).map(|marker| self.pending.end(marker.producer, marker.commits));
@@ -67,7 +69,14 @@ impl Loading {
         // Apply a compressed batch in one call, or it would be decompressed repeatedly.
         let is_compressed = reader.header().codec()? != Codec::None;
         let records_max = if is_compressed { usize::MAX } else { records_max };
-        reader.seek(from);
+        match self.stopped_at.take() {
+            Some((header, position)) if header == *reader.header() && position.records() as usize == from => {
+                reader.seek(position);
+            }
+            _ => {
+                while (reader.position().records() as usize) < from && reader.next().transpose()?.is_some() {}
+            }
+        }
         for _ in 0..records_max {
             let Some(record) = reader.next().transpose()? else { return Ok(None) };
             match record.key.map(|key| Record::decode(key, record.value)) {
@@ -82,7 +91,8 @@ impl Loading {
                 Some(Err(_)) | None => self.passed.unreadable += 1,
             }
         }
-        Ok(Some(reader.position()))
+        self.stopped_at = Some((*reader.header(), reader.position()));
+        Ok(Some(from + records_max))
     }
 
     /// Returns the counts of skipped records.

@@ -13,7 +13,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, ProduceOutcome};
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::batch::{BatchHeader, RecordPosition};
+use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 
 use super::Groups;
@@ -44,8 +44,8 @@ pub(super) type Slot = coordinator_runtime::Slot<GroupState>;
 #[derive(Debug, Default)]
 pub(super) struct GroupState {
     loading: Loading,
-    /// How far the current batch has been applied.
-    position: RecordPosition,
+    /// The number of records of the current batch that have been applied.
+    records: usize,
     /// The topic changes since loading began, which are passed to the coordinator when it starts.
     changes: Vec<TopicChange>,
     /// Set once all records are loaded. It serves requests after all groups have been restored into it.
@@ -80,11 +80,11 @@ impl StateMachine for GroupState {
         header: &BatchHeader,
         batch: &[u8],
     ) -> Result<bool, String> {
-        let left = header.records.saturating_sub(self.position.records()) as usize;
+        let left = (header.records as usize).saturating_sub(self.records);
         budget.note_loading(1 + RECORD_STEPS * left.min(RECORDS_PER_CHECK));
-        let taken = self.loading.handle_records(batch, self.position, RECORDS_PER_CHECK);
+        let taken = self.loading.handle_records(batch, self.records, RECORDS_PER_CHECK);
         let taken = taken.map_err(|error| error.to_string())?;
-        self.position = taken.unwrap_or_default();
+        self.records = taken.unwrap_or(0);
         Ok(taken.is_none())
     }
 }

@@ -61,7 +61,7 @@ fn a_long_batch_is_loaded_some_records_at_a_time() {
     world.response_to(commit_many(1));
     let (mut loading, mut pieces) = (Loading::default(), 0);
     for batch in &world.log {
-        let mut taken = Some(Default::default());
+        let mut taken = Some(0);
         while let Some(from) = taken {
             taken = loading.handle_records(batch, from, 300).unwrap();
             pieces += 1;
