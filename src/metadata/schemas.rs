@@ -9,7 +9,7 @@ impl Catalog {
         if self.by_name(SCHEMAS_TOPIC).is_some() {
             return 0;
         }
-        self.topics()
+        self.visible_topics()
             .map(|topic| topic.settings_in_force().validation)
             .filter(|it| it.is_used() && !it.is_trial)
             .count()

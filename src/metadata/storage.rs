@@ -211,6 +211,11 @@ impl Catalog {
         self.topics.values()
     }
 
+    /// Like [`topics`](Self::topics), but in the order of their ids, which saves a lookup for each.
+    pub fn visible_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.stored_topics().filter(|topic| !self.storage.hidden.contains_key(&topic.id))
+    }
+
     /// Looks up a topic by id for a client, to which hidden topics do not exist.
     #[inline]
     pub fn visible(&self, id: TopicId) -> Option<&Topic> {

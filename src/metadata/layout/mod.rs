@@ -157,9 +157,6 @@ impl Catalog {
     /// Returns the number of partitions with several replicas on one host, although another host has none.
     #[doc(hidden)]
     pub fn partitions_sharing_hosts(&self) -> usize {
-        if self.layout.hosts.is_empty() {
-            return 0;
-        }
         let hosts = |nodes: &[NodeId]| {
             let mut hosts = Vec::from_iter(nodes.iter().map(|&node| self.layout.host(node).ok_or(node)));
             hosts.sort_unstable();
@@ -167,6 +164,9 @@ impl Catalog {
             hosts.len()
         };
         let all = hosts(&Vec::from_iter(self.members.iter().map(|member| member.node)));
+        if all == self.members.len() || all == 1 {
+            return 0;
+        }
         let replicas = self
             .topics()
             .flat_map(|topic| topic.partition_ids())

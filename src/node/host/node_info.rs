@@ -74,13 +74,11 @@ impl ShardHost {
             ]
         });
         let keyring = store::keyring(&self.state.store);
-        let mut topics = self
-            .state
-            .store
-            .partitions()
-            .filter_map(|partition| self.state.catalog.visible_topic_of(partition.id()));
+        let encrypted =
+            self.state.catalog.visible_topics().filter(|topic| topic.settings_in_force().is_encrypted);
+        let mut partitions = encrypted.flat_map(|topic| topic.partition_ids());
         let lacks_key = keyring.has_missed_key()
-            || !keyring.can_encrypt() && topics.any(|topic| topic.settings_in_force().is_encrypted);
+            || !keyring.can_encrypt() && partitions.any(|id| self.state.store.partition(id).is_some());
         let lacks_key = lacks_key.then(|| Counter { name: "master_key_missing".to_owned(), value: 1 });
         let missing = stats
             .clone()
