@@ -268,3 +268,16 @@ fn background_thread_can_be_dropped_while_it_works() {
         drop(background);
     });
 }
+
+#[test]
+fn the_batch_policy_keeps_the_nice_value() {
+    let thread = std::thread::spawn(|| {
+        rustix::process::setpriority_process(None, 19).unwrap();
+        ringmain_shard::background::set_batch_policy().unwrap();
+        std::fs::read_to_string("/proc/thread-self/stat").unwrap()
+    });
+    let stat = thread.join().unwrap();
+    // Fields 19 and 41 of proc_pid_stat(5), where the name is field 2.
+    let fields = Vec::from_iter(stat.rsplit_once(") ").unwrap().1.split(' '));
+    assert_eq!((fields[16], fields[38]), ("19", &*libc::SCHED_BATCH.to_string()));
+}

@@ -4,6 +4,7 @@
 //!
 //! A scrape always includes this node's own data. It waits only briefly for other nodes, because it is needed most when they are down.
 
+mod ends;
 mod exposition;
 mod groups;
 mod hot;
@@ -86,10 +87,10 @@ pub(super) async fn scrape(
     // A caller that may not describe the cluster gets no topic or group metrics either.
     let cluster = caller.here.client().await?.describe_cluster().await?;
     let here = app.node.here.client().await?;
-    let heat = here.hot_partitions(HotRequest { this_node_only: true });
-    let (stats, stages, owners, heat, served) =
-        tokio::try_join!(here.stats(), here.stages(), here.known_topics(), heat, here.traffic(true))?;
-    let (topics, left_out) = topics::within_partition_limit(owners);
+    // One request at a time: a shard would serve them all before its next client.
+    let (stats, stages, served) = (here.stats().await?, here.stages().await?, here.traffic(true).await?);
+    let heat = here.hot_partitions(HotRequest { this_node_only: true }).await?;
+    let (topics, left_out) = topics::within_partition_limit(here.known_topics().await?);
     let mut exposition = Exposition::default();
     shards::write_stats(&mut exposition, &stats);
     shards::write_stages(&mut exposition, &stages);
@@ -121,12 +122,12 @@ async fn find_partitions(
     is_alone: bool,
 ) -> Result<Partitions, ClientError> {
     if is_alone {
-        let ends = app.node.here.client().await?.ends(&topics).await?;
+        let ends = ends::find(app.node.here.client().await?, &topics).await?;
         return Ok(Partitions { ends, statuses: BTreeMap::new() });
     }
     // Both come from the leaders.
     let others = app.node.broker.client().await?;
-    let (ends, statuses) = tokio::join!(others.ends(&topics), replicas::find(others, &topics));
+    let (ends, statuses) = tokio::join!(ends::find(others, &topics), replicas::find(others, &topics));
     Ok(Partitions { ends: ends?, statuses })
 }
 

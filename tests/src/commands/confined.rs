@@ -24,14 +24,14 @@ const EXIT_CANNOT_RUN: u8 = 126;
 const NOBODY: u32 = 65_534;
 /// Other system calls that can be blocked, with their x86-64 numbers.
 const SYSTEM_CALLS: &[(&str, i64)] =
-    &[("setpriority", 141), ("sched_setscheduler", 144), ("sched_setaffinity", 203)];
+    &[("setpriority", 141), ("sched_setscheduler", 144), ("sched_setaffinity", 203), ("sched_setattr", 314)];
 
 /// The restrictions that the broker and demo must tolerate: low limits, and a container filter that blocks optional system calls.
 pub const LIMITS: &[&str] = &[
     "--files 1024 --locked-kib 8192",
     "--files 1024 --locked-kib 0",
     "--files 64 --locked-kib 8192",
-    "--refuse setpriority,sched_setscheduler,sched_setaffinity",
+    "--refuse setpriority,sched_setscheduler,sched_setaffinity,sched_setattr",
 ];
 
 /// The restrictions imposed on a program.
