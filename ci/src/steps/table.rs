@@ -3,7 +3,7 @@
 use super::{Step, When, Work, benchmark, check, full, package_check, proof, rotating, step, tests};
 use crate::host;
 
-/// All steps. Those of one kind of [`StepConcurrency`] start in this order.
+/// All steps. Those of one kind of [`super::StepConcurrency`] start in this order.
 pub(crate) const STEPS: &[Step] = &[
     check("format", When::Always, 300, &["cargo", "fmt", "--all", "--check"]).run_concurrently(),
     step("rules", When::Always, 300, Work::Rules).run_concurrently(),
