@@ -274,7 +274,7 @@ fn the_batch_policy_keeps_the_nice_value() {
     let thread = std::thread::spawn(|| {
         rustix::process::setpriority_process(None, 19).unwrap();
         ringmain_shard::background::set_batch_policy().unwrap();
-        std::fs::read_to_string("/proc/thread-self/stat").unwrap()
+        fs::read_to_string("/proc/thread-self/stat").unwrap()
     });
     let stat = thread.join().unwrap();
     // Fields 19 and 41 of proc_pid_stat(5), where the name is field 2.
