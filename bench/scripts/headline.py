@@ -12,7 +12,7 @@ from pathlib import Path
 from brokers import argument_parser, bench, brokers, result
 
 ECHO = "bare durable echo"
-PLOTTED_RATES = "500,2000,8000,32000"
+PLOTTED_RATES = "500,2000,6000,12000"
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,7 @@ def main() -> None:
     options = parser.parse_args()
     shards, partitions = (2, 8) if options.nodes == 1 else (1, 6)
     with brokers(options, options.nodes, f"--shards {shards}") as cluster:
-        targets = [f"native={cluster.target()}", f"kafka-port={cluster.target(is_kafka=True)}", *options.peer]
+        targets = [f"Ringmain={cluster.target()}", f"Ringmain-Kafka={cluster.target(is_kafka=True)}", *options.peer]
         common = f"--replicas {options.nodes} --partitions {partitions} --rounds {options.rounds} --duration 2.5 --warm-up 0.5"
         common += "".join(f" --target {target}" for target in targets)
         for load in (load for load in LOADS if load.name in (options.loads or [load.name])):
