@@ -193,8 +193,12 @@ impl Preparation {
         if let Step::Pausing(target, written) = &self.step
             && (*written < wanted_bytes || self.is_stalled())
         {
+            let (behind, bytes_max) = (wanted_bytes.saturating_sub(*written), self.zeroes.len() as u64);
+            // Under load the second file falls far behind, because the first is much smaller. Large writes would hardly finish it sooner,
+            // and would delay the syncs of all other logs on the disk.
+            let is_saturating = target.file.number == 1 && behind > 2 * bytes_max;
             let behind =
-                wanted_bytes.saturating_sub(*written).clamp(self.chunk_bytes, self.zeroes.len() as u64);
+                if is_saturating { self.chunk_bytes } else { behind.clamp(self.chunk_bytes, bytes_max) };
             let (next, operation) = self.zero(target.clone(), *written, behind.min(chunk_bytes as u64));
             self.step = next;
             effects.push(Effect::File { token: StoreToken::ZeroFill.encode(), operation });
@@ -464,6 +468,21 @@ mod tests {
         assert!(end(&mut preparation, Ok(FileOutcome::Done)).is_none());
         assert!(zero_fill_until(&mut preparation, 8192).is_none());
         assert!(is_write_at(zero_fill_until(&mut preparation, 8193), 8192));
+    }
+
+    #[test]
+    fn a_file_that_is_behind_gets_large_writes_unless_it_is_the_second() {
+        let bytes = CHUNKS_MIN * ZEROES_BYTES_MAX;
+        for (number, expected) in [(0, ZEROES_BYTES_MAX), (1, ZEROES_BYTES), (2, ZEROES_BYTES_MAX)] {
+            let mut preparation = Preparation::new(bytes);
+            preparation.start(PrepareFile { number, bytes }, "logs/1".to_owned(), &mut Effects::<()>::new());
+            while end(&mut preparation, Ok(FileOutcome::Done)).is_some() {}
+            let write = zero_fill_until(&mut preparation, u64::MAX);
+            assert!(
+                matches!(write, Some(FileOperation::Write { bytes, .. }) if bytes.len() as u64 == expected),
+                "file {number}"
+            );
+        }
     }
 
     #[test]
