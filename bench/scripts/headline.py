@@ -34,6 +34,7 @@ LOADS = [
 
 def plot(options: Namespace, common: str) -> None:
     """Draws the median latency against the achieved rate."""
+    common = common.replace(" native=", " Ringmain=").replace(" kafka-port=", " Ringmain-Kafka=")
     sweep = result(bench(options, f"sweep --producers 8 --vary rate={PLOTTED_RATES} {common}"))
     with tempfile.TemporaryDirectory() as directory:
         results = Path(directory, "sweep.json")
@@ -52,7 +53,7 @@ def main() -> None:
     options = parser.parse_args()
     shards, partitions = (2, 8) if options.nodes == 1 else (1, 6)
     with brokers(options, options.nodes, f"--shards {shards}") as cluster:
-        targets = [f"Ringmain={cluster.target()}", f"Ringmain-Kafka={cluster.target(is_kafka=True)}", *options.peer]
+        targets = [f"native={cluster.target()}", f"kafka-port={cluster.target(is_kafka=True)}", *options.peer]
         common = f"--replicas {options.nodes} --partitions {partitions} --rounds {options.rounds} --duration 2.5 --warm-up 0.5"
         common += "".join(f" --target {target}" for target in targets)
         for load in (load for load in LOADS if load.name in (options.loads or [load.name])):
