@@ -90,9 +90,11 @@ fn take(step: &Step, workspace: &Workspace, report: &Mutex<&mut Report>) -> io::
     match step.work {
         Work::Check(line) => run_command(step, words(line), Counting::One, workspace, &mut on_line),
         Work::Tests(line) => run_command(step, words(line), Counting::Tests, workspace, &mut on_line),
-        Work::Proof(line) | Work::Optimized(line) => {
-            let folder =
-                if matches!(step.work, Work::Proof(_)) { workspace.built() } else { workspace.release() };
+        Work::Proof(line) | Work::Optimized(_, line) => {
+            let folder = match step.work {
+                Work::Optimized(profile, _) => workspace.target.join(profile),
+                _ => workspace.built(),
+            };
             let mut line = words(line);
             line[0] = folder.join(&line[0]).display().to_string();
             if step.company == StepConcurrency::Polite {

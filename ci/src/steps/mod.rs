@@ -67,8 +67,8 @@ pub(crate) enum Work {
     /// Runs a program from `tests/src/bin/` as built by the `build` step; counts as one check. `cargo run` would rebuild it, because cargo
     /// selects different dependency features for a single package.
     Proof(&'static [&'static str]),
-    /// Like `Proof`, with the program of the `release-siege` step.
-    Optimized(&'static [&'static str]),
+    /// Like `Proof`, with a program that was built in the given profile.
+    Optimized(&'static str, &'static [&'static str]),
     /// On a CI server, installs the host programs that tests need; counts as one check.
     Host(Programs),
     /// Checks the tree against the house rules; each rule counts as one check.
@@ -122,7 +122,7 @@ impl fmt::Display for Step {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{:<14} {:>4} s  ", self.name, self.budget.as_secs())?;
         match self.work {
-            Work::Check(line) | Work::Tests(line) | Work::Proof(line) | Work::Optimized(line) => {
+            Work::Check(line) | Work::Tests(line) | Work::Proof(line) | Work::Optimized(_, line) => {
                 out.write_str(&line.join(" "))
             }
             Work::Host(_) => out.write_str("on a server, installs what tests ask of the host"),
@@ -162,7 +162,15 @@ const fn rotating(name: &'static str, line: &'static [&'static str]) -> Step {
 }
 
 const fn benchmark(name: &'static str, budget_seconds: u64, line: &'static [&'static str]) -> Step {
-    Step { needs: Some("release-siege"), ..step(name, When::Full, budget_seconds, Work::Optimized(line)) }
+    Step {
+        needs: Some("release-siege"),
+        ..step(name, When::Full, budget_seconds, Work::Optimized("release", line))
+    }
+}
+
+const fn simulation(name: &'static str, budget_seconds: u64, line: &'static [&'static str]) -> Step {
+    let work = Work::Optimized("checked", line);
+    Step { needs: Some("checked-sim"), ..step(name, When::Full, budget_seconds, work) }.at_low_priority()
 }
 
 const fn package_check(name: &'static str, line: &'static [&'static str]) -> Step {
@@ -263,7 +271,7 @@ mod tests {
                 what => what.unwrap_or_default(),
             };
             let runs_it = |step: &Step| match step.work {
-                Work::Proof(line) | Work::Optimized(line) => {
+                Work::Proof(line) | Work::Optimized(_, line) => {
                     line[0] == program && line.iter().any(|word| word.starts_with(what))
                 }
                 _ => false,
@@ -276,7 +284,8 @@ mod tests {
     fn a_full_run_enforces_goals_with_nothing_else_running() {
         for step in STEPS.iter().filter(|step| step.when == When::Full) {
             // These measure nothing.
-            if let Work::Proof(line @ ["siege" | "failover", ..]) | Work::Optimized(line) = step.work
+            if let Work::Proof(line @ ["siege" | "failover", ..]) | Work::Optimized("release", line) =
+                step.work
                 && !line.iter().any(|flag| ["--queues", "--keys", "--links"].contains(flag))
             {
                 assert!(

@@ -1,6 +1,8 @@
 //! The table of all `cargo ci` steps. To add a step, add a row.
 
-use super::{Step, When, Work, benchmark, check, full, package_check, proof, rotating, step, tests};
+use super::{
+    Step, When, Work, benchmark, check, full, package_check, proof, rotating, simulation, step, tests,
+};
 use crate::host;
 
 /// All steps. Those of one kind of [`super::StepConcurrency`] start in this order.
@@ -129,6 +131,7 @@ pub(crate) const STEPS: &[Step] = &[
     benchmark("rebalances", 120, &["siege", "rebalances", "--strict"]),
     benchmark("crowds", 300, &["siege", "crowds", "--strict"]),
     benchmark("scrapes", 180, &["siege", "scrapes", "--strict"]),
+    check("checked-sim", When::Full, 2400, CHECKED_SIM),
     // The simulations use the cores while the other steps wait. Three of them may end up sharing those.
     full("deploy", 2400, &["deploy"]).run_concurrently(),
     full("interop-keycloak", 900, &["interop", "keycloak"]).run_concurrently(),
@@ -137,16 +140,16 @@ pub(crate) const STEPS: &[Step] = &[
     full("interop-transactions", 900, INTEROP_TRANSACTIONS).run_concurrently(),
     full("failover-queues", 600, &["failover", "--queues", "180"]).run_concurrently(),
     full("failover-keys", 900, &["failover", "--keys", "--times", "100"]).run_concurrently(),
-    full("sim-clusters", 10_800, SIM_CLUSTERS).at_low_priority(),
-    full("sim-growths", 7200, SIM_GROWTHS).at_low_priority(),
-    full("sim-transactions", 7200, SIM_TRANSACTIONS).at_low_priority(),
-    full("sim-tiers", 3600, SIM_TIERS).at_low_priority(),
-    full("sim-queues", 3600, SIM_QUEUES).at_low_priority(),
-    full("sim-identity", 1800, SIM_IDENTITY).at_low_priority(),
-    full("sim-losses", 1800, SIM_LOSSES).at_low_priority(),
-    full("sim-mirrors", 1800, SIM_MIRRORS).at_low_priority(),
-    full("sim-nodes", 1800, SIM_NODES).at_low_priority(),
-    full("sim-recoveries", 1800, SIM_RECOVERIES).at_low_priority(),
+    simulation("sim-clusters", 10_800, SIM_CLUSTERS),
+    simulation("sim-growths", 7200, SIM_GROWTHS),
+    simulation("sim-transactions", 7200, SIM_TRANSACTIONS),
+    simulation("sim-tiers", 3600, SIM_TIERS),
+    simulation("sim-queues", 3600, SIM_QUEUES),
+    simulation("sim-identity", 1800, SIM_IDENTITY),
+    simulation("sim-losses", 1800, SIM_LOSSES),
+    simulation("sim-mirrors", 1800, SIM_MIRRORS),
+    simulation("sim-nodes", 1800, SIM_NODES),
+    simulation("sim-recoveries", 1800, SIM_RECOVERIES),
     full("fuzz-long", 1800, &["fuzz"]).at_low_priority(),
     // Runs alone: its broker listens on the default address, where other commands expect their own broker or none.
     Step { needs: Some("build"), ..step("readme", When::Whole, 120, Work::Readme) },
@@ -243,6 +246,8 @@ const RELEASE_COUNTS: &[&str] = &["bench/scripts/counts.py", "target/release/rin
 
 const RELEASE_SIEGE: &[&str] =
     &["cargo", "build", "--release", "--package", "ringmain-tests", "--bin", "siege"];
+const CHECKED_SIM: &[&str] =
+    &["cargo", "build", "--profile", "checked", "--package", "ringmain-sim", "--bin", "sim"];
 
 const ALL_DOCS: &[&str] = &[DOCS_DENYING, "cargo", "doc", "--workspace", "--no-deps"];
 const DOCS_DENYING: &str = "RUSTDOCFLAGS=-D warnings";
