@@ -270,14 +270,22 @@ fn background_thread_can_be_dropped_while_it_works() {
 }
 
 #[test]
-fn the_batch_policy_keeps_the_nice_value() {
-    let thread = std::thread::spawn(|| {
-        rustix::process::setpriority_process(None, 19).unwrap();
-        ringmain_shard::background::set_batch_policy().unwrap();
-        fs::read_to_string("/proc/thread-self/stat").unwrap()
-    });
-    let stat = thread.join().unwrap();
+fn the_batch_policy_keeps_the_nice_value_and_ends_with_its_guard() {
+    use ringmain_shard::background::BatchPolicy;
+
     // Fields 19 and 41 of proc_pid_stat(5), where the name is field 2.
-    let fields = Vec::from_iter(stat.rsplit_once(") ").unwrap().1.split(' '));
-    assert_eq!((fields[16], fields[38]), ("19", &*libc::SCHED_BATCH.to_string()));
+    let nice_and_policy = || {
+        let stat = fs::read_to_string("/proc/thread-self/stat").unwrap();
+        let fields = Vec::from_iter(stat.rsplit_once(") ").unwrap().1.split(' '));
+        [fields[16], fields[38]].map(|field| field.parse::<i32>().unwrap())
+    };
+    let thread = std::thread::spawn(move || {
+        rustix::process::setpriority_process(None, 19).unwrap();
+        let guard = BatchPolicy::enter().unwrap();
+        assert!(BatchPolicy::enter().unwrap().is_none());
+        assert_eq!(nice_and_policy(), [19, libc::SCHED_BATCH]);
+        drop(guard);
+        assert_eq!(nice_and_policy(), [19, libc::SCHED_OTHER]);
+    });
+    thread.join().unwrap();
 }

@@ -209,10 +209,6 @@ impl Gateway {
         let serve = move || {
             // Dropped last, even on a panic, so that the node learns of the exit.
             let _ended = sender;
-            // A scrape can compute for many milliseconds, on a core that a shard is pinned to.
-            if let Err(error) = ringmain_shard::background::set_batch_policy() {
-                tracing::info!(%error, "cannot set the scheduling policy of the HTTP thread; it may delay the shards");
-            }
             // Build the runtime here, so that no failure drops it inside the node's runtime, which would panic.
             let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime,

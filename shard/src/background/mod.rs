@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 
-pub use priority::{set_batch_policy, set_idle_priority};
+pub use priority::{BatchPolicy, set_idle_priority};
 use ringmain_wire::ids::PartitionId;
 use rtrb::{Consumer, Producer, RingBuffer};
 

@@ -1,36 +1,61 @@
 //! Sets the scheduling policies of threads that share the shards' cores.
 #![expect(
     unsafe_code,
-    reason = "sched_setscheduler and sched_setattr have no safe wrappers among our crates"
+    reason = "the system calls for scheduling policies have no safe wrappers among our crates"
 )]
 
 use std::io;
 
-use rustix::process::{getpriority_process, setpriority_process};
+use rustix::process::{Pid, getpriority_process, setpriority_process};
 
 /// The lowest priority of a normal thread (`sched(7)`), with about a sixtieth of the default CPU weight.
 const NICE_MAX: i32 = 19;
 /// Longer than the default time slice, which is at most 3 ms.
 const BATCH_SLICE_NS: u64 = 20_000_000;
 
-/// Keeps the calling thread's share of the CPU, but lets others run first. It does not preempt them when it wakes, and since Linux 6.12
-/// they preempt it, because their time slices are shorter.
-///
-/// # Errors
-/// Returns an error if the kernel refuses.
-pub fn set_batch_policy() -> io::Result<()> {
+/// Keeps a thread's share of the CPU, but lets others run first, until it is dropped. The thread does not preempt them when it wakes, and
+/// since Linux 6.12 they preempt it, because their time slices are shorter.
+#[derive(Debug)]
+pub struct BatchPolicy(Pid);
+
+impl BatchPolicy {
+    /// Applies the policy to the calling thread. Returns `None`, and changes nothing, unless that has the default policy.
+    ///
+    /// # Errors
+    /// Returns an error if the kernel refuses.
+    pub fn enter() -> io::Result<Option<Self>> {
+        // SAFETY: the call takes no pointer and changes nothing.
+        if unsafe { libc::sched_getscheduler(0) } != libc::SCHED_OTHER {
+            return Ok(None);
+        }
+        let thread = rustix::thread::gettid();
+        set_policy(thread, libc::SCHED_BATCH, BATCH_SLICE_NS).map(|()| Some(Self(thread)))
+    }
+}
+
+impl Drop for BatchPolicy {
+    fn drop(&mut self) {
+        if let Err(error) = set_policy(self.0, libc::SCHED_OTHER, 0) {
+            tracing::warn!(%error, "cannot restore the scheduling policy of a thread");
+        }
+    }
+}
+
+/// Keeps the thread's nice value. A `slice_ns` of 0 selects the default.
+fn set_policy(thread: Pid, policy: i32, slice_ns: u64) -> io::Result<()> {
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
-        sched_policy: libc::SCHED_BATCH.cast_unsigned(),
+        sched_policy: policy.cast_unsigned(),
         sched_flags: 0,
-        sched_nice: getpriority_process(None)?,
+        sched_nice: getpriority_process(Some(thread))?,
         sched_priority: 0,
-        sched_runtime: BATCH_SLICE_NS,
+        sched_runtime: slice_ns,
         sched_deadline: 0,
         sched_period: 0,
     };
-    // SAFETY: the call reads `attributes`, which lives through it and states its own size, and concerns the calling thread alone.
-    let refused = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
+    let thread = thread.as_raw_nonzero().get();
+    // SAFETY: the call only reads `attributes`, which lives through it and states its own size.
+    let refused = unsafe { libc::syscall(libc::SYS_sched_setattr, thread, &raw const attributes, 0) };
     if refused == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 

@@ -24,6 +24,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use ringmain_client::{ClientError, PartitionEnds};
+use ringmain_shard::background::BatchPolicy;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::messages::TopicMetadata;
@@ -84,6 +85,11 @@ pub(super) async fn scrape(
         .is_some_and(|query| query.split('&').any(|parameter| parameter == CONTROLLER_ONLY_PARAMETER));
     let Scrapes { scrape_permits: permits, partitions, groups } = &app.scrapes;
     let _turn = permits.acquire().await;
+    // A scrape can compute for many milliseconds, on a core that a shard is pinned to. Other requests must not wait for a busy shard's
+    // time slice to end, so the thread does not keep this policy.
+    let _policy = BatchPolicy::enter().inspect_err(|error| {
+        tracing::debug!(%error, "cannot set the scheduling policy of a scrape; it may delay the shards");
+    });
     // A caller that may not describe the cluster gets no topic or group metrics either.
     let cluster = caller.here.client().await?.describe_cluster().await?;
     let here = app.node.here.client().await?;
