@@ -150,12 +150,12 @@ impl Coordinator {
                 self.respond(ticket, GroupReply::EndTransaction(Ok(())));
             }
             AppendAction::Delete(ticket) => self.respond(ticket, GroupReply::Delete(result)),
-            AppendAction::Fetch(ticket, fetch, corrections) => {
-                let offsets = match result {
+            AppendAction::Fetch(ticket, fetch, corrections, failures) => {
+                let result = match result {
                     Err(GroupError::NotCoordinator) => Err(GroupError::NotCoordinator),
-                    // Records whose append failed are written again later and take effect then.
-                    _ => self.fetch(&fetch, &corrections),
+                    _ => self.out.journal.check_no_failure_since(failures),
                 };
+                let offsets = result.and_then(|()| self.fetch(&fetch, &corrections));
                 self.respond(ticket, GroupReply::FetchOffsets(offsets));
             }
             AppendAction::Heard(ticket, heard, refusals) => {

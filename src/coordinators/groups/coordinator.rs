@@ -176,7 +176,8 @@ impl Coordinator {
                     self.renew_fetched(now, &fetch, topics);
                 }
                 if has_news {
-                    self.after_appends(now, AppendAction::Fetch(ticket, fetch, corrections));
+                    let failures = self.out.journal.failure_count();
+                    self.after_appends(now, AppendAction::Fetch(ticket, fetch, corrections, failures));
                 } else {
                     self.respond(ticket, GroupReply::FetchOffsets(offsets));
                 }

@@ -47,8 +47,8 @@ pub(super) enum AppendAction {
     EndTransaction(Ticket, Marker),
     /// Respond to the deletion of a group.
     Delete(Ticket),
-    /// Respond to an offset fetch, once topic changes have been applied to the offsets. The list names the hidden topics.
-    Fetch(Ticket, FetchOffsets, super::offsets::Corrections),
+    /// Respond to an offset fetch, once topic changes have been applied to the offsets. Like `Heard`, it fails if any append does.
+    Fetch(Ticket, FetchOffsets, super::offsets::Corrections, FailureCount),
     /// Hand out a generation's assignments. The leader's id distinguishes the generation from one with the same number in an earlier group
     /// of the same name.
     Assign { group: Name, generation: (i32, Option<Name>), assignments: SortedMap<Name, Bytes> },
@@ -314,6 +314,13 @@ impl Journal {
     /// Returns whether a group has any queued or in-flight records.
     pub(super) fn has_pending_for(&self, group: &str) -> bool {
         self.pending_by_group.contains_key(group)
+    }
+
+    /// Returns whether the records of any topic change are queued or in flight.
+    pub(super) fn has_topic_change(&self) -> bool {
+        let queued = self.open_batches.iter().flat_map(|batch| &batch.then);
+        let mut actions = self.in_flight.iter().flat_map(|append| &append.then).chain(queued);
+        actions.any(|action| matches!(action, AppendAction::Topic(_)))
     }
 
     /// Returns a group's records that have not been applied yet.

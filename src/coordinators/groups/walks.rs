@@ -115,19 +115,25 @@ impl Coordinator {
         }
     }
 
-    /// Applies all outstanding events to one group before its offsets are fetched. Returns whether there were any; they take effect once
-    /// all appends in flight have completed.
-    pub(super) fn catch_up(&mut self, now: Now, group: &str, topics: &dyn Topics) -> bool {
-        if self.walks.is_empty() {
-            return false;
+    /// Applies all outstanding events to one group before its offsets are fetched. Returns whether the fetch must wait for the appends in
+    /// flight, because they may hold the group's records of an event.
+    pub(super) fn catch_up(&mut self, now: Now, name: &str, topics: &dyn Topics) -> bool {
+        if let Some((name, group)) = self.groups.get_key_value(name) {
+            // The previous coordinator may not have logged that a name has passed to another topic.
+            let displaced = SortedSet::from_iter(group.offsets.iter().filter_map(|(topic, _, committed)| {
+                let id = committed.topic_id?;
+                (topics.find(topic)?.id != id && topics.offsets_name(id).is_some()).then_some((topic, id))
+            }));
+            let displaced = displaced
+                .into_iter()
+                .map(|(topic, id)| PendingChange::deleted(topic, Some(id), None, TimestampMs(i64::MIN)));
+            let behind = self.walks.iter().filter(|walk| walk.last.as_ref().is_none_or(|last| last < name));
+            let missed = self.topic_changes.iter().cloned().chain(displaced).map(TopicEvent::Change);
+            let events = Vec::from_iter(missed.chain(behind.map(|walk| walk.news.clone())));
+            let group = [name.clone()];
+            events.iter().for_each(|event| self.log_event_records(now, &group, event, topics));
         }
-        let Some((group, _)) = self.groups.get_key_value(group) else { return false };
-        let group = [group.clone()];
-        let is_behind = |walk: &&TopicScan| walk.last.as_ref().is_none_or(|last| *last < group[0]);
-        let news: Vec<TopicEvent> =
-            self.walks.iter().filter(is_behind).map(|walk| walk.news.clone()).collect();
-        news.iter().for_each(|news| self.log_event_records(now, &group, news, topics));
-        !news.is_empty()
+        self.out.journal.has_pending_for(name) && self.out.journal.has_topic_change()
     }
 
     fn next_groups(&self, news: &TopicEvent, last: Option<&Name>) -> Vec<Name> {

@@ -16,6 +16,7 @@ mod rolling;
 mod share_state;
 mod share_traps;
 mod times;
+mod topic_changes;
 mod world;
 
 use super::partition_of;

@@ -23,9 +23,14 @@ pub(super) const TOPIC: &str = "orders";
 
 const BEGINNING_MS: i64 = 1_700_000_000_000;
 
-/// The existing topics and the group's own timeouts. If no topic is listed, every name but one counts as existing.
+/// The existing topics, the group's own timeouts, and the names to which offsets move. If no topic is listed, every name but one counts as
+/// existing.
 #[derive(Default)]
-pub(super) struct Shapes(pub(super) SortedMap<String, TopicShape>, pub(super) OwnTimes);
+pub(super) struct Shapes(
+    pub(super) SortedMap<String, TopicShape>,
+    pub(super) OwnTimes,
+    pub(super) SortedMap<TopicId, String>,
+);
 
 impl Topics for Shapes {
     fn find(&self, name: &str) -> Option<TopicShape> {
@@ -50,6 +55,10 @@ impl Topics for Shapes {
 
     fn own_times(&self, _: &str) -> OwnTimes {
         self.1
+    }
+
+    fn offsets_name(&self, id: TopicId) -> Option<String> {
+        self.2.get(&id).cloned()
     }
 }
 

@@ -1,0 +1,81 @@
+//! Tests of offset fetches while the records of a topic change are not durable. A stale response would make a consumer skip records.
+
+use ringmain_wire::ids::{PartitionIndex, TopicId};
+
+use super::world::{GROUP, TOPIC, World, caller, consumer};
+use crate::groups::{FetchOffsets, GroupError, GroupReply, Request, Ticket, TopicChange, TopicShape};
+
+const ID: TopicId = TopicId([7; 16]);
+
+/// Returns each change with the offsets of the first two partitions after it.
+fn changes() -> [(TopicChange, Vec<Option<i64>>); 2] {
+    [
+        (TopicChange::Deleted { topic: TOPIC.into(), id: Some(ID), at: None }, vec![None, None]),
+        (TopicChange::Grown { topic: TOPIC.into(), id: ID, partitions: 1..2 }, vec![Some(7), Some(0)]),
+    ]
+}
+
+fn with_commit() -> World {
+    let mut world = World::quick();
+    let joined = world.flush_alone(consumer("a"));
+    world.commit(caller(&joined), 0, 7).unwrap();
+    world
+}
+
+fn with_change_in_flight(change: TopicChange) -> World {
+    let mut world = with_commit();
+    world.coordinator.handle_topic(world.now, change);
+    world.set_slow(true);
+    world
+}
+
+fn fetch(world: &mut World, group: &str) -> Ticket {
+    let topics = Some(vec![(TOPIC.into(), vec![PartitionIndex(0), PartitionIndex(1)])]);
+    let fetch = FetchOffsets { group: group.into(), topics, member: None, wants_stable: false };
+    world.send_request(Request::FetchOffsets(fetch))
+}
+
+fn fetched(world: &mut World, ticket: Ticket) -> Result<Vec<Option<i64>>, GroupError> {
+    let Some(GroupReply::FetchOffsets(topics)) = world.take(ticket) else { panic!("no response") };
+    Ok(topics?[0].partitions.iter().map(|(_, it)| Some(it.as_ref()?.offset.get())).collect())
+}
+
+#[test]
+fn a_fetch_waits_for_a_change_of_its_own_group() {
+    for (change, expected) in changes() {
+        let mut world = with_change_in_flight(change);
+        let [own, other] = [GROUP, "other"].map(|group| fetch(&mut world, group));
+        assert_eq!(fetched(&mut world, other), Ok(vec![None, None]));
+        world.set_slow(false);
+        assert_eq!(fetched(&mut world, own), Ok(expected));
+    }
+}
+
+#[test]
+fn a_fetch_fails_until_the_change_can_be_logged() {
+    for (change, expected) in changes() {
+        let mut world = with_change_in_flight(change);
+        for _ in 0..2 {
+            let ticket = fetch(&mut world, GROUP);
+            world.write_some(0, true);
+            assert_eq!(fetched(&mut world, ticket), Err(GroupError::Unavailable));
+        }
+        world.set_slow(false);
+        let ticket = fetch(&mut world, GROUP);
+        assert_eq!(fetched(&mut world, ticket), Ok(expected));
+    }
+}
+
+#[test]
+fn a_new_coordinator_moves_the_offsets_of_a_topic_that_has_lost_its_name() {
+    let mut world = with_commit();
+    world.topics.0.insert(TOPIC.into(), TopicShape { id: TopicId([8; 16]), partitions: 2 });
+    world.topics.2.insert(ID, "renamed".into());
+    world.restart();
+    assert_eq!(world.committed(0), None);
+    let all = FetchOffsets { group: GROUP.into(), topics: None, member: None, wants_stable: false };
+    let GroupReply::FetchOffsets(Ok(topics)) = world.response_to(Request::FetchOffsets(all)) else {
+        panic!("no offsets")
+    };
+    assert_eq!(Vec::from_iter(topics.iter().map(|it| &*it.topic)), ["renamed"]);
+}
