@@ -40,8 +40,11 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
 fn render(status: &GroupStatus, now_ms: i64) -> String {
     let GroupStatus { name, group, shares } = status;
     let lag: i64 = shares.iter().filter_map(ConsumedPartition::lag).sum();
+    let is_partial = shares.iter().any(ConsumedPartition::is_unavailable);
+    let note =
+        if is_partial { " or more: a partition is unavailable; see `ringmain group explain`" } else { "" };
     let mut text = format!(
-        "name       {name}\nstate      {}\nconsumers  {}\nassignor   {}\nlag        {lag}\n",
+        "name       {name}\nstate      {}\nconsumers  {}\nassignor   {}\nlag        {lag}{note}\n",
         group.state,
         group.members.len(),
         group.protocol.as_deref().unwrap_or("-"),
@@ -163,7 +166,8 @@ mod tests {
         status.shares = vec![share, silent];
         assert_eq!(
             render(&status, 61_000),
-            "name       billing\nstate      Stable\nconsumers  1\nassignor   range\nlag        7\n\n\
+            "name       billing\nstate      Stable\nconsumers  1\nassignor   range\n\
+             lag        7 or more: a partition is unavailable; see `ringmain group explain`\n\n\
              TOPIC   PARTITION  COMMITTED  END  LAG  WAITING  CONSUMER\n\
              orders          1          3   10    7     60 s  app-1\n\
              quiet           0          -    -    -        -  -\n\n\
