@@ -68,7 +68,9 @@ impl Journal {
             ConfigEntry { key: "retention.ms".into(), value: (2 * KEY_TTL.as_millis()).to_string() };
         let request = CreateTopicRequest { configs: vec![retention], ..CreateTopicRequest::new(TOPIC, 1) };
         match client.create_topic(request).await {
-            Err(error) if error.code() != ErrorCode::TopicExists => return Err(error.into()),
+            Err(error) if error.code() != ErrorCode::TopicExists => {
+                return Err(Problem::from(error).with_location("cannot open the topic of idempotency keys"));
+            }
             _ => {}
         }
         let topic = client.refreshed_topic(TOPIC).await?.id;
