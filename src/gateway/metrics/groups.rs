@@ -37,22 +37,21 @@ pub(super) async fn find(
     ends: &BTreeMap<PartitionId, PartitionEnds>,
 ) -> Result<Groups, ClientError> {
     let mut listed = client.list_groups("").await?;
-    let mut omitted = listed.len().saturating_sub(GROUPS_MAX);
-    listed.truncate(GROUPS_MAX);
+    let mut omitted = limit(&mut listed);
     let (queues, listed): (Vec<_>, Vec<_>) =
         listed.into_iter().partition(|group| group.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE));
     let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
     let mut shares = Vec::new();
     for groups in listed.chunks(CONCURRENT_QUERIES_MAX) {
         let mut requests = JoinSet::new();
-        for group in groups {
+        for (index, group) in groups.iter().enumerate() {
             let (client, name) = (client.clone(), group.group.clone());
             requests.spawn(async move {
                 let offsets = client.committed_offsets(&name).await;
-                (name, offsets)
+                (index, (name, offsets))
             });
         }
-        for (name, offsets) in requests.join_all().await {
+        for (name, offsets) in BTreeMap::from_iter(requests.join_all().await).into_values() {
             let offsets = offsets?;
             if shares.len() + offsets.len() > GROUP_PARTITIONS_MAX {
                 omitted += 1;
@@ -76,6 +75,12 @@ pub(super) async fn find(
     let (oldest_unread, queues) =
         tokio::join!(oldest_unread(client, &shares), queues::find(client, queues, ends));
     Ok(Groups { listed, shares, oldest_unread, omitted: omitted + queues.omitted, queues })
+}
+
+/// Drops the groups beyond the limit, and returns their number. Groups with members come first, because abandoned ones accumulate.
+fn limit(listed: &mut Vec<GroupListing>) -> usize {
+    listed.sort_by_key(|group| group.members == 0);
+    listed.drain(GROUPS_MAX.min(listed.len())..).count()
 }
 
 /// Returns the timestamps of the oldest unread records. Groups at the same offset of a partition share the result; of several offsets, only
@@ -191,6 +196,13 @@ mod tests {
     use ringmain_client::Offset;
 
     use super::*;
+
+    #[test]
+    fn empty_groups_do_not_displace_one_with_members() {
+        let mut listed = vec![GroupListing::default(); GROUPS_MAX];
+        listed.push(GroupListing { members: 1, ..GroupListing::default() });
+        assert_eq!((limit(&mut listed), listed.len(), listed[0].members), (1, GROUPS_MAX, 1));
+    }
 
     #[test]
     fn lag_is_reported_in_records_and_seconds_under_all_its_names() {
