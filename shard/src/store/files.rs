@@ -195,10 +195,13 @@ impl Preparation {
         {
             let (behind, bytes_max) = (wanted_bytes.saturating_sub(*written), self.zeroes.len() as u64);
             // Under load the second file falls far behind, because the first is much smaller. Large writes would hardly finish it sooner,
-            // and would delay the syncs of all other logs on the disk.
+            // and would delay the syncs of all other logs on the disk. It is preallocated before commit groups have to wait for it.
             let is_saturating = target.file.number == 1 && behind > 2 * bytes_max;
-            let behind =
-                if is_saturating { self.chunk_bytes } else { behind.clamp(self.chunk_bytes, bytes_max) };
+            let behind = match (is_saturating, is_late(wanted_bytes, target.file.bytes)) {
+                (true, false) => self.chunk_bytes,
+                (true, true) if self.can_allocate && !self.is_stalled() => return self.allocate(effects),
+                _ => behind.clamp(self.chunk_bytes, bytes_max),
+            };
             let (next, operation) = self.zero(target.clone(), *written, behind.min(chunk_bytes as u64));
             self.step = next;
             effects.push(Effect::File { token: StoreToken::ZeroFill.encode(), operation });
@@ -386,6 +389,11 @@ impl Preparation {
     }
 }
 
+/// Returns whether the file in use is three quarters full, given how much of the next one is wanted.
+fn is_late(wanted_bytes: u64, file_bytes: u64) -> bool {
+    wanted_bytes >= file_bytes / 2 * 3
+}
+
 impl Store {
     /// Drives the preparation of the log files that the log needs.
     pub(super) fn prepare<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
@@ -401,6 +409,7 @@ impl Store {
         let wanted_bytes =
             if self.flushing.has_deferred_relogs() { u64::MAX } else { self.commit.prepared_bytes_wanted() };
         let file_bytes = self.config.commit.file_bytes;
+        let is_late = is_late(wanted_bytes, file_bytes) || self.preparation.is_stalled();
         let is_bulk = self.sharing.is_bulk();
         if is_bulk
             && self.sharing.is_busy()
@@ -415,17 +424,14 @@ impl Store {
             && self.sharing.file_in_use().is_some_and(|file| self.preparation.is_allocated(file))
         {
             // Small batches would be slow until the preallocated file is full, so switch to a zero-filled one.
-            self.preparation.zero_fill_until(u64::MAX, usize::MAX, effects);
+            let chunk_bytes = if is_late { usize::MAX } else { ZEROES_BYTES as usize };
+            self.preparation.zero_fill_until(u64::MAX, chunk_bytes, effects);
             let has_room = !self.lacks_log_space(false, self.commit.buffered_bytes() + file_bytes as usize);
             if has_room && !self.is_disk_full() && self.commit.leave_file() {
                 self.sharing.note_partly_written();
             }
-        } else {
-            // The file in use is three quarters full by then.
-            let is_late = wanted_bytes >= file_bytes / 2 * 3 || self.preparation.is_stalled();
-            if let Some(chunk_bytes) = self.background_write_limit(is_late) {
-                self.preparation.zero_fill_until(wanted_bytes, chunk_bytes, effects);
-            }
+        } else if let Some(chunk_bytes) = self.background_write_limit(is_late) {
+            self.preparation.zero_fill_until(wanted_bytes, chunk_bytes, effects);
         }
     }
 }
@@ -471,18 +477,22 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_behind_gets_large_writes_unless_it_is_the_second() {
+    fn a_file_that_is_behind_gets_large_writes_but_the_second_gets_small_ones_or_is_preallocated() {
         let bytes = CHUNKS_MIN * ZEROES_BYTES_MAX;
-        for (number, expected) in [(0, ZEROES_BYTES_MAX), (1, ZEROES_BYTES), (2, ZEROES_BYTES_MAX)] {
-            let mut preparation = Preparation::new(bytes);
+        let next_write = |number, wanted_bytes, can_allocate| {
+            let mut preparation = Preparation { can_allocate, ..Preparation::new(bytes) };
             preparation.start(PrepareFile { number, bytes }, "logs/1".to_owned(), &mut Effects::<()>::new());
             while end(&mut preparation, Ok(FileOutcome::Done)).is_some() {}
-            let write = zero_fill_until(&mut preparation, u64::MAX);
-            assert!(
-                matches!(write, Some(FileOperation::Write { bytes, .. }) if bytes.len() as u64 == expected),
-                "file {number}"
-            );
-        }
+            match zero_fill_until(&mut preparation, wanted_bytes) {
+                Some(FileOperation::Write { bytes, .. }) => Some(bytes.len() as u64),
+                Some(FileOperation::Allocate { .. }) => None,
+                other => panic!("{other:?}"),
+            }
+        };
+        let [small, large] = [ZEROES_BYTES, ZEROES_BYTES_MAX].map(Some);
+        assert_eq!([0, 1, 2].map(|number| next_write(number, bytes, true)), [large, small, large]);
+        assert_eq!([0, 1, 2].map(|number| next_write(number, u64::MAX, true)), [large, None, large]);
+        assert_eq!(next_write(1, u64::MAX, false), large);
     }
 
     #[test]
