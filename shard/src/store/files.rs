@@ -423,9 +423,10 @@ impl Store {
         } else if !is_bulk
             && self.sharing.file_in_use().is_some_and(|file| self.preparation.is_allocated(file))
         {
-            // Small batches would be slow until the preallocated file is full, so switch to a zero-filled one.
-            let chunk_bytes = if is_late { usize::MAX } else { ZEROES_BYTES as usize };
-            self.preparation.zero_fill_until(u64::MAX, chunk_bytes, effects);
+            // Small batches would be slow until the preallocated file is full, so switch to a zero-filled one. Writes ahead of schedule
+            // are small.
+            self.preparation.zero_fill_until(wanted_bytes, usize::MAX, effects);
+            self.preparation.zero_fill_until(u64::MAX, ZEROES_BYTES as usize, effects);
             let has_room = !self.lacks_log_space(false, self.commit.buffered_bytes() + file_bytes as usize);
             if has_room && !self.is_disk_full() && self.commit.leave_file() {
                 self.sharing.note_partly_written();
