@@ -167,7 +167,10 @@ impl Coordinator {
                 self.after_appends(now, AppendAction::EndTransaction(ticket, marker));
             }
             Request::FetchOffsets(fetch) => {
-                let has_news = self.catch_up(now, &fetch.group, topics);
+                let has_news = match self.catch_up(now, &fetch.group, topics) {
+                    Ok(has_news) => has_news,
+                    Err(error) => return self.respond(ticket, GroupReply::FetchOffsets(Err(error))),
+                };
                 let group = self.groups.get(fetch.group.as_str());
                 let corrections =
                     group.map(|group| Corrections::of(&group.offsets, topics)).unwrap_or_default();

@@ -16,7 +16,7 @@ use super::group::Group;
 use super::journal::AppendAction;
 use super::record::Record;
 use super::retention::PendingChange;
-use super::{Committed, Name, TopicChange, Topics};
+use super::{Committed, GroupError, Name, TopicChange, Topics};
 use ringmain_scheduling::allowance::Allowance;
 
 /// The number of groups processed between checks of the allowance.
@@ -77,6 +77,20 @@ impl GroupsByTopic {
 /// The in-flight offsets of one topic, by group.
 type InFlightOffsets<'a> = SortedMap<&'a Name, SortedMap<PartitionIndex, &'a Committed>>;
 
+/// Returns the names and topic ids of the offsets whose topic does not have that name. Names that another topic has come first, because that
+/// topic's offsets may be about to move there.
+fn misplaced<'a>(
+    offsets: impl Iterator<Item = (&'a str, &'a Committed)>,
+    topics: &dyn Topics,
+) -> Vec<(&'a str, Option<TopicId>)> {
+    let misplaced = SortedSet::from_iter(offsets.filter_map(|(topic, committed)| {
+        let owner = topics.find(topic).map(|owner| owner.id).or_else(|| topics.find_hidden(topic));
+        let is_misplaced = owner.is_none_or(|owner| committed.topic_id.is_some_and(|id| id != owner));
+        is_misplaced.then_some((owner.is_none(), topic, committed.topic_id))
+    }));
+    misplaced.into_iter().map(|(_, topic, id)| (topic, id)).collect()
+}
+
 impl Coordinator {
     /// Starts applying an event to the groups, one after another.
     pub(super) fn begin_scan(&mut self, news: TopicEvent) {
@@ -117,23 +131,28 @@ impl Coordinator {
 
     /// Applies all outstanding events to one group before its offsets are fetched. Returns whether the fetch must wait for the appends in
     /// flight, because they may hold the group's records of an event.
-    pub(super) fn catch_up(&mut self, now: Now, name: &str, topics: &dyn Topics) -> bool {
+    pub(super) fn catch_up(&mut self, now: Now, name: &str, topics: &dyn Topics) -> Result<bool, GroupError> {
         if let Some((name, group)) = self.groups.get_key_value(name) {
             // The previous coordinator may not have logged that a name has passed to another topic.
-            let displaced = SortedSet::from_iter(group.offsets.iter().filter_map(|(topic, _, committed)| {
-                let id = committed.topic_id?;
-                (topics.find(topic)?.id != id && topics.offsets_name(id).is_some()).then_some((topic, id))
-            }));
+            let offsets = group.offsets.iter().map(|(topic, _, committed)| (topic, committed));
+            let mut displaced = misplaced(offsets, topics);
+            displaced.retain(|&(topic, id)| {
+                id.and_then(|id| topics.offsets_name(id)).is_some_and(|target| target != topic)
+            });
+            // The offsets may be right and this node's topics wrong.
+            if self.may_lack_topics && !displaced.is_empty() {
+                return Err(GroupError::Loading);
+            }
             let displaced = displaced
                 .into_iter()
-                .map(|(topic, id)| PendingChange::deleted(topic, Some(id), None, TimestampMs(i64::MIN)));
+                .map(|(topic, id)| PendingChange::deleted(topic, id, None, TimestampMs(i64::MIN)));
             let behind = self.walks.iter().filter(|walk| walk.last.as_ref().is_none_or(|last| last < name));
             let missed = self.topic_changes.iter().cloned().chain(displaced).map(TopicEvent::Change);
             let events = Vec::from_iter(missed.chain(behind.map(|walk| walk.news.clone())));
             let group = [name.clone()];
             events.iter().for_each(|event| self.log_event_records(now, &group, event, topics));
         }
-        self.out.journal.has_pending_for(name) && self.out.journal.has_topic_change()
+        Ok(self.out.journal.has_pending_for(name) && self.out.journal.has_topic_change())
     }
 
     fn next_groups(&self, news: &TopicEvent, last: Option<&Name>) -> Vec<Name> {
@@ -202,17 +221,7 @@ impl Coordinator {
             }
             TopicEvent::Unknown => {
                 for group in groups {
-                    let gone = self.offsets_of(group).filter_map(|(topic, committed)| {
-                        let existing = topics
-                            .find(topic)
-                            .map(|existing| existing.id)
-                            .or_else(|| topics.find_hidden(topic));
-                        let is_gone =
-                            existing.is_none() || committed.topic_id.is_some_and(|id| existing != Some(id));
-                        is_gone.then_some((topic, committed.topic_id))
-                    });
-                    let gone: SortedSet<(&str, Option<TopicId>)> = gone.collect();
-                    for (topic, id) in gone {
+                    for (topic, id) in misplaced(self.offsets_of(group), topics) {
                         // Offsets without a topic id are deleted if no topic has that name, regardless of their commit time.
                         let at = TimestampMs(if id.is_some() { i64::MIN } else { i64::MAX });
                         let records =

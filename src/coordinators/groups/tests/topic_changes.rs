@@ -79,3 +79,37 @@ fn a_new_coordinator_moves_the_offsets_of_a_topic_that_has_lost_its_name() {
     };
     assert_eq!(Vec::from_iter(topics.iter().map(|it| &*it.topic)), ["renamed"]);
 }
+
+#[test]
+fn a_new_coordinator_returns_the_offsets_of_an_undeleted_topic() {
+    const OTHER: TopicId = TopicId([8; 16]);
+    let mut world = World::quick();
+    let joined = world.flush_alone(consumer("a"));
+    world.commit(caller(&joined), 0, 7).unwrap();
+    let give_name = |world: &mut World, id, (loser, reserved): (TopicId, &str)| {
+        world.topics.0.insert(TOPIC.into(), TopicShape { id, partitions: 2 });
+        world.topics.2 = [(id, TOPIC.into()), (loser, reserved.into())].into();
+        world.restart();
+    };
+    give_name(&mut world, OTHER, (ID, "__first"));
+    assert_eq!(world.committed(0), None);
+    world.commit(caller(&joined), 0, 3).unwrap();
+    give_name(&mut world, ID, (OTHER, "__second"));
+    assert_eq!(world.committed(0), Some(7));
+    give_name(&mut world, OTHER, (ID, "__first"));
+    assert_eq!(world.committed(0), Some(3));
+}
+
+#[test]
+fn a_coordinator_whose_metadata_may_be_stale_moves_no_offsets() {
+    let mut world = with_commit();
+    world.topics.0.insert(TOPIC.into(), TopicShape { id: TopicId([8; 16]), partitions: 2 });
+    world.topics.2.insert(ID, "renamed".into());
+    world.restart();
+    world.coordinator.set_may_lack_topics(true);
+    let ticket = fetch(&mut world, GROUP);
+    assert_eq!(fetched(&mut world, ticket), Err(GroupError::Loading));
+    world.topics.0.insert(TOPIC.into(), TopicShape { id: ID, partitions: 2 });
+    world.topics.2.insert(ID, TOPIC.into());
+    assert_eq!(world.committed(0), Some(7));
+}
