@@ -1,5 +1,20 @@
 //! Tests a queue in a cluster under faults. `workers` take jobs over both protocols, which `protocol` encodes, and `ledger` compares what
 //! they observe with what the cluster has committed. A quarter of the runs add `keys`.
+//!
+//! A run fails with one of these names if what follows it does not hold:
+//!
+//! - `queue-holders`: No job has two live locks, unless a leader has loaded the state in between. A lock with an acknowledgement in flight
+//!   is not live.
+//! - `queue-redelivery`: An Accept or Reject is committed before it is confirmed, and no request that is sent afterwards returns that job.
+//! - `queue-ranges`: Acquired ranges ascend and keep a strict record limit, and the batches have their committed records. No batch is
+//!   empty.
+//! - `queue-count`: Delivery counts never exceed the limit. They rise between two loads, and after every confirmed Release.
+//! - `queue-letter`: A dead letter is that of a rejected or exhausted job, and has its key and value unless the record was removed.
+//! - `queue-skipped`: Every job below the start offset was accepted, has a dead letter, or may have been removed by retention or
+//!   compaction. An Accept with an unknown result counts.
+//! - `queue-stall`: Once the faults have ended, no fetch waits for seconds while a job is available.
+//! - `queue-protocol`: A session lasts as long as its connection, and every acknowledgement has a result.
+//! - `liveness`: In the end, the start offset of each partition is its end.
 
 mod keys;
 mod ledger;
