@@ -41,7 +41,7 @@ impl Spike {
         let plan = &mut world.plan;
         plan.calm(&SCENARIOS[0]);
         (plan.faults, plan.active) = (vec![Fault::WallClockJump], ACTIVE);
-        // Each shard leads some partitions, and producers connect to shards that do not own theirs.
+        // Each node leads some partitions, and producers connect to shards that do not own theirs.
         (plan.partitions, plan.shards, plan.shards_vary) = (12, [2, 3, 1], false);
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 12 * MILLISECOND);
         (plan.log_bytes_max, plan.settle) = (256 << 20, SegmentFlushConfig::within(MEMORY_BYTES, 256 << 20));
@@ -103,6 +103,14 @@ impl Spike {
 
     /// Checks that the spike's clients are throttled after a second and stay throttled. Returns their earlier rate.
     fn push_back(&mut self) -> u64 {
+        // A shard throttles only if it has recently written other partitions too.
+        for (buyer, partition) in BUYERS.zip(0..self.world.plan.partitions) {
+            while !self.world.write_of(buyer, partition, 8) {
+                assert!(self.world.now < ACTIVE, "client {buyer} accepts no record");
+                self.world.wake_client(buyer, 0);
+                self.pass(5 * MILLISECOND);
+            }
+        }
         // Let their buffers fill.
         self.buy(SECOND / 4);
         let unhindered = self.buy(SECOND / 2);
