@@ -4,6 +4,7 @@
 //! the outstanding changes are applied to that group.
 
 use core::ops::{Bound, Range};
+use core::{iter, slice};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -77,18 +78,16 @@ impl GroupsByTopic {
 /// The in-flight offsets of one topic, by group.
 type InFlightOffsets<'a> = SortedMap<&'a Name, SortedMap<PartitionIndex, &'a Committed>>;
 
-/// Returns the names and topic ids of the offsets whose topic does not have that name. Names that another topic has come first, because that
-/// topic's offsets may be about to move there.
+/// Returns the names and topic ids of the offsets whose topic does not have that name.
 fn misplaced<'a>(
     offsets: impl Iterator<Item = (&'a str, &'a Committed)>,
     topics: &dyn Topics,
-) -> Vec<(&'a str, Option<TopicId>)> {
-    let misplaced = SortedSet::from_iter(offsets.filter_map(|(topic, committed)| {
+) -> SortedSet<(&'a str, Option<TopicId>)> {
+    SortedSet::from_iter(offsets.filter_map(|(topic, committed)| {
         let owner = topics.find(topic).map(|owner| owner.id).or_else(|| topics.find_hidden(topic));
         let is_misplaced = owner.is_none_or(|owner| committed.topic_id.is_some_and(|id| id != owner));
-        is_misplaced.then_some((owner.is_none(), topic, committed.topic_id))
-    }));
-    misplaced.into_iter().map(|(_, topic, id)| (topic, id)).collect()
+        is_misplaced.then_some((topic, committed.topic_id))
+    }))
 }
 
 impl Coordinator {
@@ -135,7 +134,7 @@ impl Coordinator {
         if let Some((name, group)) = self.groups.get_key_value(name) {
             // The previous coordinator may not have logged that a name has passed to another topic.
             let offsets = group.offsets.iter().map(|(topic, _, committed)| (topic, committed));
-            let mut displaced = misplaced(offsets, topics);
+            let mut displaced = Vec::from_iter(misplaced(offsets, topics));
             displaced.retain(|&(topic, id)| {
                 id.and_then(|id| topics.offsets_name(id)).is_some_and(|target| target != topic)
             });
@@ -181,20 +180,8 @@ impl Coordinator {
 
     /// Logs the records that result from an event for these groups.
     fn log_event_records(&mut self, now: Now, groups: &[Name], news: &TopicEvent, topics: &dyn Topics) {
-        let mut written: Vec<(Vec<Record>, PendingChange)> = Vec::new();
         match news {
-            TopicEvent::Change(pending) => {
-                let records = match pending.change() {
-                    TopicChange::Created { .. } => return,
-                    TopicChange::Deleted { topic, id, .. } => {
-                        self.displace_offsets(groups, (topic, *id), pending.at(), topics)
-                    }
-                    TopicChange::Grown { topic, id, partitions } => {
-                        self.initial_offset_records(now, groups, (topic, *id), partitions)
-                    }
-                };
-                written.extend(records.into_iter().map(|records| (records, pending.clone())));
-            }
+            TopicEvent::Change(pending) => self.log_changes(now, groups, slice::from_ref(pending), topics),
             TopicEvent::Deletions(deletions) => {
                 for group in groups {
                     let deleted = self.offsets_of(group).filter_map(|(topic, committed)| {
@@ -203,13 +190,10 @@ impl Coordinator {
                         let is_gone = id.map_or(committed.at <= *at, |id| ids.contains(&id));
                         is_gone.then_some((topic.as_str(), id, *at))
                     });
-                    let deleted: SortedSet<(&str, Option<TopicId>, TimestampMs)> = deleted.collect();
-                    for (topic, id, at) in deleted {
-                        let records =
-                            self.displace_offsets(core::slice::from_ref(group), (topic, id), at, topics);
-                        let pending = PendingChange::deleted(topic, id, Some(at), at);
-                        written.extend(records.into_iter().map(|records| (records, pending.clone())));
-                    }
+                    let deleted = SortedSet::from_iter(deleted).into_iter();
+                    let changes =
+                        deleted.map(|(topic, id, at)| PendingChange::deleted(topic, id, Some(at), at));
+                    self.log_deletions(now, group, changes.collect(), topics);
                 }
             }
             TopicEvent::Growth { topic, partitions, .. } => {
@@ -221,19 +205,43 @@ impl Coordinator {
             }
             TopicEvent::Unknown => {
                 for group in groups {
-                    for (topic, id) in misplaced(self.offsets_of(group), topics) {
+                    let changes = misplaced(self.offsets_of(group), topics).into_iter().map(|(topic, id)| {
                         // Offsets without a topic id are deleted if no topic has that name, regardless of their commit time.
                         let at = TimestampMs(if id.is_some() { i64::MIN } else { i64::MAX });
-                        let records =
-                            self.displace_offsets(core::slice::from_ref(group), (topic, id), at, topics);
-                        let pending = PendingChange::deleted(topic, id, None, at);
-                        written.extend(records.into_iter().map(|records| (records, pending.clone())));
-                    }
+                        PendingChange::deleted(topic, id, None, at)
+                    });
+                    self.log_deletions(now, group, changes.collect(), topics);
                 }
             }
         }
-        for (records, pending) in written.into_iter().filter(|(records, _)| !records.is_empty()) {
-            self.write(now, records, AppendAction::Topic(pending));
+    }
+
+    /// Logs what the deletions of several topics do to one group. Offsets that move come last, a topic at a time, because they may take
+    /// the place of the others.
+    fn log_deletions(&mut self, now: Now, group: &Name, changes: Vec<PendingChange>, topics: &dyn Topics) {
+        let (moves, removals): (Vec<_>, Vec<_>) = changes.into_iter().partition(|pending| {
+            matches!(pending.change(), TopicChange::Deleted { id: Some(id), .. } if topics.offsets_name(*id).is_some())
+        });
+        for changes in iter::once(&removals[..]).chain(moves.chunks(1)) {
+            self.log_changes(now, slice::from_ref(group), changes, topics);
+        }
+    }
+
+    /// Logs the records of changes that do not depend on each other.
+    fn log_changes(&mut self, now: Now, groups: &[Name], changes: &[PendingChange], topics: &dyn Topics) {
+        let records = Vec::from_iter(changes.iter().map(|pending| match pending.change() {
+            TopicChange::Created { .. } => Vec::new(),
+            TopicChange::Deleted { topic, id, .. } => {
+                self.displace_offsets(groups, (topic, *id), pending.at(), topics)
+            }
+            TopicChange::Grown { topic, id, partitions } => {
+                self.initial_offset_records(now, groups, (topic, *id), partitions)
+            }
+        }));
+        for (pending, of_groups) in changes.iter().zip(records) {
+            for records in of_groups.into_iter().filter(|records| !records.is_empty()) {
+                self.write(now, records, AppendAction::Topic(pending.clone()));
+            }
         }
     }
 
@@ -260,7 +268,8 @@ impl Coordinator {
     }
 
     /// Returns, for each group, the records that remove its offsets up to `upto` of a topic that has lost its name. If the topic still
-    /// exists, the offsets move with it. In-flight offsets are included: the next topic of that name would be read from there.
+    /// exists, the offsets move with it, and so do any that they replace. In-flight offsets are included: the next topic of that name would
+    /// be read from there.
     fn displace_offsets(
         &self,
         groups: &[Name],
@@ -268,12 +277,11 @@ impl Coordinator {
         upto: TimestampMs,
         topics: &dyn Topics,
     ) -> Vec<Vec<Record>> {
-        let target = id.and_then(|id| topics.offsets_name(id));
-        if target.as_deref() == Some(topic) {
+        if id.and_then(|id| topics.offsets_name(id)).as_deref() == Some(topic) {
             return Vec::new();
         }
         let mut in_flight_offsets = self.in_flight_offsets(topic);
-        let at_target = target.as_deref().map(|target| self.in_flight_offsets(target)).unwrap_or_default();
+        let mut at_targets: BTreeMap<String, InFlightOffsets<'_>> = BTreeMap::new();
         let displace = |name: &Name| {
             let group = self.groups.get(name);
             let held = group.into_iter().flat_map(|group| {
@@ -284,19 +292,26 @@ impl Coordinator {
             committed.extend(in_flight_offsets.remove(name).unwrap_or_default());
             let mut records = Vec::new();
             for (partition, committed) in committed.into_iter().filter(|(_, it)| it.belongs_to(id, upto)) {
-                // The group may have committed under the new name already.
-                let is_free = |target: &&String| {
-                    let in_flight = at_target.get(name).and_then(|offsets| offsets.get(&partition).copied());
-                    let newer = in_flight.or_else(|| group?.offsets.get(target, partition));
-                    newer.is_none_or(|newer| newer.topic_id != id)
-                };
-                records.extend(target.as_ref().filter(is_free).map(|target| Record::Offset {
-                    group: name.clone(),
-                    topic: target.clone(),
-                    partition,
-                    committed: Some(Committed { topic_id: id, ..committed.clone() }),
-                }));
                 records.push(Record::forget(name, topic, partition));
+                let mut filled = Vec::new();
+                let mut moving = Some(Committed { topic_id: id, ..committed.clone() });
+                while let Some(committed) = moving.take()
+                    && let Some(target) = committed.topic_id.and_then(|id| topics.offsets_name(id))
+                    && !filled.contains(&target)
+                {
+                    let in_flight =
+                        at_targets.entry(target.clone()).or_insert_with(|| self.in_flight_offsets(&target));
+                    let in_flight = in_flight.get(name).and_then(|offsets| offsets.get(&partition).copied());
+                    let replaced = in_flight.or_else(|| group?.offsets.get(&target, partition));
+                    // The group may have committed under the new name already.
+                    if replaced.is_some_and(|newer| newer.topic_id == committed.topic_id) {
+                        break;
+                    }
+                    moving = replaced.filter(|_| target != topic).cloned();
+                    filled.push(target.clone());
+                    let committed = Some(committed);
+                    records.push(Record::Offset { group: name.clone(), topic: target, partition, committed });
+                }
             }
             records
         };

@@ -1,9 +1,14 @@
 //! Tests of offset fetches while the records of a topic change are not durable. A stale response would make a consumer skip records.
 
-use ringmain_wire::ids::{PartitionIndex, TopicId};
+use core::time::Duration;
 
-use super::world::{GROUP, TOPIC, World, caller, consumer};
-use crate::groups::{FetchOffsets, GroupError, GroupReply, Request, Ticket, TopicChange, TopicShape};
+use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+
+use super::world::{GROUP, TOPIC, World, caller, consumer, nobody};
+use crate::groups::{
+    CommitOffset, CommitOffsets, FetchOffsets, GroupError, GroupReply, Request, Ticket, TopicChange,
+    TopicShape,
+};
 
 const ID: TopicId = TopicId([7; 16]);
 
@@ -112,4 +117,53 @@ fn a_coordinator_whose_metadata_may_be_stale_moves_no_offsets() {
     world.topics.0.insert(TOPIC.into(), TopicShape { id: ID, partitions: 2 });
     world.topics.2.insert(ID, TOPIC.into());
     assert_eq!(world.committed(0), Some(7));
+}
+
+#[test]
+fn offsets_follow_topics_that_take_each_others_names() {
+    let id = |index: u8| TopicId([index + 1; 16]);
+    let notices: [fn(&mut World); 3] = [
+        |_| {},
+        |world| world.coordinator.forget_unknown_topics(world.now),
+        |world| {
+            let change = TopicChange::Deleted { topic: "a".into(), id: Some(TopicId([1; 16])), at: None };
+            world.coordinator.handle_topic(world.now, change);
+        },
+    ];
+    // The new names of the topics a, b and c. An empty one means that the topic is gone.
+    for names in [["b", "a", "c"], ["b", "c", "a"], ["b", "c", "d"], ["b", "c", ""], ["c", "", "b"]] {
+        for (index, notice) in notices.into_iter().enumerate() {
+            let mut world = World::quick();
+            for (old, name) in (0..).zip(["a", "b", "c"]) {
+                world.topics.0.insert(name.into(), TopicShape { id: id(old), partitions: 1 });
+                let offset = CommitOffset {
+                    topic: name.into(),
+                    offset: Offset(old.into()),
+                    ..CommitOffset::default()
+                };
+                let commit =
+                    CommitOffsets { from: nobody(), offsets: vec![offset], ..CommitOffsets::default() };
+                world.response_to(Request::Commit(commit));
+            }
+            world.topics.0.insert("a".into(), TopicShape { id: id(9), partitions: 1 });
+            let mut expected = Vec::new();
+            for (old, name) in (0..).zip(names).filter(|(_, name)| !name.is_empty()) {
+                world.topics.0.insert(name.into(), TopicShape { id: id(old), partitions: 1 });
+                world.topics.2.insert(id(old), name.into());
+                expected.push((name.to_owned(), Some(i64::from(old))));
+            }
+            expected.sort();
+            world.restart();
+            notice(&mut world);
+            world.wait(Duration::from_secs(1));
+            let all = FetchOffsets { group: GROUP.into(), topics: None, member: None, wants_stable: false };
+            let GroupReply::FetchOffsets(Ok(topics)) = world.response_to(Request::FetchOffsets(all)) else {
+                panic!("no offsets")
+            };
+            let offsets = topics
+                .iter()
+                .map(|it| (it.topic.to_string(), it.partitions[0].1.as_ref().map(|it| it.offset.get())));
+            assert_eq!(Vec::from_iter(offsets), expected, "{names:?}, notice {index}");
+        }
+    }
 }
