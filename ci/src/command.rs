@@ -4,7 +4,7 @@ use core::fmt;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, PipeReader, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, LineWriter, PipeReader, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
@@ -63,7 +63,7 @@ impl Invocation {
     /// # Errors
     /// Fails if the command cannot be started or its log cannot be written.
     pub(crate) fn run(&self, on_line: &mut dyn FnMut(&str)) -> io::Result<Outcome> {
-        let mut log = BufWriter::new(File::create(&self.log)?);
+        let mut log = LineWriter::new(File::create(&self.log)?);
         let (output, mut child) = self.start()?;
         let guard = Guard::over(&child)?;
         let (sender, events) = sync_channel(1024);
@@ -126,7 +126,7 @@ impl Invocation {
 /// Collects the output of a running command.
 struct Watch<'run> {
     output: VecDeque<String>,
-    log: &'run mut BufWriter<File>,
+    log: &'run mut LineWriter<File>,
     on_line: &'run mut dyn FnMut(&str),
 }
 
