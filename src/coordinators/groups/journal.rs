@@ -329,10 +329,22 @@ impl Journal {
         unsettled.into_iter().flatten().filter(move |record| &**record.group() == group)
     }
 
+    /// Returns all records that have not been applied yet, in log order, each with whether it is transactional.
+    pub(super) fn unapplied(&self) -> impl Iterator<Item = (&Record, bool)> {
+        let in_flight = self
+            .in_flight
+            .iter()
+            .flat_map(|append| append.records.iter().map(|record| (record, append.transaction.is_some())));
+        let queued = self
+            .open_batches
+            .iter()
+            .flat_map(|batch| batch.records.iter().map(|record| (record, batch.transaction.is_some())));
+        in_flight.chain(queued)
+    }
+
     /// Returns all records that have not been applied yet.
     pub(super) fn unsettled(&self) -> impl Iterator<Item = &Record> {
-        let open_batches = self.open_batches.iter().flat_map(|open_batches| &open_batches.records);
-        self.in_flight.iter().flat_map(|append| &append.records).chain(open_batches)
+        self.unapplied().map(|(record, _)| record)
     }
 
     /// Returns the transactional records that have not been applied yet.

@@ -16,6 +16,7 @@ mod commits;
 mod consumer;
 mod context;
 mod coordinator;
+mod displacement;
 mod error;
 mod group;
 mod journal;

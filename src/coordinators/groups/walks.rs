@@ -75,9 +75,6 @@ impl GroupsByTopic {
     }
 }
 
-/// The in-flight offsets of one topic, by group.
-type InFlightOffsets<'a> = SortedMap<&'a Name, SortedMap<PartitionIndex, &'a Committed>>;
-
 /// Returns the names and topic ids of the offsets whose topic does not have that name.
 fn misplaced<'a>(
     offsets: impl Iterator<Item = (&'a str, &'a Committed)>,
@@ -248,74 +245,6 @@ impl Coordinator {
     fn offsets_of(&self, group: &Name) -> impl Iterator<Item = (&str, &Committed)> {
         let offsets = self.groups.get(group).into_iter().flat_map(|group| group.offsets.iter());
         offsets.map(|(topic, _, committed)| (topic, committed)).chain(self.pending.last_of(group))
-    }
-
-    /// Returns a topic's offsets that are in flight or pending in a transaction.
-    fn in_flight_offsets(&self, of: &str) -> InFlightOffsets<'_> {
-        let mut in_flight_offsets = InFlightOffsets::new();
-        for ((group, _, partition), committed) in self.pending.last().filter(|((_, topic, _), _)| topic == of)
-        {
-            in_flight_offsets.entry(group).or_default().insert(*partition, committed);
-        }
-        for record in self.out.journal.unsettled() {
-            if let Record::Offset { group, topic, partition, committed: Some(committed) } = record
-                && topic == of
-            {
-                in_flight_offsets.entry(group).or_default().insert(*partition, committed);
-            }
-        }
-        in_flight_offsets
-    }
-
-    /// Returns, for each group, the records that remove its offsets up to `upto` of a topic that has lost its name. If the topic still
-    /// exists, the offsets move with it, and so do any that they replace. In-flight offsets are included: the next topic of that name would
-    /// be read from there.
-    fn displace_offsets(
-        &self,
-        groups: &[Name],
-        (topic, id): (&str, Option<TopicId>),
-        upto: TimestampMs,
-        topics: &dyn Topics,
-    ) -> Vec<Vec<Record>> {
-        if id.and_then(|id| topics.offsets_name(id)).as_deref() == Some(topic) {
-            return Vec::new();
-        }
-        let mut in_flight_offsets = self.in_flight_offsets(topic);
-        let mut at_targets: BTreeMap<String, InFlightOffsets<'_>> = BTreeMap::new();
-        let displace = |name: &Name| {
-            let group = self.groups.get(name);
-            let held = group.into_iter().flat_map(|group| {
-                let held = |partition| Some((partition, group.offsets.get(topic, partition)?));
-                group.offsets.of_topic(topic).filter_map(held)
-            });
-            let mut committed: SortedMap<PartitionIndex, &Committed> = held.collect();
-            committed.extend(in_flight_offsets.remove(name).unwrap_or_default());
-            let mut records = Vec::new();
-            for (partition, committed) in committed.into_iter().filter(|(_, it)| it.belongs_to(id, upto)) {
-                records.push(Record::forget(name, topic, partition));
-                let mut filled = Vec::new();
-                let mut moving = Some(Committed { topic_id: id, ..committed.clone() });
-                while let Some(committed) = moving.take()
-                    && let Some(target) = committed.topic_id.and_then(|id| topics.offsets_name(id))
-                    && !filled.contains(&target)
-                {
-                    let in_flight =
-                        at_targets.entry(target.clone()).or_insert_with(|| self.in_flight_offsets(&target));
-                    let in_flight = in_flight.get(name).and_then(|offsets| offsets.get(&partition).copied());
-                    let replaced = in_flight.or_else(|| group?.offsets.get(&target, partition));
-                    // The group may have committed under the new name already.
-                    if replaced.is_some_and(|newer| newer.topic_id == committed.topic_id) {
-                        break;
-                    }
-                    moving = replaced.filter(|_| target != topic).cloned();
-                    filled.push(target.clone());
-                    let committed = Some(committed);
-                    records.push(Record::Offset { group: name.clone(), topic: target, partition, committed });
-                }
-            }
-            records
-        };
-        groups.iter().map(displace).collect()
     }
 
     /// Returns, for each of these groups that reads the topic, the records that start the new partitions at their first record.

@@ -2,12 +2,14 @@
 
 use core::time::Duration;
 
+use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+use ringmain_wire::native::transactions::Incarnation;
 
-use super::world::{GROUP, TOPIC, World, caller, consumer, nobody};
+use super::world::{GROUP, TOPIC, World, caller, commit, consumer, nobody};
 use crate::groups::{
-    CommitOffset, CommitOffsets, FetchOffsets, GroupError, GroupReply, Request, Ticket, TopicChange,
-    TopicShape,
+    CommitOffset, CommitOffsets, Enrolment, FetchOffsets, GroupError, GroupReply, Request, Ticket,
+    TopicChange, TopicShape,
 };
 
 const ID: TopicId = TopicId([7; 16]);
@@ -165,5 +167,53 @@ fn offsets_follow_topics_that_take_each_others_names() {
                 .map(|it| (it.topic.to_string(), it.partitions[0].1.as_ref().map(|it| it.offset.get())));
             assert_eq!(Vec::from_iter(offsets), expected, "{names:?}, notice {index}");
         }
+    }
+}
+
+/// Gives the topic `ID` another name, and tells the coordinator.
+fn rename(world: &mut World, from: &str, to: &str) {
+    world.topics.0.remove(from);
+    world.topics.0.insert(to.into(), TopicShape { id: ID, partitions: 2 });
+    world.topics.2.insert(ID, to.into());
+    let change = TopicChange::Deleted { topic: from.into(), id: Some(ID), at: None };
+    world.coordinator.handle_topic(world.now, change);
+    world.poll();
+}
+
+#[test]
+fn offsets_return_to_a_name_while_their_move_from_it_is_in_flight() {
+    let mut world = with_commit();
+    world.set_slow(true);
+    rename(&mut world, TOPIC, "renamed");
+    rename(&mut world, "renamed", TOPIC);
+    world.set_slow(false);
+    assert_eq!(world.committed(0), Some(7));
+}
+
+#[test]
+fn a_repeated_move_does_not_rely_on_the_first() {
+    let mut world = with_commit();
+    world.set_slow(true);
+    rename(&mut world, TOPIC, "renamed");
+    fetch(&mut world, GROUP);
+    world.write_some(0, true);
+    world.set_slow(false);
+    rename(&mut world, "renamed", TOPIC);
+    assert_eq!(world.committed(0), Some(7));
+}
+
+#[test]
+fn a_move_does_not_commit_the_offset_of_an_open_transaction() {
+    for is_in_flight in [false, true] {
+        let mut world = World::quick();
+        world.commit(nobody(), 0, 7).unwrap();
+        world.set_slow(is_in_flight);
+        let Request::Commit(offsets) = commit(nobody(), 0, 20) else { unreachable!() };
+        let enrolment = Enrolment { holder: Incarnation::default(), enrolled: CoordinatorPosition::NONE };
+        world.send_request(Request::CommitInTransaction(enrolment, offsets));
+        rename(&mut world, TOPIC, "renamed");
+        world.set_slow(false);
+        rename(&mut world, "renamed", TOPIC);
+        assert_eq!(world.committed(0), Some(7));
     }
 }
