@@ -1,6 +1,16 @@
 //! Tests transactions in a cluster under faults. Producers write records to several partitions of a dedicated topic together with group
 //! offsets, and readers query any node for committed data.
 //!
+//! A run checks that:
+//!
+//! - Responses, markers and offsets agree on each transaction's outcome, and a committed transaction has all its records exactly once.
+//! - A transaction commits only if its producer requested that before being fenced.
+//! - An operator's abort ends only the transaction that the operator looked up.
+//! - Every fetch returns exactly the committed records in its offset range.
+//! - The last stable offset of a running replica never decreases, and never passes a record whose marker is uncommitted.
+//! - A group's stable offsets are never older than an acknowledged commit, and only fenced producers get fatal errors.
+//! - After the faults end, every producer commits again, no transaction stays open, and all replicas list the same aborted transactions.
+//!
 //! Reading order: this file (how a run begins and ends), `producers`, `readers`, `operator`, `calls` (how a request reaches a node,
 //! possibly late or twice), `native` and `kafka` (its encoding). `ledger` tracks each transaction's outcome and checks all observations
 //! against it. `replica_states` reports the partitions' commits to the ledger and checks their last stable offsets.
