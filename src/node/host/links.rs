@@ -170,18 +170,63 @@ impl ShardHost {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_peer::{Introduction, PeerAddress};
-    use ringmain_wire::ids::{NodeId, ShardId};
+    use ringmain_peer::{Introduction, Kind, Peer, PeerAddress, encode};
+    use ringmain_shard::event::Listener;
+    use ringmain_shard::host::Host;
+    use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
+    use ringmain_wire::peer::{Hello, VERSION};
 
     use super::*;
+    use crate::cluster::remote::RemoteRequest;
     use crate::host::testing::{config, connect_with_other};
+
+    fn introduction(node: u32) -> Introduction {
+        Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() }
+    }
+
+    /// Returns node 1, with a connection to node 2.
+    fn connected() -> ShardHost {
+        let address = PeerAddress { node: NodeId(2), host: "broker".to_owned(), port: 1 };
+        let mut host =
+            ShardHost::new(config(ShardId(0), 1)).linked(Links::new(introduction(1), vec![address]));
+        connect_with_other(&mut host);
+        host
+    }
 
     #[test]
     fn copies_hear_of_a_new_connection_before_anything_is_sent_on_it() {
-        let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
-        let address = PeerAddress { node: NodeId(2), host: "broker".to_owned(), port: 1 };
-        let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), vec![address]));
-        connect_with_other(&mut host);
-        assert!(host.state.cluster.as_ref().unwrap().replicas.is_heard(NodeId(2)));
+        assert!(connected().state.cluster.as_ref().unwrap().replicas.is_heard(NodeId(2)));
+    }
+
+    #[test]
+    fn a_queue_request_fails_when_its_response_may_have_been_lost_with_the_peers_connection() {
+        let (mut host, mut effects) = (connected(), Vec::new());
+        let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(0) };
+        let remote = &mut host.state.cluster.as_mut().unwrap().remote;
+        let (number, peer) = (remote.next_number(), Peer { node: NodeId(2), shard: ShardId(0) });
+        remote.insert(number, peer, Mono(u64::MAX), RemoteRequest::Queue(7));
+
+        let connection = ConnectionId { slot: 1, generation: 0 };
+        host.handle(
+            now,
+            Event::Accepted { connection, listener: Listener::Peer, ends: None, encryption: None },
+            &mut effects,
+        );
+        let hello = Hello {
+            version_min: VERSION,
+            version_max: VERSION,
+            node: NodeId(1),
+            shard: ShardId(0),
+            from: introduction(2),
+        };
+        let is_outstanding = [encode(Kind::Hello, &hello, []), encode(Kind::Alive, &(), [])].map(|frame| {
+            host.handle(
+                now,
+                Event::Received { connection, data: Received::Lent(&frame.concat()) },
+                &mut effects,
+            );
+            host.state.cluster.as_ref().unwrap().remote.get(number).is_some()
+        });
+        assert_eq!(is_outstanding, [true, false]);
     }
 }

@@ -166,6 +166,8 @@ fn tests_about(patch: &str) -> [&'static str; 2] {
         ["ringmain-queues", "tests::"]
     } else if patch.contains("+++ b/src/coordinators/") {
         ["ringmain-coordinators", "share"]
+    } else if patch.contains("+++ b/src/node/host/") {
+        ["ringmain-node", "host::"]
     } else {
         ["ringmain-server", "boot::"]
     }
