@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 
-pub use priority::{BatchPolicy, set_idle_priority};
+pub use priority::{BatchPolicy, raise_idle_threads, set_idle_priority};
 use ringmain_wire::ids::PartitionId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
@@ -262,10 +262,8 @@ impl Drop for Background {
         orders.stop.store(true, Ordering::Release);
         handle.thread().unpark();
         match end.recv_timeout(EXIT_TIMEOUT) {
-            Err(RecvTimeoutError::Disconnected) => {
-                // The thread has already logged any problem itself.
-                let _ = handle.join();
-            }
+            // Its work has ended. A join would wait, without a limit, until the thread runs again.
+            Err(RecvTimeoutError::Disconnected) => {}
             Err(RecvTimeoutError::Timeout) => {
                 let name = &self.config.name;
                 tracing::info!(

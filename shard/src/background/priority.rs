@@ -4,7 +4,7 @@
     reason = "the system calls for scheduling policies have no safe wrappers among our crates"
 )]
 
-use std::io;
+use std::{fs, io};
 
 use rustix::process::{Pid, getpriority_process, setpriority_process};
 
@@ -24,11 +24,10 @@ impl BatchPolicy {
     /// # Errors
     /// Returns an error if the kernel refuses.
     pub fn enter() -> io::Result<Option<Self>> {
-        // SAFETY: the call takes no pointer and changes nothing.
-        if unsafe { libc::sched_getscheduler(0) } != libc::SCHED_OTHER {
+        let thread = rustix::thread::gettid();
+        if !has_policy(thread, libc::SCHED_OTHER) {
             return Ok(None);
         }
-        let thread = rustix::thread::gettid();
         set_policy(thread, libc::SCHED_BATCH, BATCH_SLICE_NS).map(|()| Some(Self(thread)))
     }
 }
@@ -39,6 +38,11 @@ impl Drop for BatchPolicy {
             tracing::warn!(%error, "cannot restore the scheduling policy of a thread");
         }
     }
+}
+
+fn has_policy(thread: Pid, policy: i32) -> bool {
+    // SAFETY: the call takes no pointer and changes nothing.
+    unsafe { libc::sched_getscheduler(thread.as_raw_nonzero().get()) == policy }
 }
 
 /// Keeps the thread's nice value. A `slice_ns` of 0 selects the default.
@@ -70,6 +74,26 @@ pub fn set_idle_priority() -> io::Result<()> {
     if refused == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
+/// Gives normal priority to all threads of this process that have idle priority, including those that an executor or io_uring has started.
+///
+/// A process exits only once each of its threads has run again. On a busy host, one with idle priority waits many seconds for that.
+///
+/// # Errors
+/// Returns an error if `/proc` cannot be read, or the process has neither `CAP_SYS_NICE` nor an `RLIMIT_NICE` that allows its nice value.
+pub fn raise_idle_threads() -> io::Result<()> {
+    for entry in fs::read_dir("/proc/self/task")? {
+        let thread = entry?.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
+        if let Some(thread) = thread.filter(|&thread| has_policy(thread, libc::SCHED_IDLE))
+            && let Err(error) = set_policy(thread, libc::SCHED_OTHER, 0)
+            // The thread may have exited meanwhile.
+            && error.raw_os_error() != Some(libc::ESRCH)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
 /// Lowers the calling thread's priority as far as is permitted. Logs a warning if it cannot be lowered at all.
 pub(super) fn lower_priority(name: &str) {
     // On Linux, `setpriority` also affects only the calling thread.
@@ -80,5 +104,34 @@ pub(super) fn lower_priority(name: &str) {
             %error,
             "may not lower the priority of the thread that inspects and compacts segments: clients may have to wait for it"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// Starts a thread with `policy`, which lives until the returned sender is dropped.
+    fn spawn(policy: i32) -> (Pid, mpsc::Sender<()>) {
+        let ((report, reported), (stop, stopped)) = (mpsc::channel(), mpsc::channel());
+        std::thread::spawn(move || {
+            report.send(rustix::thread::gettid()).unwrap();
+            stopped.recv()
+        });
+        let thread = reported.recv().unwrap();
+        set_policy(thread, policy, 0).unwrap();
+        (thread, stop)
+    }
+
+    #[test]
+    fn only_idle_threads_are_raised_and_a_refusal_is_reported() {
+        let [probe, first, batch, last] =
+            [libc::SCHED_IDLE, libc::SCHED_IDLE, libc::SCHED_BATCH, libc::SCHED_IDLE].map(spawn);
+        let is_permitted = set_policy(probe.0, libc::SCHED_OTHER, 0).is_ok();
+        assert_eq!(raise_idle_threads().is_ok(), is_permitted);
+        assert_eq!([first.0, last.0].map(|thread| has_policy(thread, libc::SCHED_OTHER)), [is_permitted; 2]);
+        assert!(has_policy(batch.0, libc::SCHED_BATCH));
     }
 }

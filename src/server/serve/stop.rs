@@ -2,10 +2,11 @@
 
 use std::io;
 
+use ringmain_shard::background::raise_idle_threads;
 use ringmain_tuning::live::signals::ignores_hang_up;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tracing::info;
+use tracing::{debug, info};
 
 /// A request to stop.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +37,7 @@ impl StopRequests {
 
     /// Waits for the next request.
     pub(super) async fn next(&mut self) -> StopRequest {
-        match self {
+        let request = match self {
             Self::Signals { terminate, interrupt, hang_up } => tokio::select! {
                 _ = terminate.recv() => StopRequest::Terminate,
                 _ = interrupt.recv() => StopRequest::Interrupt,
@@ -50,6 +51,24 @@ impl StopRequests {
                 // No sender is left, so no request can arrive.
                 None => std::future::pending().await,
             },
+        };
+        self.prepare_exit();
+        request
+    }
+
+    /// Keeps background threads from delaying the exit of the process. An embedded broker does not own its process.
+    fn prepare_exit(&self) {
+        if let Self::Signals { .. } = self
+            && let Err(error) = raise_idle_threads()
+        {
+            debug!(%error, "cannot raise the priority of background threads; they may delay the exit on a busy host");
         }
+    }
+}
+
+impl Drop for StopRequests {
+    /// Covers an exit after a failure, and threads that have started since the request.
+    fn drop(&mut self) {
+        self.prepare_exit();
     }
 }
