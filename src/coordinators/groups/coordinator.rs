@@ -44,6 +44,8 @@ pub struct Coordinator {
     pub(super) out: Outbox,
     pub(super) sweep: Sweep,
     pub(super) topic_changes: Vec<PendingChange>,
+    /// How often a retry of a topic change has been scheduled.
+    pub(super) topic_retries: u64,
     /// Offsets whose value in the log may differ from the one in memory.
     pub(super) uncertain_keys: SortedSet<GroupOffsetKey>,
     pub(super) pending: Pending,
@@ -81,6 +83,7 @@ impl Coordinator {
             out,
             sweep: Sweep::default(),
             topic_changes: Vec::new(),
+            topic_retries: 0,
             uncertain_keys: SortedSet::new(),
             pending: Pending::default(),
             may_miss_growth: SortedSet::new(),

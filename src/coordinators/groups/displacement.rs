@@ -23,6 +23,13 @@ pub(super) struct Versions<'a> {
 /// The offsets of one topic that have not taken effect yet, by group.
 pub(super) type InFlightOffsets<'a> = SortedMap<&'a Name, SortedMap<PartitionIndex, Versions<'a>>>;
 
+/// What a topic change does to one group.
+pub(super) struct GroupUpdate {
+    pub(super) records: Vec<Record>,
+    /// Whether the rest depends on an append in flight or an open transaction, so that the change must be applied again.
+    pub(super) is_partial: bool,
+}
+
 impl<'a> Versions<'a> {
     fn latest(self) -> Option<&'a Committed> {
         self.transactional.or(self.in_flight).or(self.applied)
@@ -67,7 +74,7 @@ impl Coordinator {
         (topic, id): (&str, Option<TopicId>),
         upto: TimestampMs,
         topics: &dyn Topics,
-    ) -> Vec<Vec<Record>> {
+    ) -> Vec<GroupUpdate> {
         if id.and_then(|id| topics.offsets_name(id)).as_deref() == Some(topic) {
             return Vec::new();
         }
@@ -76,13 +83,17 @@ impl Coordinator {
         let displace = |name: &Name| {
             let applied = self.groups.get(name).into_iter().flat_map(|group| group.offsets.of_topic(topic));
             let in_flight = at_source.get(name).into_iter().flat_map(|offsets| offsets.keys().copied());
-            let mut records = Vec::new();
+            let (mut records, mut is_partial) = (Vec::new(), false);
             for partition in SortedSet::from_iter(applied.chain(in_flight)) {
                 let source = self.versions(&at_source, name, topic, partition);
+                let mut moving = source.find(|it| it.belongs_to(id, upto)).map(|it| (id, it));
+                let first_record = records.len();
                 if source.latest().is_some_and(|it| it.belongs_to(id, upto)) {
                     records.push(Record::forget(name, topic, partition));
+                } else {
+                    // Another topic's offset replaces this one, unless its append fails or its transaction aborts.
+                    is_partial |= moving.is_some();
                 }
-                let mut moving = source.find(|it| it.belongs_to(id, upto)).map(|it| (id, it));
                 let mut written = Vec::new();
                 // Topics can take each other's names, so an offset that is replaced moves on to its own topic's.
                 while let Some((topic_id, committed)) = moving
@@ -92,9 +103,14 @@ impl Coordinator {
                     let in_flight =
                         at_targets.entry(target.clone()).or_insert_with(|| self.in_flight_offsets(&target));
                     let versions = self.versions(in_flight, name, &target, partition);
-                    // The group may have committed under the new name already. Another record would void a transaction's offset there.
-                    let newer = versions.find(|it| it.topic_id == topic_id);
-                    if newer.is_some() && versions.transactional.is_some_and(|it| it.topic_id == topic_id) {
+                    // The group may have committed under the new name already, or when the topic had that name before.
+                    let newer = versions.find(|it| it.topic_id == topic_id && it.at >= committed.at);
+                    // Another record would void a transaction's offset there.
+                    if versions.transactional.is_some_and(|it| it.topic_id == topic_id) {
+                        if newer.is_none() {
+                            records.truncate(first_record);
+                            is_partial = true;
+                        }
                         break;
                     }
                     let replaced = versions.find(|it| it.topic_id != topic_id).filter(|_| target != topic);
@@ -104,7 +120,7 @@ impl Coordinator {
                     records.push(Record::Offset { group: name.clone(), topic: target, partition, committed });
                 }
             }
-            records
+            GroupUpdate { records, is_partial }
         };
         groups.iter().map(displace).collect()
     }

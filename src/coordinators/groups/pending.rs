@@ -122,14 +122,16 @@ impl Coordinator {
         self.apply_all(now, records);
     }
 
+    /// Returns the keys of a group's offsets that are in flight or pending in a transaction.
+    pub(super) fn transactional_keys(&self, group: &Name) -> impl Iterator<Item = GroupOffsetKey> {
+        let in_flight = self.out.journal.unapplied_transactional().filter(move |it| it.group() == group);
+        in_flight.filter_map(Record::group_offset_key).chain(self.pending.of(group).cloned())
+    }
+
     /// Marks those of a group's offsets that a transaction may still overwrite. A consumer that resumed from them would read records twice.
     pub(super) fn mark_unstable(&self, group: &str, topics: &mut [TopicOffsets]) {
-        let group = Name::from(group);
-        let in_flight = self.out.journal.unapplied_transactional().filter(|record| *record.group() == group);
-        let offset_keys =
-            in_flight.filter_map(Record::group_offset_key).chain(self.pending.of(&group).cloned());
         let mut unstable: BTreeMap<String, BTreeSet<PartitionIndex>> = BTreeMap::new();
-        for (_, topic, partition) in offset_keys {
+        for (_, topic, partition) in self.transactional_keys(&group.into()) {
             unstable.entry(topic).or_default().insert(partition);
         }
         for TopicOffsets { topic, partitions, unstable: reported } in topics {

@@ -172,8 +172,9 @@ impl Coordinator {
         }
     }
 
-    /// Schedules a retry for a topic change whose records could not be appended.
+    /// Schedules a retry for a topic change that could not be logged in full.
     pub(super) fn schedule_retry(&mut self, now: Now, pending: PendingChange) {
+        self.topic_retries += 1;
         if !self.topic_changes.contains(&pending) {
             self.topic_changes.push(pending);
         }

@@ -13,6 +13,7 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 
 use super::coordinator::Coordinator;
+use super::displacement::GroupUpdate;
 use super::group::Group;
 use super::journal::AppendAction;
 use super::record::Record;
@@ -126,7 +127,7 @@ impl Coordinator {
     }
 
     /// Applies all outstanding events to one group before its offsets are fetched. Returns whether the fetch must wait for the appends in
-    /// flight, because they may hold the group's records of an event.
+    /// flight, because they may hold the group's records of an event. Fails while an event waits for a transaction of the group.
     pub(super) fn catch_up(&mut self, now: Now, name: &str, topics: &dyn Topics) -> Result<bool, GroupError> {
         if let Some((name, group)) = self.groups.get_key_value(name) {
             // The previous coordinator may not have logged that a name has passed to another topic.
@@ -146,7 +147,12 @@ impl Coordinator {
             let missed = self.topic_changes.iter().cloned().chain(displaced).map(TopicEvent::Change);
             let events = Vec::from_iter(missed.chain(behind.map(|walk| walk.news.clone())));
             let group = [name.clone()];
+            let retries = self.topic_retries;
             events.iter().for_each(|event| self.log_event_records(now, &group, event, topics));
+            if self.topic_retries != retries {
+                let is_in_transaction = self.transactional_keys(&group[0]).next().is_some();
+                return if is_in_transaction { Err(GroupError::Loading) } else { Ok(true) };
+            }
         }
         Ok(self.out.journal.has_pending_for(name) && self.out.journal.has_topic_change())
     }
@@ -226,7 +232,7 @@ impl Coordinator {
 
     /// Logs the records of changes that do not depend on each other.
     fn log_changes(&mut self, now: Now, groups: &[Name], changes: &[PendingChange], topics: &dyn Topics) {
-        let records = Vec::from_iter(changes.iter().map(|pending| match pending.change() {
+        let updates = Vec::from_iter(changes.iter().map(|pending| match pending.change() {
             TopicChange::Created { .. } => Vec::new(),
             TopicChange::Deleted { topic, id, .. } => {
                 self.displace_offsets(groups, (topic, *id), pending.at(), topics)
@@ -235,9 +241,14 @@ impl Coordinator {
                 self.initial_offset_records(now, groups, (topic, *id), partitions)
             }
         }));
-        for (pending, of_groups) in changes.iter().zip(records) {
-            for records in of_groups.into_iter().filter(|records| !records.is_empty()) {
-                self.write(now, records, AppendAction::Topic(pending.clone()));
+        for (pending, of_groups) in changes.iter().zip(updates) {
+            for GroupUpdate { records, is_partial } in of_groups {
+                if !records.is_empty() {
+                    self.write(now, records, AppendAction::Topic(pending.clone()));
+                }
+                if is_partial {
+                    self.schedule_retry(now, pending.clone());
+                }
             }
         }
     }
@@ -254,7 +265,7 @@ impl Coordinator {
         groups: &[Name],
         (topic, id): (&str, TopicId),
         partitions: &Range<u32>,
-    ) -> Vec<Vec<Record>> {
+    ) -> Vec<GroupUpdate> {
         let committed = Committed {
             offset: Offset::ZERO,
             leader_epoch: LeaderEpoch(-1),
@@ -286,7 +297,8 @@ impl Coordinator {
                 committed: Some(committed.clone()),
             };
             let partitions = if reads { partitions.clone() } else { 0..0 };
-            Some(partitions.map(PartitionIndex).filter(is_new).map(begin).collect())
+            let records = partitions.map(PartitionIndex).filter(is_new).map(begin).collect();
+            Some(GroupUpdate { records, is_partial: false })
         };
         groups.iter().filter_map(begin).collect()
     }

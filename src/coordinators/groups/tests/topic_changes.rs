@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_wire::batch::CoordinatorPosition;
+use ringmain_wire::batch::{CoordinatorPosition, Marker};
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::transactions::Incarnation;
 
@@ -202,18 +202,108 @@ fn a_repeated_move_does_not_rely_on_the_first() {
     assert_eq!(world.committed(0), Some(7));
 }
 
+fn commit_in_transaction(world: &mut World, offset: i64) {
+    let Request::Commit(offsets) = commit(nobody(), 0, offset) else { unreachable!() };
+    let enrolment = Enrolment { holder: Incarnation::default(), enrolled: CoordinatorPosition::NONE };
+    world.send_request(Request::CommitInTransaction(enrolment, offsets));
+}
+
+fn end_transaction(world: &mut World, commits: bool) {
+    let marker = Marker { producer: Incarnation::default().producer, commits, ..Marker::OF_NO_TRANSACTION };
+    world.response_to(Request::EndTransaction(marker));
+}
+
 #[test]
 fn a_move_does_not_commit_the_offset_of_an_open_transaction() {
     for is_in_flight in [false, true] {
         let mut world = World::quick();
         world.commit(nobody(), 0, 7).unwrap();
         world.set_slow(is_in_flight);
-        let Request::Commit(offsets) = commit(nobody(), 0, 20) else { unreachable!() };
-        let enrolment = Enrolment { holder: Incarnation::default(), enrolled: CoordinatorPosition::NONE };
-        world.send_request(Request::CommitInTransaction(enrolment, offsets));
+        commit_in_transaction(&mut world, 20);
         rename(&mut world, TOPIC, "renamed");
         world.set_slow(false);
         rename(&mut world, "renamed", TOPIC);
         assert_eq!(world.committed(0), Some(7));
+    }
+}
+
+#[test]
+fn a_late_move_keeps_the_offset_of_a_transaction_under_the_new_name() {
+    for (plain, commits, expected) in
+        [(None, true, 20), (None, false, 7), (Some(9), true, 20), (Some(9), false, 9)]
+    {
+        let mut world = World::quick();
+        world.commit(nobody(), 0, 7).unwrap();
+        rename(&mut world, TOPIC, "renamed");
+        world.set_slow(true);
+        rename(&mut world, "renamed", TOPIC);
+        world.write_some(0, true);
+        world.set_slow(false);
+        if let Some(offset) = plain {
+            world.commit(nobody(), 0, offset).unwrap();
+        }
+        commit_in_transaction(&mut world, 20);
+        world.wait(Duration::from_secs(2));
+        end_transaction(&mut world, commits);
+        assert_eq!(world.committed(0), Some(expected), "{plain:?}, {commits}");
+    }
+}
+
+#[test]
+fn an_offset_left_under_a_former_name_does_not_replace_a_later_one() {
+    for first_move_fails in [false, true] {
+        let mut world = World::quick();
+        world.commit(nobody(), 0, 7).unwrap();
+        world.wait(Duration::from_millis(1));
+        world.set_slow(true);
+        rename(&mut world, TOPIC, "renamed");
+        world.write_some(0, first_move_fails);
+        let Request::Commit(mut reset) = commit(nobody(), 0, 3) else { unreachable!() };
+        reset.offsets[0].topic = "renamed".into();
+        world.send_request(Request::Commit(reset));
+        rename(&mut world, "renamed", TOPIC);
+        world.set_slow(false);
+        assert_eq!(world.committed(0), Some(3));
+    }
+}
+
+/// Returns a group with offset 7 of a topic that was created again. The first append of its tombstone has failed.
+fn with_offset_of_previous_topic() -> World {
+    let mut world = World::quick();
+    world.commit(nobody(), 0, 7).unwrap();
+    world.topics.0.insert(TOPIC.into(), TopicShape { id: TopicId([8; 16]), partitions: 2 });
+    let change = TopicChange::Deleted { topic: TOPIC.into(), id: Some(ID), at: None };
+    world.coordinator.handle_topic(world.now, change);
+    world.set_slow(true);
+    world.write_some(0, true);
+    world
+}
+
+#[test]
+fn a_commit_in_flight_does_not_preserve_the_offset_of_the_previous_topic() {
+    for fails in [false, true] {
+        let mut world = with_offset_of_previous_topic();
+        world.send_request(commit(nobody(), 0, 2));
+        world.wait(Duration::from_secs(2));
+        let ticket = fetch(&mut world, GROUP);
+        world.write_some(0, fails);
+        world.set_slow(false);
+        let expected = if fails { Err(GroupError::Unavailable) } else { Ok(vec![Some(2), None]) };
+        assert_eq!(fetched(&mut world, ticket), expected);
+        assert_eq!(world.committed(0), (!fails).then_some(2));
+    }
+}
+
+#[test]
+fn an_open_transaction_does_not_preserve_the_offset_of_the_previous_topic() {
+    for commits in [false, true] {
+        let mut world = with_offset_of_previous_topic();
+        world.set_slow(false);
+        commit_in_transaction(&mut world, 2);
+        world.wait(Duration::from_secs(2));
+        let ticket = fetch(&mut world, GROUP);
+        assert_eq!(fetched(&mut world, ticket), Err(GroupError::Loading));
+        end_transaction(&mut world, commits);
+        assert_eq!(world.committed(0), commits.then_some(2));
     }
 }
