@@ -3,6 +3,14 @@
 //! The tiered topics keep little on their disks, so the usual readers get most records from the bucket. `logs` records what the cluster
 //! commits, and `checks` compares the bucket with that. At the end, `restore` checks a backup in a second cluster. Runs with `losses`
 //! have a workload and checks of their own.
+//!
+//! `checks` defines the failures `tier-gap`, `tier-records`, `tier-deletion` and `tier-cut`. With exact clocks, the instant that a cut
+//! shows must not precede the cut's time. After a restore into crashing nodes, each transaction must be whole or absent, with its offsets,
+//! none may be open, and no deleted key may be back (`tier-restore`).
+//!
+//! With `losses`, no offset that the bucket has may get another record (`tier-reuse`). Afterwards every partition must take records, and
+//! the latest backup may lack only what no disk has, which the controller must report (`liveness`). Every listed backup must restore
+//! exactly the records of its cut, or stop where an object was lost (`tier-restore`).
 
 mod bucket;
 mod checks;
