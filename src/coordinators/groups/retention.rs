@@ -178,7 +178,7 @@ impl Coordinator {
         if !self.topic_changes.contains(&pending) {
             self.topic_changes.push(pending);
         }
-        self.out.timers.set(Timer::Topics, now.mono + RETRY_AFTER);
+        self.out.timers.set_if_absent(Timer::Topics, now.mono + RETRY_AFTER);
     }
 }
 

@@ -307,3 +307,14 @@ fn an_open_transaction_does_not_preserve_the_offset_of_the_previous_topic() {
         assert_eq!(world.committed(0), commits.then_some(2));
     }
 }
+
+#[test]
+fn refused_fetches_do_not_postpone_the_retry_of_topic_changes() {
+    let mut world = with_offset_of_previous_topic();
+    world.set_slow(false);
+    commit_in_transaction(&mut world, 2);
+    let retry = world.coordinator.deadline();
+    world.wait(Duration::from_millis(500));
+    fetch(&mut world, GROUP);
+    assert_eq!(world.coordinator.deadline(), retry);
+}
