@@ -11,11 +11,11 @@ pub(crate) const PROGRESS_VARIABLE: &str = "RINGMAIN_CI_PROGRESS";
 pub(crate) const ROOT_VARIABLE: &str = "RINGMAIN_CI_ROOT";
 
 /// The script's preamble. Like a human reader, the script waits for a broker's `ready` line before continuing. It also lets cargo find its
-/// workspace from the empty folder, and makes curl fail on HTTP errors.
+/// workspace from the empty folder, and makes curl fail on HTTP errors. Its two flags for that exclude each other.
 const PREAMBLE: &str = r#"set -euo pipefail
 trap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT
 cargo() { (cd "$RINGMAIN_CI_ROOT" && command cargo "$@"); }
-curl() { command curl --fail --silent --show-error "$@"; }
+curl() { command curl --fail --silent --show-error "${@/#--fail-with-body/--fail}"; }
 ringmain_ci_started() {
   echo >>"$RINGMAIN_CI_PROGRESS"
 }
