@@ -16,9 +16,6 @@ use crate::{MILLISECOND, SECOND};
 /// The operator's retry interval and maximum number of attempts.
 const REQUEST_INTERVAL: u64 = SECOND;
 const REQUEST_COUNT: u64 = 60;
-/// The attempt at which the operator slows down the heaviest producers. They can saturate the survivor's disk, and then a replica with an
-/// equal disk never catches up.
-const THROTTLE_AT_REQUEST: u64 = 10;
 
 /// The state of a run that loses a majority of its disks.
 #[derive(Debug, Default)]
@@ -111,9 +108,6 @@ impl World {
         self.recovery.requested += 1;
         if self.recovery.requested > REQUEST_COUNT {
             return Err(stuck(format!("a minute after the loss was accepted: {differs}")));
-        }
-        if self.recovery.requested == THROTTLE_AT_REQUEST && self.plan.value_bytes_max > 1_000 {
-            self.plan.action_gap_max = self.plan.action_gap_max.max(60 * MILLISECOND);
         }
         let survivor = self.nodes[self.recovery.survivor].shards.first().map(|shard| shard.host.inner());
         let has_controller = evaluation::replica_statuses(&self.nodes, PartitionId::METADATA)

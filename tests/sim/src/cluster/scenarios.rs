@@ -158,8 +158,15 @@ pub const SCENARIOS: &[Scenario] = &[
 impl Plan {
     /// Disables random faults.
     pub(super) fn calm(&mut self, scenario: &Scenario) {
-        // Topics may be lost with the metadata.
-        self.has_transient_topics &= scenario.scenes.iter().all(|scene| scene.lasts != UNTIL_RECOVERED);
+        if scenario.scenes.iter().any(|scene| scene.lasts == UNTIL_RECOVERED) {
+            // Topics may be lost with the metadata.
+            self.has_transient_topics = false;
+            // Replicas must catch up under load. If a log file holds less than a leader sends ahead, which no broker allows, they drop
+            // most large batches, and resending those saturates a slow link.
+            if self.value_bytes_max > 1_000 {
+                (self.file_bytes, self.log_bytes_max) = (4 << 20, 64 << 20);
+            }
+        }
         self.faults.clear();
         (self.loss, self.cuts, self.retention_bytes) = (0, 0, None);
         self.action_gap_max = self.action_gap_max.min(60 * MILLISECOND);
