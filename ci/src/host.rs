@@ -16,6 +16,9 @@ pub(crate) const PROGRAMS: Programs = &[
     ("valgrind", "valgrind"),
 ];
 
+/// What the tests of the console need.
+pub(crate) const BROWSER: Programs = &[("chromium", "chromium")];
+
 /// What building and checking the packages needs. An absolute path stands for a package without a program.
 pub(crate) const PACKAGING: Programs = &[
     ("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu"),

@@ -153,7 +153,7 @@ pub(crate) const STEPS: &[Step] = &[
     full("fuzz-long", 1800, &["fuzz"]).at_low_priority(),
     // Runs alone: its broker listens on the default address, where other commands expect their own broker or none.
     Step { needs: Some("build"), ..step("readme", When::Whole, 120, Work::Readme) },
-    // Requires a browser.
+    step("console-host", When::Full, 600, Work::Host(host::BROWSER)),
     tests(
         "console",
         When::Full,
